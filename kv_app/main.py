@@ -1,5 +1,6 @@
 """The application of one node, and the server's entry point."""
 
+import asyncio
 import contextlib
 import errno
 import gc
@@ -19,6 +20,7 @@ from kv_app.errors import (
     StorageError,
 )
 from kv_app.replica.recovery import EXIT_STORAGE
+from kv_app.roles.node import Node
 from kv_app.server.app import create_app
 from kv_app.server.server import (
     NodeServer,
@@ -77,8 +79,25 @@ def main() -> None:
     gc.enable()
     # Uvicorn raises the signal again at its end. A node that was told to stop exits with code 0.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    _unplug_on_signal(app.node)
     with contextlib.suppress(KeyboardInterrupt):
         server.run(sockets=listeners)
+
+
+def _unplug_on_signal(node: Node) -> None:
+    """Lets SIGUSR1 cut the node off and freeze it in one step, as the loss of its zone would.
+
+    Between two separate faults, a leader with k=0 would go on to acknowledge writes.
+    """
+    if sys.platform == "win32":
+        return
+
+    def unplug() -> None:
+        node.isolate()
+        signal.raise_signal(signal.SIGSTOP)
+
+    loop = asyncio.get_running_loop
+    signal.signal(signal.SIGUSR1, lambda *_: loop().call_soon_threadsafe(unplug))
 
 
 def configure_log(settings: Settings) -> None:

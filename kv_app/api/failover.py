@@ -85,8 +85,7 @@ def _add_faults(routes: APIRouter, node: Node) -> None:
     async def set_isolation(request: IsolationState) -> IsolationState:
         """Cuts this node off from all other nodes, but not from clients: fault injection."""
         if request.isolated:
-            leaders = (node.leader, node.pending_leader)
-            node.isolation.begin(link for one in leaders if one is not None for link in one.links)
+            node.isolate()
         else:
             node.isolation.end()
         return request

@@ -172,6 +172,11 @@ class Node:
             self._form()
         return is_blank
 
+    def isolate(self) -> None:
+        """Cuts this node off from all others: fault injection."""
+        leaders = (self.leader, self.pending_leader)
+        self.isolation.begin(link for one in leaders if one is not None for link in one.links)
+
     def drain(self) -> None:
         """Refuses new writes and new epochs from now on; writes in the log may still commit."""
         self.is_draining = True

@@ -26,6 +26,7 @@ class Node:
         process: None if the node runs in a container or was not started here.
         data_dir: None if the data is only in memory, or its folder is unknown.
         has_one_thread: whether the main thread of its process does all the work, as in our store.
+        unplug_signal: cuts the node off and freezes it in one step; None if it has no such signal.
     """
 
     node_id: str
@@ -33,6 +34,7 @@ class Node:
     process: ProcessMark | None
     data_dir: Path | None = field(default=None, kw_only=True)
     has_one_thread: bool = field(default=True, kw_only=True)
+    unplug_signal: int | None = field(default=None, kw_only=True)
 
 
 class Quorum(NamedTuple):

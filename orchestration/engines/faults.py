@@ -11,7 +11,7 @@ from typing import Final, Literal, get_args
 import msgspec
 import psutil
 
-from orchestration.engines.cluster import Cluster, Node
+from orchestration.engines.cluster import Cluster, Node, wait_until
 from orchestration.engines.registry import Ack, Engine
 from orchestration.engines.state import replace_file, state_folder
 from orchestration.errors import ClusterError
@@ -74,7 +74,11 @@ def begin(fault: Fault, cluster: Cluster, node: Node) -> None:
 
 
 def _cut_off_and_kill(found: Sequence[psutil.Process], cluster: Cluster, node: Node) -> None:
-    cluster.isolate(node.node_id, is_on=True)
+    if node.unplug_signal is None:
+        cluster.isolate(node.node_id, is_on=True)
+    else:
+        found[0].send_signal(node.unplug_signal)
+        wait_until(lambda: found[0].status() in processes.INACTIVE, f"{node.node_id} still runs")
     processes.kill(found)
 
 

@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 RATE_PER_S = 100
+# The theory knows the links alone: it holds while nodes do not wait for a core.
+FAULTS_RATE_PER_S = 300
 KV, POSTGRES = "kv", "postgres"
 # What the forecast may be off by at a percentile: a share, or ms if that is more.
 ALLOWED = {50: (0.05, 1.0), 99: (0.10, 2.0)}
@@ -124,6 +126,7 @@ def check_losses(stage: Stage, name: str, delay: str) -> dict[str, bool]:
     """Whether the forecast lies in the 95% interval of the writes that a fault took, for each k."""
     kills = "3" if stage.options.short else "15"
     options = ("--faults", "zone", "--k", "0,1", "--kills", kills, "--delay", delay)
+    options += ("--rate", str(FAULTS_RATE_PER_S))
     folder = run(stage, f"losses {name}", "chaos", *options, codes=(OK, LOSING, UNKNOWN))
     found = chaos_results.read(folder)
     within = {}

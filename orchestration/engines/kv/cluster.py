@@ -4,6 +4,7 @@ import json
 import os
 import re
 import secrets
+import signal
 import sys
 import threading
 from collections import Counter
@@ -333,6 +334,7 @@ class LocalCluster(KvCluster):
             url=f"http://{HOST}:{variables['PORT']}",
             process=processes.mark(child.pid),
             data_dir=Path(variables["DATA_DIR"]) if "DATA_DIR" in variables else None,
+            unplug_signal=getattr(signal, "SIGUSR1", None),
             variables=variables,
             log_path=log_path,
             log_start=log_start,
