@@ -232,10 +232,10 @@ class SocketClient(Client):
         if code := opened.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._fail(connection, _failure_code(OSError(code, "")))
             return
-        if not connection.has_connected:
-            connection.has_connected = True
-            connection.node.addresses = [(opened.family, opened.getpeername())]
         try:
+            if not connection.has_connected:  # the server may have died just now
+                connection.node.addresses = [(opened.family, opened.getpeername())]
+                connection.has_connected = True
             sent = connection.send(connection.unsent) if connection.unsent else 0
         except BlockingIOError:
             return

@@ -20,7 +20,7 @@ from orchestration.analysis.stats import NS_PER_MS, filled_buckets, half_width
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
 from orchestration.experiments.chaos import results as chaos_results
 from orchestration.findings.cells import cells_of, response_times
-from orchestration.runs.records import read_run
+from orchestration.runs.records import read_manifest, read_run
 from orchestration.spec.links import parse_links
 from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
 from tests.campaigns.comparisons import OK, UNKNOWN, run_to_its_end
@@ -77,11 +77,15 @@ def run(stage: Stage, name: str, *arguments: str, codes: tuple[int, ...]) -> Pat
         seed = str(random.Random(f"{stage.options.seed} {name}").getrandbits(32))
         command = [sys.executable, "-m", "orchestration", *arguments, "--quiet"]
         code, said = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
-        if code not in codes:
+        if code not in codes or not is_complete(out / "latest"):
             raise Violation(f"{name} ended with {code}.", said.splitlines())
         out.rename(kept)
         stage.say(f"  {name} is measured.")
     return kept / "latest"
+
+
+def is_complete(folder: Path) -> bool:
+    return folder.is_dir() and read_manifest(folder)["status"] == "complete"
 
 
 def response_ms(stage: Stage, engine: str, name: str, delay: str) -> dict[int, NDArray[np.float64]]:

@@ -58,6 +58,7 @@ def test_read_returns_the_value_or_none(cases):
     ("case", "code", "definite"),
     [
         ("unknown", "outcome_unknown", False),
+        ("died_after_accepting", "network_error", True),
         ("not_leader", "not_leader", True),
         ("no_json", "http_502", False),
         ("not_http", "bad_reply", False),

@@ -6,6 +6,7 @@ waits as on Windows.
 
 from __future__ import annotations
 
+import errno
 import json
 import statistics
 import sys
@@ -199,6 +200,8 @@ def main() -> None:
         "schedule": {"median_lateness_ms": median_lateness_ms()},
         "refused": {"outcome": tell(open_client("kv", closed.url), WRITE)},
     }
+    with patch.object(sockets._Socket, "getpeername", side_effect=OSError(errno.ENOTCONN, "")):
+        cases["died_after_accepting"] = ask(WRITTEN, WRITE)
     sys.stdout.write(json.dumps(cases))
 
 
