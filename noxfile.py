@@ -208,7 +208,7 @@ def chaos(session: nox.Session) -> None:
 
 @nox.session
 def web(session: nox.Session) -> None:
-    """Start a local cluster and Locust's web UI."""
+    """Show a local cluster under load in Locust's web UI."""
     install(session, "bench")
     run(session, "quorumeter", "web", *session.posargs)
 
@@ -280,9 +280,9 @@ for each, what in CAMPAIGNS.items():
 
 @nox.session
 def browser(session: nox.Session) -> None:
-    """Open hostile web pages in a real browser beside real nodes (needs chromium)."""
+    """Use our pages in a real browser, and open hostile ones (needs chromium)."""
     install(session, "dev")
-    run(session, "pytest", "tests/browser", *session.posargs)
+    run(session, "pytest", "--numprocesses=2", "--dist=loadfile", "tests/browser", *session.posargs)
 
 
 @nox.session

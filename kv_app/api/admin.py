@@ -110,12 +110,16 @@ def _add_settings(routes: APIRouter, node: Node) -> None:
     @routes.get("/waits")
     async def waits() -> WaitsAnswer:
         """Returns how much longer than at k=0 writes take at each k, whatever k is in force."""
-        found = node.require_leader().writes.ack_waits_ns.items()
+        leader = node.require_leader()
+        writes, ks = leader.writes, range(1, len(leader.links) + 1)
         return WaitsAnswer(
             waits={
                 k: [[middle_ns / NS_PER_MS, count] for middle_ns, count in histogram.middles()]
-                for k, histogram in found
-            }
+                for k, histogram in writes.ack_waits_ns.items()
+            },
+            ranks={
+                link.url: [writes.ack_ranks[link.index, k] for k in ks] for link in leader.links
+            },
         )
 
     @routes.get("/delays", response_model_exclude_none=True)

@@ -304,6 +304,9 @@ class WaitsAnswer(BaseModel):
         description="By k: `[ms, writes]` for each wait that occurred, exact to 1%. They are of a "
         "sample of all writes since this leader began, and k=0 has the whole sample."
     )
+    ranks: dict[str, list[int]] = Field(
+        description="By URL: how often that follower was the first to acknowledge, the second ..."
+    )
 
 
 class LinkStatus(BaseModel):

@@ -32,7 +32,7 @@ class QuorumTracker:
         write_quorum: int,
         on_commit: Callable[[LogRecord], None],
         on_stable: Callable[[int, int], None],
-        on_sampled: Callable[[LogRecord], None] = lambda _: None,
+        on_sampled: Callable[[LogRecord, int], None] = lambda *_: None,
     ) -> None:
         """Begins to count.
 
@@ -43,7 +43,7 @@ class QuorumTracker:
                 ``stable_seq`` then moves on to it without a call of ``on_stable``.
             on_stable: Called whenever else ``stable_seq`` moves on, with the first and the last seq
                 that it passes. The log still holds these records.
-            on_sampled: Called with a record of the sample for each follower that acknowledges it,
+            on_sampled: Called with a record of the sample and each follower that acknowledges it,
                 also after its commit.
         """
         self.write_quorum = write_quorum
@@ -108,7 +108,7 @@ class QuorumTracker:
                 record.acked_by |= bit
                 record.ack_count += 1
                 if record.held_ns:
-                    self._on_sampled(record)
+                    self._on_sampled(record, follower)
                 if record.ack_count >= record.required:
                     self._commit_if_met(record)
         self._advance()

@@ -53,7 +53,7 @@ class Isolation(Peers):
         """Isolates the node, with its own ``links`` to others; does nothing if it is isolated."""
         if self.is_on:
             return
-        logger.warning("isolated from all other nodes, by POST /admin/isolation")
+        logger.warning("isolated from all other nodes, by POST /admin/isolation or SIGUSR1")
         self._ended.clear()
         self._links = tuple(links)
         for link in self._links:

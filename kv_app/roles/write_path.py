@@ -1,7 +1,7 @@
 """The path of a write on the leader, from its append to the client's answer."""
 
 import asyncio
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 
 import msgspec
@@ -58,6 +58,7 @@ class WritePath:
         quorum_wait_ns: How long entries took from their append to their commit.
         ack_waits_ns: By k, how much longer than at k=0 entries take, whatever k is in force. They
             are a sample, which k=0 has whole.
+        ack_ranks: By follower and k, how often it was the k-th to acknowledge in that sample.
         batch_entries: How many entries were sent together.
     """
 
@@ -100,6 +101,7 @@ class WritePath:
         self.on_progress: Callable[[], None] | None = None
         self.quorum_wait_ns = Histogram(TIME_BOUNDS_NS)
         self.ack_waits_ns = defaultdict[int, Histogram](lambda: Histogram(FINE_BOUNDS_NS))
+        self.ack_ranks = Counter[tuple[int, int]]()
         self._next_sample_ns = 0
         self.batch_entries = Histogram(SIZE_BOUNDS)
         self._leader, self._epoch = leader, leader.epoch
@@ -323,7 +325,8 @@ class WritePath:
         for rank in range(record.ack_count + 1):  # followers may be faster than the leader's disk
             self.ack_waits_ns[rank].observe(0)
 
-    def _on_sampled(self, record: LogRecord) -> None:
+    def _on_sampled(self, record: LogRecord, follower: int) -> None:
+        self.ack_ranks[follower, record.ack_count] += 1
         self.ack_waits_ns[record.ack_count].observe(self.now_ns() - record.held_ns)
 
     def _on_stable(self, first: int, last: int) -> None:

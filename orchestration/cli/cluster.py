@@ -8,12 +8,12 @@ import click
 
 from orchestration.analysis.links import Link, each_of, same_links
 from orchestration.cli import options
-from orchestration.cli.options import LOAD_URL, URL, Command, Parsed
+from orchestration.cli.options import URL, Command, Parsed
 from orchestration.engines import registry
 from orchestration.errors import UsageError
 from orchestration.spec import limits
 from orchestration.spec.links import followers_of
-from orchestration.spec.request import DELAY_MODEL_IS_ATTACHED, engine_of, parse_target
+from orchestration.spec.request import SweepRequest, engine_of, parse_target
 
 
 @click.command(cls=Command, example="quorumeter up --followers 2 --delay 0:100")
@@ -241,22 +241,26 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
 
 
 @click.command(cls=Command, example="quorumeter web --followers 3 --delay 0:100")
-@click.option("--attach", "attach_url", type=LOAD_URL, help="URL of a running cluster's leader.")
+@click.option("--engine", type=click.Choice([*registry.ENGINES]), help="Store to run (kv).")
 @options.followers
 @options.delay
 @options.delay_model
+@options.deployment
+@click.option(
+    "--web-host",
+    metavar="ADDRESS",
+    help="Address at which others can watch, such as 0.0.0.0; acting then takes the secret in the "
+    "printed address (127.0.0.1, without a secret).",
+)
 @click.option(
     "--web-port", type=Parsed("PORT", limits.PORT.parse), help="Port of the web UI (any free port)."
 )
-def web(**chosen: Any) -> int:
-    """Start a cluster, and Locust's web UI to load it, until Ctrl-C.
+def web(web_host: str | None, web_port: int | None, **chosen: Any) -> int:
+    """Show a cluster under load in the browser, to change its k and break it, until Ctrl-C.
 
-    A cluster that `quorumeter up` keeps is used instead, unless you give options for another.
+    The page is part of Locust's web UI. A cluster that `quorumeter up` keeps is used, unless you
+    give options for another.
     """
-    from orchestration.experiments.web import serve
+    from orchestration.experiments.web.command import serve
 
-    if chosen["attach_url"] is not None and chosen["followers"] is not None:
-        raise UsageError("--followers cannot be chosen with --attach: the cluster has its own.")
-    if chosen["attach_url"] is not None and chosen["delay_model"] is not None:
-        raise UsageError(DELAY_MODEL_IS_ATTACHED)
-    return serve(**chosen)
+    return serve(SweepRequest(**chosen), web_host, web_port)

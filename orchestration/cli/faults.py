@@ -105,6 +105,7 @@ from orchestration.spec.request import DEFAULT_OUT
     help="Folder of a finished or stopped run: add further faults to it, and report on all.",
 )
 @options.out
+@options.label
 @options.dry_run
 @options.quiet
 @options.json
@@ -113,6 +114,7 @@ def chaos(
     folder: Path | None,
     out: Path | None,
     *,
+    label: str,
     is_confirmed: bool,
     is_dry_run: bool,
     is_quiet: bool,
@@ -130,7 +132,7 @@ def chaos(
     from orchestration.experiments.chaos.plan import ChaosRequest
 
     if folder is not None:
-        if out or any(value not in {None, ()} for value in chosen.values()):
+        if out or label or any(value not in {None, ()} for value in chosen.values()):
             raise UsageError("--resume keeps the run's own settings: give only --kills.")
         return chaos_command.resume(
             folder,
@@ -147,6 +149,7 @@ def chaos(
     return chaos_command.chaos(
         plan,
         out or DEFAULT_OUT,
+        label=label,
         is_confirmed=is_confirmed,
         is_quiet=is_quiet,
         is_json=is_json,

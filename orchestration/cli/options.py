@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from orchestration.engines import registry
-from orchestration.errors import MEANINGS
+from orchestration.errors import MEANINGS, bad_value
 from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import LoadSettings
 from orchestration.spec import limits
@@ -86,7 +86,6 @@ class Parsed(click.ParamType[Any]):
 
 DELAY = Parsed("MS:MS", parse_links)
 URL = Parsed("URL", network.parse_url)
-LOAD_URL = Parsed("URL", network.parse_load_url)
 TARGET = Parsed("URL", parse_target)
 FOLLOWERS = Parsed("N", limits.FOLLOWERS.parse)
 followers = click.option("--followers", type=FOLLOWERS, help="Number of followers (5).")
@@ -228,4 +227,20 @@ def load(command: Callable[..., int]) -> Callable[..., int]:
 
 out = click.option(
     "--out", type=click.Path(file_okay=False, path_type=Path), help="Folder for all runs (reports)."
+)
+
+MAX_LABEL = 200
+
+
+def _parse_label(text: str, name: str) -> str:
+    if len(text) > MAX_LABEL or not text.isprintable():
+        raise bad_value(name, text, f"one line of at most {MAX_LABEL} characters")
+    return text
+
+
+label = click.option(
+    "--label",
+    type=Parsed("TEXT", _parse_label),
+    default="",
+    help="Your name or note for this run, which `quorumeter runs` shows.",
 )

@@ -42,6 +42,16 @@ def report(run_dir: Path, *, is_json: bool) -> int:
     return report_run(run_dir, Ending("complete"), output)
 
 
+@click.command("runs", cls=Command, example="quorumeter runs")
+@options.out
+@options.json
+def list_runs(out: Path | None, *, is_json: bool) -> int:
+    """List all runs, the newest first, and write that list as a page: index.html."""
+    from orchestration.experiments.index import print_runs
+
+    return print_runs(out or DEFAULT_OUT, is_json=is_json)
+
+
 @click.command(cls=Command, example="quorumeter compare main/reports/latest reports/latest")
 @click.argument("base", type=click.Path(path_type=Path))
 @click.argument("new", type=click.Path(path_type=Path))
@@ -63,7 +73,7 @@ def report(run_dir: Path, *, is_json: bool) -> int:
     "--out",
     type=click.Path(file_okay=False, path_type=Path),
     metavar="DIR",
-    help="Folder to write the comparison to, as JSON, Markdown and a chart.",
+    help="Folder to write the comparison to, as a page, JSON, Markdown and charts.",
 )
 @click.option(
     "--fail-on-regression",

@@ -121,6 +121,7 @@ BESIDE_RESUME = {"resume_dir", "is_strict", "is_quiet", "is_json", "has_locust_h
 )
 @options.deployment
 @options.out
+@options.label
 @options.seed
 @click.option("--strict", "is_strict", is_flag=True, help="Exit with 2 if any cell is not ok.")
 @options.dry_run
@@ -254,6 +255,7 @@ def parse_precision(text: str, name: str) -> float:
 @options.pin
 @options.deployment
 @options.out
+@options.label
 @options.seed
 @options.dry_run
 @options.locust_html

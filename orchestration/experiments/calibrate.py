@@ -26,6 +26,7 @@ from orchestration.experiments.compare.results import (
     trials_by_cell,
     values_of,
 )
+from orchestration.experiments.index import write_index
 from orchestration.experiments.session import print_plan, resolve
 from orchestration.experiments.sweep.command import sweep_all
 from orchestration.findings.threshold_results import foreseen
@@ -119,6 +120,7 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
         every = [read_run(folder) for folder in folders]
         runs = [run for run in every if run.manifest.status == "complete"]
         with guard.held():
+            write_index(calibration.out)
             floor = noise_floor_of(runs, calibration.seed) if len(runs) >= RUNS_NEEDED else None
             for line in without_floor(runs):
                 stderr.print(line, markup=False, soft_wrap=True)

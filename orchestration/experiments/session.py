@@ -22,6 +22,7 @@ import click
 from orchestration.engines.cluster import Cluster, ClusterGroup, ClusterOrder, make_cluster
 from orchestration.engines.registry import DEFAULT_FOLLOWERS, find, settings_of
 from orchestration.errors import ExitCode, UsageError
+from orchestration.experiments.index import write_index
 from orchestration.experiments.kind import kind_of
 from orchestration.experiments.measuring import Measurement, Session
 from orchestration.experiments.progress import make_progress
@@ -158,7 +159,7 @@ def begin(
     manifest = start_manifest(
         run, scenario, command=command, planned_trials=planned_trials, now=now
     )
-    manifest |= more
+    manifest |= {"label": request.label, **more}
     if order is not None:
         manifest["workers"] = {"address": order.address and list(order.address)}
     if request.attach_url is not None:
@@ -261,8 +262,10 @@ def report_run(
     report, page = kind.write(folder), folder / PAGE
     if output.prints_report:
         print_results(report.summary, report.document, page, output)
-    for refusal in publish(root, folder) if root else ():
-        print_note(refusal)
+    if root is not None:
+        for refusal in publish(root, folder):
+            print_note(refusal)
+        write_index(root)
     hint = ""
     if ending.status != "complete":
         hint = kind.to_finish.format(folder=quote(str(folder)), seed=report.summary.seed)
@@ -286,6 +289,7 @@ def report_page(
     """Write and print a page about several runs, with its results as the JSON file ``name``."""
     for file, content in ({name: to_json(found)} | pages(document)).items():
         replace_file(folder / file, content)
+    write_index(folder.parent)
     print_results(found, document, folder / PAGE, output)
 
 

@@ -28,8 +28,10 @@ from locust.runners import MasterRunner, Runner, WorkerRunner
 from locust.stats import StatsEntry, StatsError, bucket_response_time
 from werkzeug.datastructures import ImmutableMultiDict
 
+from orchestration.load import cluster_page
 from orchestration.load.client import NS_PER_MS, now_ns
 from orchestration.load.contract import renamed
+from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan, Share, sizes_text
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.loops import Run, load_records
@@ -154,8 +156,15 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
     runner.register_message(_FINISHED_MESSAGE, _on_finished)
     runner.register_message(_REFUSED_MESSAGE, _on_refused)
     if web_ui is not None and web_ui.app is not None:
+        if cluster_page.IS_WANTED:
+            app: Any = web_ui.app
+            app.wsgi_app = cluster_page.ClusterPage(
+                app.wsgi_app, web_ui.host, partial(_steer, environment)
+            )
+            web_ui.template_args["extended_tabs"] = [{"title": "Cluster", "key": "cluster"}]
         check = partial(_check_request, environment, web_ui)
         web_ui.app.before_request(check)
+        web_ui.app.context_processor(partial(_fill_form, environment, web_ui))
         _lay_out_form(web_ui.app)
         if len(environment.user_classes) > 1 and environment.shape_class is None:
             web_ui.userclass_picker_is_active = True
@@ -167,15 +176,24 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
             sys.exit(USAGE_EXIT_CODE)
 
 
+def _fill_form(environment: Environment, web_ui: WebUI) -> dict[str, Any]:
+    """Has the form show the values in force; Locust would show those of its command line."""
+    shown = web_ui.template_args.get("extra_options", {})
+    for name in FORM_FIELDS & shown.keys():
+        shown[name]["default_value"] = getattr(environment.parsed_options, name)
+    return {}
+
+
 def _lay_out_form(app: Flask) -> None:
     """Groups the options in Locust's web form, in the order of `add_options`."""
     app.jinja_env.policies["json.dumps_kwargs"] = {"sort_keys": False}
     style = Path(__file__).with_name("form.css").read_text(encoding="utf-8")
+    tab = Path(__file__).with_name("tab.html").read_text(encoding="utf-8") * cluster_page.IS_WANTED
 
     @app.after_request
     def add_style(response: Response) -> Response:
         if request.endpoint == "locust.index":
-            page = response.get_data(as_text=True)
+            page = response.get_data(as_text=True).replace("</body>", f"{tab}</body>", 1)
             response.set_data(page.replace("</head>", f"<style>{style}</style></head>", 1))
         return response
 
@@ -305,6 +323,9 @@ def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
         if not state.has_listeners:
             tell_locust(environment, ended)
         runner.send_message(_SECOND_MESSAGE, {"process": share.index, "row": list(row)})
+        if cluster_page.IS_WANTED:
+            _send_offered(environment)
+            cluster_page.send(cluster_page.second_of(row, ended, is_last=state.run is None))
         if state.run is None:
             return
         # If the web form is sent during a run, Locust changes its options but fires no event.
@@ -322,6 +343,37 @@ def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
         target=state.nodes[0],
         find_listener=find_listener,
     )
+
+
+def _steer(environment: Environment, steering: Steering) -> None:
+    """Changes the load for the cluster's page; what a run cannot take on begins a new one."""
+    state, url, rate_per_s = _state(environment), steering.leader_url, steering.rate_per_s
+    runner: Any = environment.runner
+    options: Any = environment.parsed_options
+    environment.host, state.origin, state.nodes = url, origin_of(url), (url,)
+    options.rate = rate_per_s or options.rate
+    # A k that is left from the form would undo later clicks.
+    options.write_quorum = "" if steering.write_quorum is None else str(steering.write_quorum)
+    is_wanted = state.run is not None if rate_per_s is None else rate_per_s > 0
+    if run := state.run:
+        run.lead(url)
+        run.change_rate(options.rate)
+        has_k = steering.write_quorum in {None, run.plan.write_quorum}
+        if not (is_wanted and has_k and (run.target, run.plan.rate_per_s) == (url, options.rate)):
+            runner.stop()
+    if is_wanted and state.run is None:
+        users = 1 if options.rate else options.num_users or 1
+        runner.start(users, spawn_rate=users)
+    _send_offered(environment)
+
+
+def _send_offered(environment: Environment) -> None:
+    run, runner = _state(environment).run, environment.runner
+    if run is None or runner is None:
+        cluster_page.send(Offered(0, 0, plan_from(vars(environment.parsed_options)).write_quorum))
+    else:
+        users = 0 if run.plan.is_open_loop else runner.user_count
+        cluster_page.send(Offered(run.plan.rate_per_s, users, run.plan.write_quorum))
 
 
 def _follow_leader(environment: Environment, run: Run) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from orchestration.load.contract import renamed
+from orchestration.load.contract.live import PAGE_PATH
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan
 
 if TYPE_CHECKING:
@@ -174,7 +175,8 @@ def why_foreign(
     origin = sent.get("origin")
     if origin is not None and urlsplit(origin).netloc.lower() != host.lower():
         return f"A page of {origin!r} may not use this web UI: open the UI itself."
-    is_link = method == "GET" and path == "/" and sent.get("sec-fetch-mode") == "navigate"
+    is_page = method == "GET" and path in {"/", PAGE_PATH}
+    is_link = is_page and sent.get("sec-fetch-mode") == "navigate"
     if sent.get("sec-fetch-site", "none") not in OWN_SITES and not is_link:
         return "A page of another site may not use this web UI: open the UI itself."
     return None

@@ -150,7 +150,8 @@ class Recorder:
         ok = response.total
         errors = sum(failed.total for part in ended.values() for failed in part.errors.values())
         # Without a success there is no latency; 0 would look like the best one.
-        p50_ns, p99_ns, max_ns = response.percentiles_ns((50, 99, 100)) if ok else [math.nan] * 3
+        found_ns = response.percentiles_ns((50, 95, 99, 100)) if ok else [math.nan] * 4
+        p50_ns, p95_ns, p99_ns, max_ns = found_ns
         row = TimelineRow(
             t_s=(at_ns - self._start_ns) / NS_PER_S,
             offered=ok + errors + dropped + in_flight - before,
@@ -160,6 +161,7 @@ class Recorder:
             dropped=dropped,
             in_flight=in_flight,
             response_p50_ms=p50_ns / NS_PER_MS,
+            response_p95_ms=p95_ns / NS_PER_MS,
             response_p99_ms=p99_ns / NS_PER_MS,
             response_max_ms=max_ns / NS_PER_MS,
         )

@@ -116,6 +116,34 @@ class Chart:
     is_supplement: bool = False
 
 
+Point: TypeAlias = tuple[float, float | None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Curves:
+    """A chart that the browser draws, with hover and switches; only a page has it.
+
+    Attributes:
+        views: The lines by name, for each position of the switch, such as "p99". A line has a gap
+            where a point has no value.
+        x_label: What the horizontal axis counts.
+        shades: Ranges of that axis that are shaded.
+    """
+
+    kind: ClassVar = "curves"
+    heading: str
+    caption: str
+    views: Mapping[str, Mapping[str, Sequence[Point]]]
+    x_label: str
+    unit: str = "ms"
+    shades: Sequence[tuple[float, float]] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        lines = (line for view in self.views.values() for line in view.values())
+        return all(value is None for line in lines for _, value in line)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prose:
     kind: ClassVar = "prose"
@@ -144,7 +172,7 @@ class Facts:
     facts: Sequence[tuple[str, str]]
 
 
-Block: TypeAlias = Table | Chart | Prose | Terms | Facts
+Block: TypeAlias = Table | Chart | Curves | Prose | Terms | Facts
 
 
 class Judgement(NamedTuple):

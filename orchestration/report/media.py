@@ -6,13 +6,14 @@ import re
 from typing import TYPE_CHECKING
 
 from markupsafe import Markup, escape
+from msgspec.json import encode
 from rich import box
 from rich.measure import Measurement
 from rich.table import Table as RichTable
 from rich.text import Text
 
 from orchestration.report import charts as report_charts
-from orchestration.report.document import Chart, Table, Terms
+from orchestration.report.document import Chart, Curves, Table, Terms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -212,6 +213,35 @@ def render_html(document: Document, drawings: Mapping[str, str]) -> str:
     Args:
         drawings: The SVG text of each chart by its name. It is trusted; all else is escaped.
     """
+    figures = {
+        # Safe: matplotlib has escaped all texts in it.
+        chart.name: Markup(inline(drawings[chart.name], chart.shows, prefix=f"chart{index}-"))  # noqa: S704
+        for index, chart in enumerate(document.charts)
+    }
+    blocks = [block for block in document.blocks if _has_content(block)]
+    title, rest = _split_title(document.sentence)
+    return render_template(
+        "page",
+        name=document.name,
+        document=document,
+        title=title,
+        rest=rest,
+        notes=[*document.warnings, *filter(None, [document.missing]), *document.notes],
+        blocks=blocks,
+        figures=figures,
+    )
+
+
+def _split_title(sentence: str) -> tuple[str, str]:
+    """Split off the first clause: "Take k=2: it is safe." is "Take k=2." and "It is safe."."""
+    title, *rest = re.split(r"[.:;] (?![^(]*\))", sentence, maxsplit=1)
+    if not rest:
+        return title, ""
+    return f"{title}.", re.sub(r"^[a-z]+(?= )", lambda word: word[0].capitalize(), rest[0])
+
+
+def render_template(template: str, **values: object) -> str:
+    """Return a page of ``templates``; it needs a ``name``. Values are escaped."""
     from jinja2 import Environment, PackageLoader, StrictUndefined  # noqa: PLC0415 - takes long
 
     environment = Environment(
@@ -222,17 +252,8 @@ def render_html(document: Document, drawings: Mapping[str, str]) -> str:
         lstrip_blocks=True,
     )
     environment.filters["with_code"] = _with_code
-    figures = {
-        # Safe: matplotlib has escaped all texts in it.
-        chart.name: Markup(inline(drawings[chart.name], chart.shows, prefix=f"chart{index}-"))  # noqa: S704
-        for index, chart in enumerate(document.charts)
-    }
-    blocks = [block for block in document.blocks if _has_content(block)]
-    # Notes stand below the first block that does not lead: a phone's first screen shows the answer.
-    noted = next((block for block in blocks if not getattr(block, "leads", False)), None)
-    return environment.get_template("page.html.j2").render(
-        document=document, blocks=blocks, figures=figures, noted_block=noted
-    )
+    environment.policies["json.dumps_function"] = lambda value, **_: encode(value).decode()
+    return environment.get_template(f"{template}.html.j2").render(values)
 
 
 def _with_code(text: str) -> Markup:
@@ -243,7 +264,7 @@ def _with_code(text: str) -> Markup:
 def _has_content(block: Block) -> bool:
     if isinstance(block, Table):
         return any(block.rows)
-    return not (isinstance(block, Chart) and block.is_empty)
+    return not (isinstance(block, Chart | Curves) and block.is_empty)
 
 
 def inline(svg: str, name: str, *, prefix: str) -> str:

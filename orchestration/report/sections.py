@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import shlex
 from typing import TYPE_CHECKING, Any
 
@@ -22,7 +23,7 @@ from orchestration.findings.wording import (
     merge_similar,
     with_interval,
 )
-from orchestration.report.document import Column, Facts, Judgement, Prose, Table, words
+from orchestration.report.document import Column, Curves, Facts, Judgement, Prose, Table, words
 from orchestration.spec.thresholds import OPERATIONS
 
 if TYPE_CHECKING:
@@ -31,8 +32,8 @@ if TYPE_CHECKING:
     from orchestration.analysis.stats import Estimate
     from orchestration.findings.cells import Cell, Difference
     from orchestration.findings.threshold_results import ThresholdResult
-    from orchestration.report.document import Tone
-    from orchestration.runs.records import CellKey, Run
+    from orchestration.report.document import Point, Tone
+    from orchestration.runs.records import CellKey, Run, TrialSecond
 
 
 # --------------------------------------------------------------------------------------------------
@@ -372,4 +373,56 @@ def threshold_columns(outcomes: Sequence[ThresholdResult]) -> list[Column]:
         words("threshold", [outcome.text for outcome in outcomes]),
         words("status", [outcome.status for outcome in outcomes], tones=TONES),
         words("measured", [finding(outcome) for outcome in outcomes]),
+    ]
+
+
+# --------------------------------------------------------------------------------------------------
+# Response times second by second.
+
+PERCENTILES = ("p50", "p95", "p99")
+# Of one line, so that the page of a run of hours stays small.
+MOST_POINTS = 600
+
+
+def over_time(run: Run) -> Curves:
+    """Return a line for each k: its trials one after the other, with a gap between them."""
+    trials: dict[str, dict[str, list[TrialSecond]]] = {}
+    for second in sorted(run.timeline, key=lambda second: (second.ack, second.k)):
+        name = ", ".join(filter(None, [f"k={second.k}", second.ack]))
+        trials.setdefault(name, {}).setdefault(second.trial, []).append(second)
+    # All trials get the same room, so that those of one block lie over each other.
+    room_s = math.ceil(max((second.t_s for second in run.timeline), default=0))
+    warmup_s = max((row.warmup_s for row in run.rows), default=0)
+
+    def line(of_k: Mapping[str, Sequence[TrialSecond]], percentile: str) -> list[Point]:
+        points: list[Point] = []
+        for index, seconds in enumerate(of_k.values()):
+            points.append((index * room_s, None))
+            # The last row has only the requests that were open at the end: the slow ones.
+            for second in seconds[:-1] or seconds:
+                found = getattr(second, f"response_{percentile}_ms")
+                is_known = second.ok and not math.isnan(found)
+                points.append((round(index * room_s + second.t_s, 1), found if is_known else None))
+        return _thinned(points)
+
+    starts = [index * room_s for index in range(max(map(len, trials.values()), default=0))]
+    return Curves(
+        heading="Second by second",
+        caption="The response time in each second, from `timeline.csv`: a stall is a peak here. "
+        "The trials of a k follow each other, also those that are not valid. Shaded: warm-up.",
+        views={
+            percentile: {name: line(of_k, percentile) for name, of_k in trials.items()}
+            for percentile in PERCENTILES
+        },
+        x_label="seconds",
+        shades=[(start, start + warmup_s) for start in starts],
+    )
+
+
+def _thinned(points: Sequence[Point]) -> list[Point]:
+    """Keep the worst of neighbouring points: a gap, else the highest."""
+    step = math.ceil(len(points) / MOST_POINTS)
+    return [
+        max(points[first : first + step], key=lambda one: math.inf if one[1] is None else one[1])
+        for first in range(0, len(points), step)
     ]

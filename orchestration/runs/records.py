@@ -3,6 +3,8 @@
 Unknown fields are ignored, so that an older version can make the report of a newer one's run.
 """
 
+import csv
+import math
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -204,6 +206,19 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         msgspec.convert(self.scenario, Settings)
 
 
+class TrialSecond(msgspec.Struct, frozen=True):
+    """A line of ``timeline.csv``; earlier versions wrote no p95."""
+
+    trial: str
+    k: int
+    t_s: float
+    ok: int
+    response_p50_ms: float
+    response_p99_ms: float
+    response_p95_ms: float = math.nan
+    ack: str = ""
+
+
 class Run(msgspec.Struct, frozen=True):
     manifest: Manifest
     rows: list[TrialRow]
@@ -211,6 +226,7 @@ class Run(msgspec.Struct, frozen=True):
     """Whether the last line of ``trials.jsonl`` was cut off when written, and is left out."""
     set_aside: list[TrialRow] = []
     """Burn-ins, and attempts that were repeated: nothing is computed from them."""
+    timeline: list[TrialSecond] = []
 
 
 def response_histogram(part: OperationRow) -> HdrHistogram:
@@ -249,7 +265,16 @@ def read_run(run_dir: Path) -> Run:
     set_aside, _ = _read_rows(run_dir / SET_ASIDE_FILE)
     settings = tuple(msgspec.convert(manifest.scenario, Settings).settings)
     rows = [replace(row, engine_settings=settings) for row in rows]
-    return Run(manifest, rows, lost_line, set_aside)
+    return Run(manifest, rows, lost_line, set_aside, _read_timeline(run_dir / "timeline.csv"))
+
+
+def _read_timeline(path: Path) -> list[TrialSecond]:
+    """No figure comes from this file: if it is missing or damaged, a report only lacks a chart."""
+    try:
+        with path.open(encoding="utf-8-sig", newline="") as file:
+            return [msgspec.convert(row, TrialSecond, strict=False) for row in csv.DictReader(file)]
+    except (OSError, ValueError, csv.Error):
+        return []
 
 
 def read_manifest(run_dir: Path) -> dict[str, Any]:

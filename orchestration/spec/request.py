@@ -179,6 +179,7 @@ class SweepRequest:
     is_quick: bool = False
     thresholds: tuple[str, ...] = ()
     out: Path | None = None
+    label: str = ""
     seed: int | None = None
 
     @classmethod

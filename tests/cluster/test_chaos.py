@@ -13,8 +13,11 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
+from orchestration.engines import faults
+from orchestration.engines.cluster import ClusterOrder, make_cluster
 from orchestration.engines.registry import find
 from orchestration.engines.servers.programs import availability
+from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.tool import Tool, run_folder
 
@@ -51,7 +54,7 @@ def summary_of(out):
 
 def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_path):
     """At k=1; the history says so too, and can be judged again by itself."""
-    done = tool.run("chaos", "--k", "1", *SHORT, "--out", tmp_path)
+    done = tool.run("chaos", "--k", "1", *SHORT, "--label", "my note", "--out", tmp_path)
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
     assert told == summary_of(tmp_path)
@@ -67,6 +70,10 @@ def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_
     assert "0 of" in again.stdout
     more = tool.run("chaos", "--resume", run_folder(tmp_path), "--kills", "1", "--quiet", "--json")
     assert json.loads(more.stdout)["goods"][0]["faults"] == 3, more.stderr
+    assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
+    assert (
+        "The leader crashes: response times" in (run_folder(tmp_path) / "report.html").read_text()
+    )
     tool.assert_nothing_left()
 
 
@@ -142,6 +149,22 @@ def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
     rounds = (run_folder(tmp_path) / "rounds.jsonl").read_text().splitlines()
     # Another node leads only after the longest link delay.
     assert all(one["led_ns"] - one["began_ns"] > 500e6 for one in map(json.loads, rounds))
+
+
+def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch):
+    """Not even at k=0, however late its process is killed."""
+    cluster = make_cluster("kv", ClusterOrder(place="local", log_dir=tmp_path))
+    states = []
+    try:
+        cluster.start()
+        kill = processes.kill
+        monkeypatch.setattr(
+            processes, "kill", lambda found: (states.append(found[0].status()), kill(found))
+        )
+        faults.begin("zone", cluster, cluster.nodes[0])
+    finally:
+        cluster.stop()
+    assert states == [psutil.STATUS_STOPPED]
 
 
 def test_data_of_nodes_that_lost_what_they_had_promised_are_kept(tool, tmp_path):

@@ -39,8 +39,9 @@ def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
     """A write waits as long as its links delay it, at each k; the load was sent once."""
     done = tool.run("sweep", "--quick", "--delay", "a=20:60,b=20:60,c=20:60", "--rate", "200",
                     "--warmup", "200ms", "--duration", "1s", "--seed", "5",
-                    "--out", tmp_path)  # fmt: skip
+                    "--label", "my note", "--out", tmp_path)  # fmt: skip
     assert_told(done.returncode, tmp_path)
+    assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
     assert "not run one by one" in " ".join(done.stdout.split())
     assert len([*run_folder(tmp_path).glob("trials/block*")]) == 1
     mean_ms = {row["k"]: row["response_ms"]["mean"] for row in rows_of(tmp_path)}

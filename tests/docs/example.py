@@ -40,9 +40,9 @@ RUNS = {
     "saturate": ("saturate", *ALL, "--k=0-2", "--slo=p99 < 20ms"),
     "chaos": ("chaos", *ALL, "--k=0-2", "--kills=60", "--faults=crash,isolate,zone"),
 }
-KEPT = {".html", ".json", ".jsonl", ".md", ".png"}
+KEPT = {".csv", ".html", ".json", ".jsonl", ".md", ".png"}
 # No report is drawn from these.
-LEFT_OUT = {"cells.jsonl", "set_aside.jsonl", "perf_summary.json"}
+LEFT_OUT = {"cells.jsonl", "set_aside.jsonl", "perf_summary.json", "index.html"}
 BEGIN, END = "<!-- written by nox -s example -->", "<!-- to here -->"
 
 

@@ -270,11 +270,15 @@ class NodeClient:
         self._call("POST", leader_url, "/admin/quorum", json={"write_quorum": k})
 
     @_of_a_node
-    def waits(self, leader_url: str) -> Counter[tuple[int, float]]:
-        """How many writes have waited, or would have, for k followers and so many ms."""
-        waits = self._call("GET", leader_url, "/admin/waits")["waits"]
-        return Counter(
-            {(int(k), ms): int(count) for k, pairs in waits.items() for ms, count in pairs}
+    def acknowledgments(
+        self, leader_url: str
+    ) -> tuple[Counter[tuple[int, float]], Counter[tuple[str, int]]]:
+        """Numbers of writes: by k and the ms until k followers had them; by follower and rank."""
+        body = self._call("GET", leader_url, "/admin/waits")
+        waits, ranks = body["waits"].items(), body["ranks"].items()
+        return (
+            Counter({(int(k), ms): int(count) for k, pairs in waits for ms, count in pairs}),
+            Counter({(url, k): int(count) for url, row in ranks for k, count in enumerate(row, 1)}),
         )
 
     @_of_a_node

@@ -61,7 +61,7 @@ class KvCluster(Cluster):
 
     def waits(self) -> Counter[tuple[int, float]]:
         try:
-            return self._control.waits(self.leader_url)
+            return self._control.acknowledgments(self.leader_url)[0]
         except ClusterError as problem:
             raise ClusterError(
                 f"{problem} Nodes of older versions need a sweep without --quick."

@@ -145,22 +145,25 @@ def _local_note(cluster: LocalCluster) -> KeptCluster:
     )
 
 
-def share(cluster: LocalCluster, say: Callable[[str], None]) -> None:
-    """Note a cluster of this process for other commands, unless another ``web`` has noted one."""
-    state = of_web()
+def share(cluster: LocalCluster, say: Callable[[str], None], private: StateFile) -> StateFile:
+    """Note a cluster of this process for other commands; in `private` if another ``web`` has."""
+    state, note = of_web(), replace(_local_note(cluster), owner=processes.mark(os.getpid()))
     try:
         with NodeClient.from_environment() as control:
             end_kept(control, state)  # what a killed process has left
         if state.read() is None:
-            state.write(replace(_local_note(cluster), owner=processes.mark(os.getpid())))
+            state.write(note)
+            return state
     except (ClusterError, OSError) as problem:
         say(f"Other commands will not find this cluster: {problem}")
+    private.write(note)
+    return private
 
 
-def end_shared() -> None:
+def end_shared(state: StateFile) -> None:
     """End the cluster that `share` noted, even nodes that other commands have started again."""
     with suppress(ClusterError, OSError), NodeClient.from_environment() as control:
-        end_kept(control, of_web())
+        end_kept(control, state)
 
 
 def find_kept() -> str | None:
@@ -417,14 +420,14 @@ DONE: Mapping[str, str] = {
 }
 
 
-def act(action: str, name: str) -> str:
+def act(action: str, name: str, state: StateFile | None = None) -> str:
     """Carry out an action of `DONE` on a node; return the sentence to print.
 
     Raises:
         UsageError: There is no such node.
         ClusterError: The action is not possible now.
     """
-    state = noted()
+    state = state or noted()
     with state.locked():
         kept = state.read()
         if kept is None:

@@ -9,6 +9,7 @@ import threading
 import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
@@ -41,8 +42,6 @@ from orchestration.trials.locust import SECRET_VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
-
-    from numpy.typing import NDArray
 
     from orchestration.engines.faults import Fault
     from orchestration.experiments.chaos.plan import ChaosPlan, Strike
@@ -372,42 +371,64 @@ class Writes:
         self.start_ns = np.array([one.start_ns for one in writes], np.int64)
         self.end_ns = np.array([one.end_ns or 0 for one in writes], np.int64)
         is_ok = np.array([one.is_ok for one in writes], np.bool_)
-        self.acked_ns = np.sort(self.end_ns[is_ok])
+        order = np.argsort(self.end_ns[is_ok])
+        self.acked_ns = self.end_ns[is_ok][order]
+        self._took_ms = (self.acked_ns - self.start_ns[is_ok][order]) / NS_PER_MS
 
-    def measure(self, one: Round) -> Round:
-        """Fill in the round's outage, and its writes in flight and just before the fault."""
+    def measure(self, one: Round, whole_since_ns: int = 0) -> Round:
+        """Fill in the round's outage, and its writes in flight and just before the fault.
+
+        Their rate counts from the end of the fault before, which is often less than a second ago.
+        """
         began_ns = one.began_ns
         until_ns = began_ns if one.fault in {"crash", "wipe"} else one.led_ns
         since_ns = began_ns if one.k else began_ns - REPLICATION_NS
         acked = self.acked_ns
         first, last = np.searchsorted(acked, (began_ns, one.whole_ns))
         gaps_ns = np.diff(acked[max(first - 1, 0) : last + 1])
+        calm = acked[np.searchsorted(acked, whole_since_ns) : first]
         return replace(
             one,
+            writes_per_s=round((calm.size - 1) * NS_PER_S / int(began_ns - calm[0]), 1)
+            if calm.size
+            else None,
             in_flight=int(((self.start_ns < until_ns) & (self.end_ns > since_ns)).sum()),
             recent=int(first - np.searchsorted(acked, began_ns - NS_PER_S)),
             outage_ms=float(gaps_ns.max(initial=0) / NS_PER_MS),
         )
 
     def timeline(self, rounds: Sequence[Round], fault: str) -> list[float | None]:
-        """Mean acknowledged writes/s around one kind of fault, a figure for each `STEP_S`.
+        """Mean acknowledged writes/s around one kind of fault, a figure for each `STEP_S`."""
+        return [
+            round(sum(map(len, step)) / len(step) / STEP_S, 1) if step else None
+            for step in self._steps(rounds, fault)
+        ]
 
-        A fault counts until the next one: if all are followed within 4 s, later figures are None.
+    def response_ms(self, rounds: Sequence[Round], fault: str) -> dict[str, list[float | None]]:
+        """Percentiles of the response times of the writes in `timeline`."""
+        steps = [[ms for times in step for ms in times] for step in self._steps(rounds, fault)]
+        return {
+            f"p{percent}": [
+                round(float(np.percentile(step, percent)), 2) if step else None for step in steps
+            ]
+            for percent in (50, 95, 99)
+        }
+
+    def _steps(self, rounds: Sequence[Round], fault: str) -> list[list[list[float]]]:
+        """For each step and each fault of a kind, the times of the writes acknowledged then.
+
+        A fault counts until the next one: if all are followed within 4 s, later steps are empty.
         """
         edges = np.round(np.arange(*SHOWN_S, STEP_S) * NS_PER_S).astype(np.int64)
-        writes: NDArray[np.float64] = np.zeros(edges.size - 1)
-        samples: NDArray[np.int64] = np.zeros(edges.size - 1, np.int64)
         last_ns = int(self.acked_ns[-1]) if self.acked_ns.size else 0
         ends_ns = [one.began_ns for one in rounds[1:]] + [last_ns]
-        for one, end_ns in zip(rounds, ends_ns, strict=True):
-            if one.fault == fault:
-                is_before_next = one.began_ns + edges[1:] <= end_ns
-                acked = np.diff(np.searchsorted(self.acked_ns, edges + one.began_ns))
-                writes += acked * is_before_next
-                samples += is_before_next
         return [
-            round(float(count) / int(number) / STEP_S, 1) if number else None
-            for count, number in zip(writes, samples, strict=True)
+            [
+                self._took_ms[slice(*self.acked_ns.searchsorted(one.began_ns + step))].tolist()
+                for one, end_ns in zip(rounds, ends_ns, strict=True)
+                if one.fault == fault and one.began_ns + step[1] <= end_ns
+            ]
+            for step in map(np.array, pairwise(edges))
         ]
 
 
@@ -426,7 +447,7 @@ def judge_part(
     is_linearizable = promises_linearizability(stage.plan, stage.k)
     found = judge([*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION)
     writes = Writes(operations)
-    rounds = [writes.measure(one) for one in rounds]
+    rounds = [*map(writes.measure, rounds, [0, *(one.whole_ns for one in rounds)])]
     name = f"{HISTORIES}/{stage.name}.jsonl.gz"
     write_history(stage.run.path / name, [*operations, *final])
     for path in histories:
@@ -439,6 +460,7 @@ def judge_part(
     if state is None:
         # Killed clients left out some writes: a read of one would look like an error of the store.
         verdict, reason, witness = Verdict.UNKNOWN, "the history is not whole", None
+    kinds = dict.fromkeys(one.fault for one in rounds)
     part = Part(
         part=stage.part,
         k=stage.k,
@@ -456,10 +478,8 @@ def judge_part(
         contradiction=_contradiction([*operations, *final], found) if state is not None else None,
         replicas=state.replicas if state is not None else "error",
         unknown=sum(one.is_write and one.outcome is Outcome.UNKNOWN for one in operations),
-        timeline={
-            fault: writes.timeline(rounds, fault)
-            for fault in dict.fromkeys(one.fault for one in rounds)
-        },
+        timeline={fault: writes.timeline(rounds, fault) for fault in kinds},
+        response_ms={fault: writes.response_ms(rounds, fault) for fault in kinds},
     )
     return rounds, part
 

@@ -29,6 +29,7 @@ from orchestration.experiments.chaos.results import (
     read,
     violations,
 )
+from orchestration.experiments.index import write_index
 from orchestration.experiments.measuring import Ending
 from orchestration.experiments.progress import Progress, make_progress
 from orchestration.experiments.session import OutputOptions, confirm, report_run
@@ -131,15 +132,23 @@ def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
     return 0
 
 
-def chaos(plan: ChaosPlan, out: Path, *, is_confirmed: bool, is_quiet: bool, is_json: bool) -> int:
+def chaos(
+    plan: ChaosPlan,
+    out: Path,
+    *,
+    label: str = "",
+    is_confirmed: bool,
+    is_quiet: bool,
+    is_json: bool,
+) -> int:
     """Carry out a plan, write its report in any case, and return the exit code."""
     if why_not := availability(find(plan.engine)).why_not:
         raise ClusterError(why_not)
     _confirm(plan, is_confirmed=is_confirmed)
     run = create_run_folder(out.resolve(), CHAOS, datetime.now(UTC))
-    return _carry_out(
-        run, make_manifest(run, plan), OutputOptions(is_quiet=is_quiet, is_json=is_json)
-    )
+    manifest = make_manifest(run, plan)
+    manifest.label = label
+    return _carry_out(run, manifest, OutputOptions(is_quiet=is_quiet, is_json=is_json))
 
 
 def make_manifest(run: RunFolder, plan: ChaosPlan) -> ChaosManifest:
@@ -190,6 +199,7 @@ def _carry_out(run: RunFolder, manifest: ChaosManifest, output: OutputOptions) -
             else:
                 logs = f"Logs are in {run.node_logs}."
                 tell(f"{ending.message} No fault had completed. {logs}".strip())
+                write_index(run.root)
                 code = code or ExitCode.OK
             if manifest.plan.attached is not None:
                 _print_leader(manifest.plan.attached)

@@ -22,6 +22,7 @@ from orchestration.report.charts import GREY, PALE, VERMILLION
 from orchestration.report.document import (
     Chart,
     Column,
+    Curves,
     Document,
     Judgement,
     Prose,
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
         Part,
         QuorumOutcome,
     )
-    from orchestration.report.document import Tone
+    from orchestration.report.document import Point, Tone
     from orchestration.report.junit import Case, Fault
 
 
@@ -111,6 +112,10 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
                 caption=WAITS if engine.is_own and {"isolate", "pause"} & {*plan.faults} else "",
                 is_empty=not any(part.timeline for part in run.parts),
                 is_supplement=True,
+            ),
+            *(
+                _response_times(run, fault)
+                for fault in dict.fromkeys(one.fault for one in run.rounds)
             ),
             *_contradictions(run, summary),
             Prose(
@@ -308,8 +313,8 @@ def draw_faults(run: ChaosRun, summary: ChaosSummary, footnote: str) -> Figure:
 
 def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
     axes.set_title(TITLES[fault], size=12, loc="left")
-    led_s = [(one.led_ns - one.began_ns) / 1e9 for one in run.rounds if one.fault == fault]
-    axes.axvspan(0, statistics.median(led_s), color=PALE, alpha=0.6, lw=0)
+    led_s = _led_s(run, fault)
+    axes.axvspan(0, led_s, color=PALE, alpha=0.6, lw=0)
     most = max(run.manifest.plan.quorums)
     ends = []
     for k in run.manifest.plan.quorums:
@@ -318,14 +323,10 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
         ]
         if not lines:
             continue
-        points = [
-            (SHOWN_S[0] + STEP_S * (index + 0.5), statistics.fmean(known))
-            for index, each in enumerate(zip(*lines, strict=True))
-            if (known := [one for one in each if one is not None])
-        ]
+        points = [(at_s, rate) for at_s, rate in _mean_line(lines) if rate is not None]
         colour = report_charts.quorum_colour(k, most)
         axes.plot(*zip(*points, strict=True), color=colour, lw=1.6)
-        lost = [point for point in points if 0 <= point[0] <= statistics.median(led_s)]
+        lost = [point for point in points if 0 <= point[0] <= led_s]
         if lost and k == 0 and fault in results.LEADS_ON:
             _draw_lost(axes, *zip(*lost, strict=True))
         ends.append((*points[-1], f"k={k}", colour))
@@ -333,6 +334,39 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
     axes.set_ylim(bottom=0)
     axes.set_ylabel("writes/s", color=GREY)
     report_charts.label_line_ends(axes, ends, size=11)
+
+
+def _led_s(run: ChaosRun, fault: str) -> float:
+    """Return the median time from a fault until another node led."""
+    rounds = [one for one in run.rounds if one.fault == fault]
+    return statistics.median((one.led_ns - one.began_ns) / 1e9 for one in rounds)
+
+
+def _mean_line(lines: Sequence[Sequence[float | None]]) -> list[Point]:
+    """Return the mean over clusters for each step around a fault."""
+    steps = ([one for one in step if one is not None] for step in zip(*lines, strict=True))
+    return [
+        (round(SHOWN_S[0] + STEP_S * (index + 0.5), 2), statistics.fmean(known) if known else None)
+        for index, known in enumerate(steps)
+    ]
+
+
+def _response_times(run: ChaosRun, fault: str) -> Curves:
+    parts = [part for part in run.parts if fault in part.response_ms]
+    return Curves(
+        heading=f"{TITLES[fault]}: response times",
+        caption="Of acknowledged writes, also those that were lost later. A gap: none was "
+        "acknowledged. Shaded: until another node led.",
+        views={
+            name: {
+                f"k={k}": _mean_line([one.response_ms[fault][name] for one in parts if one.k == k])
+                for k in run.manifest.plan.quorums
+            }
+            for name in sections.PERCENTILES
+        },
+        x_label="seconds from the fault",
+        shades=[(0, _led_s(run, fault))],
+    )
 
 
 def _draw_lost(axes: Axes, seconds: Sequence[float], writes: Sequence[float]) -> None:

@@ -59,6 +59,7 @@ class Round(msgspec.Struct, kw_only=True):
     outage_ms: float = 0.0
     aim_ms: float | None = None
     is_refused: bool = False
+    writes_per_s: float | None = None
 
     @property
     def counts(self) -> bool:
@@ -103,6 +104,7 @@ class Part(msgspec.Struct, kw_only=True):
     timeline: dict[str, list[float | None]]
     contradiction: Contradiction | None = None
     data: str = ""
+    response_ms: dict[str, dict[str, list[float | None]]] = {}
 
 
 class ChaosManifest(msgspec.Struct, kw_only=True):
@@ -120,6 +122,7 @@ class ChaosManifest(msgspec.Struct, kw_only=True):
     status: RunStatus = "running"
     message: str = ""
     forecast_ms: dict[int, float] = {}
+    label: str = ""
 
 
 class ChaosRun(msgspec.Struct, kw_only=True):
@@ -291,7 +294,7 @@ def _outcome_at(
     if not why and (doubts := _doubts(rounds, counted, parts)):
         why, verdict = doubts, "unknown"
     stale = [part.stale for part in parts if part.stale is not None]
-    writes_per_s = statistics.median(one.recent for one in rounds) if rounds else 0.0
+    writes_per_s = statistics.median([one.writes_per_s or one.recent for one in rounds] or [0.0])
     return QuorumOutcome(
         k=k,
         verdict=verdict,

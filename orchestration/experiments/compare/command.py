@@ -23,13 +23,12 @@ from orchestration.experiments.compare.results import compare as compare_runs
 from orchestration.experiments.kind import kind_of
 from orchestration.findings.wording import count
 from orchestration.load.contract import renamed
-from orchestration.report import media
-from orchestration.report.media import charts, print_document
+from orchestration.report.media import pages, print_document
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
 from orchestration.spec.request import DEFAULT_OUT
 from orchestration.system.files import replace_file
-from orchestration.system.terminal import make_console, print_json, tell
+from orchestration.system.terminal import make_console, print_json, print_note, tell
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -50,7 +49,8 @@ def compare(
     comparison = compare_runs(base, new, calibration, margin_percent=margin_percent, notes=notes)
     if out is not None:
         write_comparison(comparison, base, new, out)
-        make_console(stderr=True).print(f"Comparison: {out / f'{NAME}.md'}", soft_wrap=True)
+        print_note(f"Comparison: {out / NAME}.md")
+        print_note(f"Page: {out / NAME}.html")
     if is_json:
         print_json(_to_json(comparison).decode())
     else:
@@ -133,7 +133,7 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# Writes a comparison: ``comparison.json``, ``.md``, and the charts as PNG and SVG.
+# Writes a comparison: ``comparison.json``, ``.html``, ``.md``, and the charts as PNG and SVG.
 
 
 def _to_json(comparison: Comparison) -> bytes:
@@ -141,11 +141,8 @@ def _to_json(comparison: Comparison) -> bytes:
 
 
 def write_comparison(comparison: Comparison, base: Run, new: Run, folder: Path) -> None:
-    page = document(comparison, base, new)
-    files = {
-        f"{NAME}.json": _to_json(comparison),
-        f"{NAME}.md": media.render_markdown(page, has_charts=True).encode(),
-        **charts(page),
-    }
+    files = pages(document(comparison, base, new)) | {f"{NAME}.json": _to_json(comparison)}
+    # The folder may be that of a run, whose own pages have to stay.
+    del files["summary.md"]
     for name, content in files.items():
-        replace_file(folder / name, content)
+        replace_file(folder / name.replace("report", NAME), content)

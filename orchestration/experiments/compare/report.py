@@ -22,7 +22,8 @@ from orchestration.findings.validity import RATE
 from orchestration.findings.wording import ABSENT, decimals_for, fixed, labels, listed
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
-from orchestration.report.document import Chart, Column, Document, Table
+from orchestration.report.document import Chart, Column, Curves, Document, Table
+from orchestration.report.sections import PERCENTILES
 from orchestration.runs.records import response_histogram
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
         Comparison,
         FigureChange,
     )
-    from orchestration.report.document import Tone
+    from orchestration.report.document import Point, Tone
     from orchestration.runs.records import Run, TrialRow
 
 
@@ -59,6 +60,7 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
                 brief="what changed, with intervals and noise floors",
                 draw=lambda: draw_changes(comparison, new),
             ),
+            _curves(comparison),
             Table(
                 columns=columns(comparison),
                 caption=lambda _: caption(comparison),
@@ -75,6 +77,22 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
             ),
         ],
         footnote=wording.footnote(new),
+    )
+
+
+def _curves(comparison: Comparison) -> Curves:
+    views: dict[str, dict[str, list[Point]]] = {name: {} for name in ("mean", *PERCENTILES)}
+    for cell, label in zip(comparison.cells, labels(comparison.cells), strict=True):
+        rest = label.removeprefix(f"k={cell.k}")
+        for name in views.keys() & cell.figures.keys():
+            figure = cell.figures[name]
+            views[name].setdefault(f"BASE{rest}", []).append((cell.k, figure.base))
+            views[name].setdefault(f"NEW{rest}", []).append((cell.k, figure.new))
+    return Curves(
+        heading="Both runs",
+        caption="The response time at each k. The table says which changes are beyond the noise.",
+        views=views,
+        x_label="k",
     )
 
 

@@ -62,6 +62,7 @@ def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
             caption=lambda shown: caption(summary, shown),
             look="main",
         ),
+        sections.over_time(search.run),
         sections.acknowledgment(search.run),
         method(summary),
         limits(search.run),

@@ -122,6 +122,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
             ),
             is_empty=not cells,
         ),
+        sections.over_time(run),
         sections.acknowledgment(
             run,
             "So an acknowledged write is on the leader and on k followers. This also decides which "

@@ -218,13 +218,14 @@ class TimelineRow(NamedTuple):
     response_p99_ms: float
     response_max_ms: float
     change: str = ""  # what has changed since the previous row, such as "rate 200/s"
+    response_p95_ms: float = math.nan  # last, since programs may count the columns before it
 
 
 def merged_row(rows: Sequence[TimelineRow]) -> TimelineRow:
     """Merges the rows of all processes for one second, for a live display.
 
-    Percentiles are estimates: p50 is the mean weighted by successes, p99 the highest of a process.
-    Exact ones come from the merged histograms at the end.
+    Percentiles are estimates: p50 is the mean weighted by successes, others the highest of a
+    process. Exact ones come from the merged histograms at the end.
     """
     ok = sum(row.ok for row in rows)
     answered = [row for row in rows if row.ok]
@@ -242,6 +243,7 @@ def merged_row(rows: Sequence[TimelineRow]) -> TimelineRow:
         response_p99_ms=max((row.response_p99_ms for row in answered), default=math.nan),
         response_max_ms=max((row.response_max_ms for row in answered), default=math.nan),
         change="; ".join(dict.fromkeys(row.change for row in rows if row.change)),
+        response_p95_ms=max((row.response_p95_ms for row in answered), default=math.nan),
     )
 
 
@@ -286,16 +288,13 @@ class TimelineTail:
         complete = data[: data.rfind(b"\n") + 1]
         self._offset_bytes += len(complete)
         lines = complete.decode("utf-8").splitlines()
-        header = ",".join(TimelineRow._fields)
-        return [_parse_row(line) for line in lines if line != header]
+        return [_parse_row(line) for line in lines if not line.startswith(TimelineRow._fields[0])]
 
 
 def _parse_row(line: str) -> TimelineRow:
-    t_s, *counts_and_ms = line.split(",")
-    counts, latencies_ms, change = counts_and_ms[:6], counts_and_ms[6:9], counts_and_ms[9:]
-    cells: Any = (*map(int, counts), *map(float, latencies_ms))
-    row = TimelineRow(float(t_s), *cells)
-    return row._replace(change="".join(change))
+    """Rows of earlier versions lack the last columns."""
+    kinds: Any = (float, *[int] * 6, *[float] * 3, str, float)
+    return TimelineRow(*(kind(cell) for kind, cell in zip(kinds, line.split(","), strict=False)))
 
 
 # With 3 significant digits, HdrHistogram has 2048 sub-buckets (11 bits).
@@ -312,8 +311,8 @@ class LatencyCounts:
 
     __slots__ = ("_counts",)
 
-    def __init__(self) -> None:
-        self._counts: dict[int, int] = {}
+    def __init__(self, counts: dict[int, int] | None = None) -> None:
+        self._counts = counts or {}
 
     def add(self, value_ns: int) -> None:
         shift = value_ns.bit_length() - _SUB_BUCKET_BITS

@@ -184,6 +184,10 @@ async def test_wait_for_each_rank_is_that_of_the_followers_in_their_order(make_n
         samples = await scrape(client)
         waits = (await client.get("/admin/waits")).json()["waits"]
         assert waits["0"] == [[0.0, 20]]
+        assert (await client.get("/admin/waits")).json()["ranks"] == {
+            url: [sum(sorted(times)[rank] == times[index] for times in writes) for rank in range(3)]
+            for index, url in enumerate(network.followers)
+        }
         for rank in (1, 2, 3):
             exact = sorted(sorted(times)[rank - 1] for times in writes)
             read = [ms for ms, count in waits[str(rank)] for _ in range(int(count))]

@@ -363,6 +363,22 @@ def test_outage_is_the_longest_time_without_an_acknowledged_write():
     assert (found.in_flight, found.recent) == (1, 2)
 
 
+@pytest.mark.parametrize("whole_since_ms", [0, 600])
+def test_rate_before_a_fault_is_that_of_the_time_with_load(whole_since_ms):
+    """Forecasts and yearly losses are scaled by it."""
+    ends_ms = [*[100] * bool(whole_since_ms), *range(700, 1_000, 2)]
+    writes = Writes([write(end_ms - 5, end_ms) for end_ms in ends_ms])
+    found = writes.measure(lost_leader(1), whole_since_ms * MS)
+    assert found.writes_per_s == pytest.approx(500, rel=0.01)
+
+
+def test_writes_around_a_fault_count_where_they_were_acknowledged():
+    writes = Writes([write(0, 1_250), write(910, 920), write(920, 950), write(1_390, 1_400)])
+    rounds = [lost_leader(1)]
+    assert writes.timeline(rounds, "crash")[9:15] == [20, 0, 0, 10, 0, None]
+    assert writes.response_ms(rounds, "crash")["p50"][9:13] == [20, None, None, 1_250]
+
+
 def test_plan_of_a_run_survives_its_manifest():
     """`--resume` goes on with it."""
     import msgspec  # noqa: PLC0415 - for this test alone

@@ -287,6 +287,8 @@ def _compared(
     comparison = compare(old, later, floor)
     folder.mkdir()
     write_comparison(comparison, old, later, folder)
+    if folder.parent.name in {"quicker", "same"}:  # their Markdown has the same long table
+        (folder / "comparison.html").unlink()
     return {**_written(folder), **_printed(document_of_comparison(comparison, old, later))}
 
 
@@ -343,7 +345,9 @@ def _written(folder: Path) -> dict[str, str]:
 def _plain(name: str, text: str) -> str:
     """Returns a file without what is no work of the report: metadata, styles, shapes of letters."""
     if name.endswith(".html"):
-        text = re.sub(r"<style>.*?</style>", "", text, flags=re.DOTALL)
+        text = re.sub(
+            r'<style>.*?</style>|<script type="module">.*?</script>', "", text, flags=re.DOTALL
+        )
         text = re.sub(r"<svg.*?</svg>", _labels, text, flags=re.DOTALL)
     if name.endswith(".svg"):
         text = re.sub(r"<metadata>.*?</metadata>", "", text, flags=re.DOTALL)

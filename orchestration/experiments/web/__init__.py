@@ -1,0 +1,1 @@
+"""``quorumeter web``: a cluster under load, and a page to play with it."""

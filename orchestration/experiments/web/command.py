@@ -1,0 +1,349 @@
+"""Runs ``quorumeter web``: a cluster, Locust's web UI and the cluster's page, until Ctrl-C."""
+
+import errno
+import io
+import re
+import secrets
+import socket
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from queue import Empty, Full, Queue
+from typing import Any
+
+import httpx
+import msgspec
+
+from orchestration.engines.cluster import Cluster, ClusterOrder, make_cluster, wait_until
+from orchestration.engines.kv import kept
+from orchestration.engines.kv.client import NodeClient
+from orchestration.engines.kv.cluster import LocalCluster
+from orchestration.engines.registry import Engine, settings_of
+from orchestration.engines.servers.programs import availability
+from orchestration.engines.state import StateFile, state_folder
+from orchestration.errors import ClusterError, QuorumeterError
+from orchestration.experiments.session import check_consent, password_of, resolve
+from orchestration.experiments.web.clusters import OtherStore, OwnStore
+from orchestration.experiments.web.page import GENTLE_RATE, Board
+from orchestration.load.contract import live
+from orchestration.load.contract.live import Click, Offered, Second, Steering
+from orchestration.report.media import render_template
+from orchestration.spec.links import delays_of
+from orchestration.spec.request import SweepRequest
+from orchestration.system import processes
+from orchestration.system.files import replace_file
+from orchestration.system.interrupt import SignalGuard
+from orchestration.system.network import HOST
+from orchestration.system.terminal import make_console, print_note
+from orchestration.trials.locust import SECRET_VARIABLE, locust_environment, locustfile_path
+
+UI_TIMEOUT_S = 60.0  # as for nodes: a busy machine may take half of that
+STEER_TIMEOUT_S = 15.0
+LOOK_S = 0.5
+MOST_WAITING_CLICKS = 8
+EVERYWHERE = "0.0.0.0"  # noqa: S104 - only if the user asks for it
+# The page sends it when it is opened.
+OPENED = Click("opened")
+
+
+def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> int:
+    """Serve until Ctrl-C, then stop everything; always ends with an exception.
+
+    Raises:
+        ClusterError: the cluster or Locust did not start, or Locust ended by itself.
+        Interrupted: the user stopped it.
+    """
+    engine, host = request.what, web_host or HOST
+    _free_port(host, web_port)
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorumeter-web-")))
+        order = _order_of(request, folder)
+        guard = stack.enter_context(SignalGuard(watch_parent=True))
+        order = replace(order, held=guard.held)
+        cluster, store = _open_store(request, order, folder, stack)
+        port, secret = _free_port(host, web_port), secrets.token_urlsafe(16) if web_host else ""
+        key, url = secrets.token_hex(16), f"http://{HOST if host == EVERYWHERE else host}:{port}"
+        client = httpx.Client(
+            base_url=url, headers={"Authorization": key}, trust_env=False, timeout=STEER_TIMEOUT_S
+        )
+        board = Board(engine, _sweep_options(request, cluster))
+        playground = Playground(store, board, engine, stack.enter_context(client), folder)
+        playground.may_begin = (
+            request.attach_url is None
+        )  # others' clusters get load only by a click
+        command = [
+            *(sys.executable, "-m", "locust", "-f", str(locustfile_path("writes"))),
+            *("--host", cluster.leader_url, "--web-host", host, "--web-port", str(port)),
+            *("--engine", engine.client or engine.name),
+        ]
+        variables = {live.KEY_VARIABLE: key, live.SECRET_VARIABLE: secret}
+        variables |= {SECRET_VARIABLE: order.secret} if order.secret else {}
+        log_path, threads = folder / "locust.log", stack.enter_context(ThreadPoolExecutor())
+        with guard.held():
+            locust = processes.spawn(
+                command, locust_environment(folder) | variables, log_path, has_pipes=True
+            )
+            stack.callback(_held, order, processes.stop, [processes.mark(locust.pid)])
+            stack.callback(playground.is_over.set)
+        wait_until(
+            lambda: locust.poll() is not None or _answers(client),
+            f"Locust does not answer at {url}",
+            UI_TIMEOUT_S,
+        )
+        if locust.poll() is None:
+            tasks = [
+                threads.submit(playground.watch),
+                threads.submit(playground.listen, locust.stdout),
+            ]
+            _announce(url, secret, cluster, is_everywhere=host == EVERYWHERE)
+            if sys.stdout.isatty():  # a program that reads the address starts its own load
+                playground.clicks.put(OPENED)
+            while not (ended := [task for task in tasks if task.done()]):
+                playground.carry_out_next()
+            ended[0].result()
+        raise ClusterError(f"Locust ended by itself. Its last lines:\n{processes.tail(log_path)}")
+
+
+def _free_port(host: str, port: int | None) -> int:
+    """Refuse a port on which another program listens: it would be taken for Locust."""
+    try:
+        with socket.create_server((host, port or 0)) as server:
+            return int(server.getsockname()[1])
+    except (OSError, TypeError) as problem:  # TypeError: no host name
+        advice = (
+            f"{problem}: give --web-host an IPv4 address of this machine, and a free --web-port"
+        )
+        if getattr(problem, "errno", None) == errno.EADDRINUSE:
+            advice = "another program does: end it, or choose another --web-port"
+        where = f"http://{host}:{port}" if port else host
+        raise ClusterError(f"Locust cannot listen at {where}, {advice}.") from problem
+
+
+def _answers(client: httpx.Client) -> bool:
+    with suppress(httpx.HTTPError):
+        return client.get(live.PAGE_PATH).is_success
+    return False
+
+
+def _announce(url: str, secret: str, cluster: Cluster, *, is_everywhere: bool) -> None:
+    page = f"{url}{live.PAGE_PATH}{f'?secret={secret}' * bool(secret)}"
+    # Programs read Locust's own address here, and add its routes.
+    is_piped = not (secret or sys.stdout.isatty())
+    make_console().print(url if is_piped else page, soft_wrap=True)
+    if is_piped:
+        print_note(f"The cluster's page is {page}")
+    if secret:
+        public = url.replace(HOST, socket.gethostname()) if is_everywhere else url
+        print_note(f"Keep that address to yourself. Others can watch at {public}{live.PAGE_PATH}")
+    ended = "both" if cluster.nodes else "the UI"
+    print_note(
+        f"Locust's web UI is at {url}, the leader at {cluster.leader_url}. Ctrl-C ends {ended}."
+    )
+
+
+# --------------------------------------------------------------------------------------------------
+# The cluster: an existing one, that of ``quorumeter up``, or a new one.
+
+
+def _order_of(request: SweepRequest, folder: Path) -> ClusterOrder:
+    """Check the options as a sweep does, and ask before another engine's deployment is changed."""
+    engine, scenario = request.what, resolve(request, fresh_seed=secrets.randbits(32))
+    if request.attach_url is None and (why_not := availability(engine).why_not):
+        raise ClusterError(why_not)
+    check_consent(request, scenario)
+    return ClusterOrder(
+        place=scenario.place,
+        followers=scenario.followers,
+        attach_url=request.attach_url or "",
+        reached_urls=request.reached_urls,
+        ack=scenario.acks[0],
+        delay_ms=scenario.delay_ms,
+        links=scenario.links,
+        delay_model=scenario.delay_model,
+        delay_seed=scenario.seed,
+        settings=settings_of(engine, ()),
+        secret=password_of(engine, scenario.place, request.password_file),
+        log_dir=folder,
+        data_dir=None if engine.is_own else folder / "data",
+        say=print_note,
+    )
+
+
+def _open_store(
+    request: SweepRequest, order: ClusterOrder, folder: Path, stack: ExitStack
+) -> tuple[Cluster, OwnStore | OtherStore]:
+    """The cluster, in use until the stack's end."""
+    engine = request.what
+    cluster = _kept_cluster(request, order, stack)
+    note = StateFile(state_folder()) if cluster else None
+    stays = cluster is not None
+    if cluster is None:
+        # Not for a cluster that stays: nodes that a click has started are our children.
+        stack.enter_context(processes.no_child_left())
+        cluster = stack.enter_context(_running(engine, order))
+    if not engine.is_own:
+        return cluster, OtherStore(cluster, engine, order.each_link)
+    if isinstance(cluster, LocalCluster):
+        note = kept.share(cluster, print_note, StateFile(folder))
+        stack.callback(_held, order, kept.end_shared, note)
+    control = stack.enter_context(NodeClient.from_environment())
+    store = OwnStore(cluster, control, note, order.links)
+    if stays:
+        stack.callback(_held, order, store.restore)
+    return cluster, store
+
+
+def _held(order: ClusterOrder, step: Callable[..., object], *arguments: object) -> None:
+    """Take a step of the end, which a second Ctrl-C must not cut short."""
+    with order.held():
+        step(*arguments)
+
+
+def _kept_cluster(request: SweepRequest, order: ClusterOrder, stack: ExitStack) -> Cluster | None:
+    """The cluster of `quorumeter up`; None if the options ask for another, or it cannot be used."""
+    if not request.what.is_own or {request.attach_url, request.followers, request.delay_model} != {
+        None
+    }:
+        return None
+    try:
+        if url := kept.find_kept():
+            delay_ms, links = delays_of(request.links)
+            order = replace(order, place="attached", attach_url=url, delay_ms=delay_ms, links=links)
+            return stack.enter_context(_running(request.what, order))
+    except ClusterError as problem:
+        print_note(f"The cluster of `quorumeter up` is not used: {problem}")
+    return None
+
+
+@contextmanager
+def _running(engine: Engine, order: ClusterOrder) -> Iterator[Cluster]:
+    cluster = make_cluster(engine.name, order)
+    if isinstance(cluster, LocalCluster):
+        cluster.is_forked = False
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        _held(order, cluster.stop)
+
+
+def _sweep_options(request: SweepRequest, cluster: Cluster) -> list[str]:
+    engine, followers = request.what, cluster.quorum().followers
+    options = [] if engine.is_own else ["--engine", engine.name]
+    if request.attach_url is not None:
+        return [*options, "--attach", request.attach_url]
+    if engine.axis == "size":
+        return [*options, "--size", str(followers + 1)]
+    durable = ["--ack", "fsync"] if cluster.facts().ack == "fsync" else []
+    return [*options, "--followers", str(followers), *durable]
+
+
+# --------------------------------------------------------------------------------------------------
+# Between the page and the cluster.
+
+
+class Playground:
+    """Keeps the page's state up to date, and carries out its clicks.
+
+    `watch` and `listen` have a thread each, so that the page moves while a click takes seconds.
+    Clicks belong to the main thread: a server ends with the thread that has started it.
+    """
+
+    def __init__(
+        self,
+        store: OwnStore | OtherStore,
+        board: Board,
+        engine: Engine,
+        locust: httpx.Client,
+        folder: Path,
+    ) -> None:
+        self._store, self._board, self._engine = store, board, engine
+        self._locust, self._folder = locust, folder
+        self.clicks: Queue[Click] = Queue(MOST_WAITING_CLICKS)
+        self.is_over = threading.Event()
+        self.may_begin = False
+        self._looking, self._writing = threading.Lock(), threading.Lock()
+        self._start_s = time.monotonic()
+        self._problem = ""
+        self._doing: Click | None = None
+        page = render_template("cluster", name=f"a cluster of {engine.name}")
+        replace_file(folder / live.PAGE_FILE, page.encode())
+        self._look()
+        self._target = board.view.leader_url
+
+    def watch(self) -> None:
+        while not self.is_over.wait(LOOK_S):
+            self._look()
+
+    def listen(self, pipe: Any) -> None:
+        """Take Locust's messages until it ends."""
+        for line in io.BufferedReader(pipe):
+            with suppress(msgspec.MsgspecError, Full), self._changing() as at_s:
+                message: Any = msgspec.json.decode(line, type=Click | Second | Offered)
+                if isinstance(message, Click):
+                    self.clicks.put_nowait(message)
+                elif isinstance(message, Second):
+                    self.may_begin = False
+                    self._board.add(message, at_s)
+                else:
+                    self._board.see(self._board.view, message, at_s)
+
+    def carry_out_next(self) -> None:
+        """Carry out a click if one comes soon, and keep the load on the leader."""
+        try:
+            if self._board.view.leader_url not in {"", self._target}:
+                self._steer()
+            click = self.clicks.get(timeout=LOOK_S)
+            if click != OPENED:
+                self._problem, self._doing = "", click
+                self._carry_out(click)
+            elif self.may_begin:
+                self._steer(float(GENTLE_RATE))
+        except Empty:
+            return
+        except (QuorumeterError, httpx.HTTPError) as problem:
+            self._problem = re.sub(r"^\S+ answered \d+: ", "", str(problem))
+        self._doing = None
+        self._look()
+
+    def _carry_out(self, click: Click) -> None:
+        view = self._board.view
+        named = [card.name for card in view.cards if click.action in card.actions]
+        if click.value not in self._board.choices.get(click.action, named):
+            raise ClusterError("That is not possible now.")
+        if not named and not view.leader and click != Click("load", "0"):
+            raise ClusterError("That needs a leader: promote a node first.")
+        if click.action == "load":
+            self._steer(float(click.value))
+            return
+        self._store.act(click)
+        if click.action == "k" and self._engine.quorum_is_of == "client":
+            self._steer(k=int(click.value))
+
+    def _steer(self, rate_per_s: float | None = None, k: int | None = None) -> None:
+        self._target = self._board.view.leader_url or self._target
+        if k is None and self._engine.quorum_is_of == "client":
+            k = self._board.view.k
+        self.may_begin &= rate_per_s is None
+        steering = msgspec.json.encode(Steering(self._target, rate_per_s, k))
+        self._locust.post(live.STEER_PATH, content=steering).raise_for_status()
+
+    def _look(self) -> None:
+        with self._looking:
+            view = self._store.look()
+            with self._changing() as at_s:
+                self._board.see(view, self._board.offered, at_s)
+
+    @contextmanager
+    def _changing(self) -> Iterator[float]:
+        """Yield the time; afterwards the page's state is written anew."""
+        with self._writing:
+            yield (at_s := time.monotonic() - self._start_s)
+            state = self._board.state(at_s) | {"problem": self._problem, "doing": self._doing}
+            replace_file(self._folder / live.STATE_FILE, msgspec.json.encode(state))

@@ -1,0 +1,122 @@
+"""Serves the cluster's page on Locust's web server, and guards all routes with the secret.
+
+It knows nothing of the cluster: see `contract.live`. It stands before Flask, whose work for a
+request would delay the load.
+"""
+
+from __future__ import annotations
+
+import hmac
+import os
+import sys
+from contextlib import suppress
+from http import HTTPStatus
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from werkzeug.wrappers import Request
+
+from orchestration.load.contract import live
+from orchestration.load.options import own_names, why_foreign
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from orchestration.load.contract.results import TimelineRow
+    from orchestration.load.recorder import Ended
+
+IS_WANTED = live.KEY_VARIABLE in os.environ
+MAX_BODY_BYTES = 4_096
+FILES = {
+    live.PAGE_PATH: (Path(live.PAGE_FILE), "text/html; charset=utf-8"),
+    f"{live.PAGE_PATH}state": (Path(live.STATE_FILE), "application/json"),
+}
+HEADERS = {
+    "Content-Type": "text/plain; charset=utf-8",
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": "frame-ancestors 'self'",
+}
+ONLY_WATCH = f"You may watch at {live.PAGE_PATH}. To act, open the address that was printed."
+
+Answer = tuple[HTTPStatus, bytes, dict[str, str]]
+
+
+class ClusterPage:
+    """A WSGI application around Locust's own."""
+
+    def __init__(self, locust: Any, host: str, steer: Callable[[live.Steering], None]) -> None:
+        self._locust, self._steer = locust, steer
+        self._names = own_names(host)
+        self._secret = os.environ.get(live.SECRET_VARIABLE, "")
+
+    def __call__(self, environ: dict[str, Any], start_response: Any) -> Any:
+        try:
+            answer = self._answer(Request(environ))
+        except (msgspec.MsgspecError, UnicodeError) as problem:
+            answer = HTTPStatus.BAD_REQUEST, str(problem).encode(), {}
+        if answer is None:
+            return self._locust(environ, start_response)
+        status, body, headers = answer
+        start_response(f"{status:d} {status.phrase}", [*(HEADERS | headers).items()])
+        return [] if environ["REQUEST_METHOD"] == "HEAD" else [body]
+
+    def _answer(self, request: Request) -> Answer | None:
+        """None passes the request on to Locust."""
+        method, path = request.method, request.path
+        if why := why_foreign(method, path, dict(request.headers), own_names=self._names):
+            return _refusal(why)
+        # Browsers share cookies among all ports of a host.
+        cookie = f"quorumeter-{request.environ['SERVER_PORT']}"
+        may_act = not self._secret or _is_same(request.cookies.get(cookie), self._secret)
+        if method == "GET" and path in FILES:
+            if self._secret and _is_same(request.args.get("secret"), self._secret):
+                # The secret leaves the address bar, which a class sees on the wall.
+                baked = f"{cookie}={self._secret}; Path=/; HttpOnly; SameSite=Lax"
+                return HTTPStatus.SEE_OTHER, b"", {"Location": path, "Set-Cookie": baked}
+            file, kind = FILES[path]
+            return (
+                HTTPStatus.OK,
+                file.read_bytes(),
+                {"Content-Type": kind, "May-Act": f"{may_act:d}"},
+            )
+        key = request.headers.get("Authorization")
+        if path == live.STEER_PATH and _is_same(key, os.environ[live.KEY_VARIABLE]):
+            self._steer(msgspec.json.decode(request.get_data(), type=live.Steering))
+        elif may_act and (method, path) == ("POST", f"{live.PAGE_PATH}click"):
+            send(msgspec.json.decode(request.stream.read(MAX_BODY_BYTES), type=live.Click))
+        else:
+            return None if may_act else _refusal(ONLY_WATCH)
+        return HTTPStatus.ACCEPTED, b"", {}
+
+
+def _refusal(why: str) -> Answer:
+    body = msgspec.json.encode({"success": False, "message": why})
+    return HTTPStatus.FORBIDDEN, body, {"Content-Type": "application/json"}
+
+
+def _is_same(given: str | None, secret: str) -> bool:
+    return hmac.compare_digest((given or "").encode(), secret.encode())
+
+
+def send(message: live.Click | live.Second | live.Offered) -> None:
+    """Passes a message on to ``quorumeter web``."""
+    with suppress(OSError):  # it has ended
+        sys.stdout.buffer.write(msgspec.json.encode(message) + b"\n")
+        sys.stdout.buffer.flush()
+
+
+def second_of(row: TimelineRow, ended: Mapping[str, Ended], *, is_last: bool) -> live.Second:
+    """The outcome of writes that are open when the load stops is unknown."""
+    writes = ended.get("write")
+    times, errors = (dict(writes.response.items()), writes.errors) if writes else ({}, {})
+    refused = sum(failed.total for (_, is_definite), failed in errors.items() if is_definite)
+    return live.Second(
+        acknowledged=times,
+        unknown=row.errors - refused + row.in_flight * is_last,
+        refused=refused + row.dropped,
+        waiting=row.in_flight * (not is_last),
+        longest_ns=max(
+            [0, *times, *(ns for failed in errors.values() for ns, _ in failed.items())]
+        ),
+    )

@@ -1,0 +1,59 @@
+"""What ``quorumeter web`` and its Locust exchange for the cluster's page.
+
+The command writes the page and its state into Locust's folder, and posts each `Steering`. Locust
+serves these files, and prints each `Click`, `Second` and `Offered` as a line of JSON.
+"""
+
+import msgspec
+
+PAGE_PATH = "/cluster/"
+STEER_PATH = "/cluster/steer"
+PAGE_FILE, STATE_FILE = "cluster.html", "state.json"
+# Only the command has the key: a steering names the server that gets the cluster's token.
+KEY_VARIABLE = "QUORUMETER_WEB_KEY"
+# If there is a secret, browsers without it may only watch.
+SECRET_VARIABLE = "QUORUMETER_WEB_SECRET"  # noqa: S105 - the name of the variable
+
+
+class Steering(msgspec.Struct, frozen=True):
+    """The load from now on.
+
+    Attributes:
+        rate_per_s: 0 stops the load; None leaves it as it is.
+        write_quorum: for engines whose clients send k.
+    """
+
+    leader_url: str
+    rate_per_s: float | None = None
+    write_quorum: int | None = None
+
+
+class Click(msgspec.Struct, frozen=True, tag=True):
+    """A button of the page, such as ("k", "3") or ("freeze", "follower2")."""
+
+    action: str
+    value: str = ""
+
+
+class Second(msgspec.Struct, frozen=True, tag=True):
+    """The writes that ended in one second.
+
+    Attributes:
+        acknowledged: how many took each time in ns.
+        waiting: how many were open at its end.
+        longest_ns: of all that ended, failed ones too.
+    """
+
+    acknowledged: dict[int, int]
+    unknown: int
+    refused: int
+    waiting: int
+    longest_ns: int
+
+
+class Offered(msgspec.Struct, frozen=True, tag=True):
+    """The load that runs, which Locust's own form can change, too; all 0 if none does."""
+
+    rate_per_s: float = 0
+    users: int = 0  # of a closed loop
+    write_quorum: int | None = None

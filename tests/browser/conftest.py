@@ -1,0 +1,50 @@
+"""A real browser."""
+
+import shutil
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect, sync_playwright
+
+expect.set_options(timeout=30_000)
+
+
+@pytest.fixture(scope="module")
+def chromium():
+    program = shutil.which("chromium")
+    assert program, "These tests need chromium on the PATH."
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=program)
+
+
+@pytest.fixture
+def new_page(chromium):
+    """Opens a URL with cookies of its own; no script may fail there."""
+    errors = []
+
+    def open_page(url, **options):
+        page = chromium.new_page(**options)
+        page.on("pageerror", lambda error: errors.append(error.stack))
+        page.goto(url)
+        return page
+
+    yield open_page
+    for context in chromium.contexts:
+        context.close()
+    assert not errors
+
+
+@pytest.fixture
+def assert_usable():
+    """On a phone and a desk, dark and light: axe finds nothing, and nothing sticks out."""
+
+    def check(page):
+        for width in (390, 1280):
+            page.set_viewport_size({"width": width, "height": 900})
+            for scheme in ("dark", "light"):
+                page.emulate_media(color_scheme=scheme)
+                found = Axe().run(page)
+                assert not found.violations_count, found.generate_report()
+            assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+    return check

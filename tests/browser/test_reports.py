@@ -1,0 +1,62 @@
+"""Reports and the list of runs, opened as files without a network."""
+
+import pytest
+from playwright.sync_api import expect
+
+from orchestration.cli.main import run
+from tests.cluster.tool import ROOT
+from tests.orchestration.report import simulated
+from tests.orchestration.report.test_over_time import write_timeline
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    root = tmp_path_factory.mktemp("reports")
+    for name, day in (("old", 1), ("new", 2)):
+        rows = simulated.sweep([0, 3], cost_ms=day)
+        more = {"label": "</script><b>", "started_at": f"2026-01-0{day}T00:00:00Z"}
+        write_timeline(simulated.write_run(root / name, rows, **more))
+        assert run(["report", str(root / name)]) == 0
+    assert run(["runs", "--out", str(root)]) == 0
+    return root
+
+
+def test_chart_over_time_follows_switches_pointer_and_keys(root, new_page, assert_usable):
+    page = new_page((root / "new" / "report.html").as_uri(), offline=True)
+    chart, legend = page.locator(".plot svg"), expect(page.locator(".legend"))
+    chart.press("ArrowLeft")
+    legend.to_have_text("━ k=0: 3━ k=3: 33seconds: 7")
+    for name in ("p99", "k=0"):
+        page.get_by_role("button", name=name).click()
+    chart.hover(position={"x": chart.bounding_box()["width"] - 5, "y": 50})
+    legend.to_have_text("━ k=3: 99seconds: 7")
+    page.get_by_role("button", name="log scale").click()
+    expect(chart).to_contain_text("p99, msseconds10100")
+    assert_usable(page)
+
+
+def test_report_has_its_drawings_without_scripts(root, new_page):
+    page = new_page((root / "new" / "report.html").as_uri(), java_script_enabled=False)
+    expect(page.locator("figure svg").first).to_be_in_viewport()
+
+
+def test_two_ticked_runs_are_compared(root, new_page, assert_usable, monkeypatch):
+    page = new_page((root / "index.html").as_uri(), offline=True)
+    for box in page.get_by_role("checkbox").all():
+        box.check()
+    expect(page.locator(".plot path")).to_have_count(2)
+    assert_usable(page)
+    command = page.locator("pre").inner_text().split()
+    assert command[:4] == ["quorumeter", "compare", "old", "new"]
+    page.get_by_role("link", name="old").click()
+    expect(page.locator("h1")).to_contain_text("k=3 costs")
+    monkeypatch.chdir(root)
+    assert run(command[1:]) == 0
+    page.goto((root / "comparison" / "comparison.html").as_uri())
+    expect(page.locator(".legend")).to_have_text("━ BASE━ NEW")
+    assert_usable(page)
+
+
+@pytest.mark.parametrize("kind", ["advice", "chaos", "saturate"])
+def test_other_reports_are_usable(kind, new_page, assert_usable):
+    assert_usable(new_page((ROOT / "reports" / "example" / kind / "report.html").as_uri()))

@@ -1,0 +1,145 @@
+"""The cluster's page over HTTP: who may click, and what clicks do. tests/browser has its looks."""
+
+import json
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import httpx
+import pytest
+
+from orchestration.engines.registry import find
+from orchestration.engines.servers.programs import availability
+from tests.cluster.nodes import wait_until
+from tests.cluster.test_kept_cluster import served, tool
+
+__all__ = ["tool"]
+ROUTES = """
+from locust.env import Environment
+for rule in Environment().create_web_ui(delayed_start=True).app.url_map.iter_rules():
+    print(rule.rule)
+"""
+
+
+class Web(httpx.Client):
+    def __init__(self, said):
+        self.printed = next(line for line in said.splitlines() if line.startswith("http"))
+        url = self.printed.partition("/cluster")[0]
+        self.page = f"{url}/cluster/"
+        super().__init__(base_url=url, trust_env=False, timeout=30)
+
+    def shown(self):
+        return self.get("/cluster/state").json()
+
+    def until(self, holds):
+        try:
+            return wait_until(
+                lambda: holds(state := self.shown()) and state, "the page shows it", 40
+            )
+        except BaseException as error:
+            error.add_note(str(self.shown()))
+            raise
+
+    def click(self, action, value, then=""):
+        """Clicks, and waits for these words."""
+        self.post("/cluster/click", json={"action": action, "value": value}).raise_for_status()
+        return self.until(
+            lambda state: then in state["sentence"] + state["hint"] + state["problem"]
+        )
+
+    def await_writes(self):
+        known = len(self.shown()["seconds"])
+        self.until(lambda state: any(row[4] for row in state["seconds"][known:]))
+
+
+@contextmanager
+def playing(tool, *options):
+    with tool.started("web", *options) as process, Web(served(process)) as web:
+        yield web
+    assert process.returncode == 143
+
+
+def test_without_the_secret_only_the_page_and_its_state_answer(tool):
+    routes = subprocess.check_output([sys.executable, "-c", ROUTES], text=True).split()
+    assert "/stop" in routes
+    routes += [f"/cluster/{name}" for name in ("", "state", "click", "steer", "%2e%2e/stop")]
+    with playing(tool, "--followers", "1", "--web-host", "127.0.0.1") as web:
+        wrong = {"Cookie": f"quorumeter-{web.base_url.port}=x", "Authorization": "x"}
+        for headers in ({}, wrong):
+            assert {
+                (method, route)
+                for route in routes
+                for method in ("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS")
+                if web.request(method, f"{route}?secret=ü", headers=headers).status_code != 403
+            } == {("GET", "/cluster/"), ("GET", "/cluster/state")}
+        assert web.get(web.printed).status_code == 303
+        assert web.get("/").status_code == 200
+        for foreign in ({"Origin": "http://a.example"}, {"Host": "a.example"}):
+            assert web.post("/cluster/click", headers=foreign).status_code == 403
+        assert web.post("/cluster/steer").status_code == 404  # not even with the secret
+        assert web.post("/cluster/click", content=b"[").status_code == 400
+        web.click("k", "7", then="not possible now")
+
+
+def test_program_drives_locust_at_the_printed_address(tool):
+    """As with released versions: no other load runs before its own."""
+    with playing(tool, "--followers", "0") as web:
+        stats = f"{web.printed}/stats/requests"
+        assert web.get(stats).json()["state"] == "ready"
+        web.post(
+            "/swarm", data={"user_count": 1, "spawn_rate": 1, "total_requests": 7, "warmup": 0}
+        )
+        web.until(lambda state: sum(row[4] for row in state["seconds"]) == 7)
+
+
+def test_cluster_of_up_stays_whole_with_its_settings(tool):
+    tool.run("up", "--followers", "2", "--delay", "2:4")
+    with playing(tool) as web:
+        web.click("delays", "0:0")
+        web.click("k", "2", then="2 of 2")
+        web.click("freeze", "follower1", then="1 answers")
+        web.click("kill", "follower2", then="0 answer")
+    wait_until(lambda: tool.run("status").returncode == 0, "all nodes follow", 30)
+    status = json.loads(tool.run("status", "--json").stdout)
+    assert (status["write_quorum"], status["delay_ms"]) == (1, [2, 4])
+
+
+def test_attached_cluster_gets_no_fault_and_load_only_by_a_click(tool):
+    url = json.loads(tool.run("up", "--followers", "1", "--json").stdout)["leader_url"]
+    with playing(tool, "--attach", url) as web:
+        web.click("opened", "")
+        state = web.click("kill", "leader", then="not possible now")
+        assert state["chosen"]["load"] == "0"
+        assert state["choices"].keys() == {"k", "load"}
+        web.click("load", "10")
+        web.await_writes()
+        web.click("load", "0", then="the load is off")
+
+
+def test_lost_zone_takes_force_and_the_load_follows_with_its_token(tool, monkeypatch):
+    with_token = tool.environment | {"CLUSTER_TOKEN": "a-token-that-is-long-enough"}
+    monkeypatch.setattr(type(tool), "environment", with_token)
+    with playing(tool, "--delay", "a=1,b=200") as web:
+        web.click("load", "50", then="can be in zone a")
+        web.until(lambda state: [zone for _, zone in state["costs"]] == ["", "a", "b"])
+        web.click("kill", "follower1")
+        web.click("kill", "leader", then="No node leads")
+        web.click("k", "0", then="needs a leader")
+        web.click("lead", "follower2", then="force")
+        web.click("force", "follower2")
+        web.until(lambda state: state["cards"][2]["leads"])
+        web.await_writes()
+
+
+@pytest.mark.parametrize("engine", ["postgres", "valkey"])
+def test_other_engine_takes_a_k_and_a_new_leader(tool, engine):
+    if why_not := availability(find(engine)).why_not:
+        pytest.skip(why_not)
+    with playing(tool, "--engine", engine, "--followers", "2", "--delay", "20") as web:
+        web.click("load", "50")
+        web.click("k", "1", then="1 of 2")
+        web.until(lambda state: any(row[0] == 1 and (row[7] or 0) >= 20 for row in state["tried"]))
+        web.click("kill", "leader", then="No node leads")
+        web.until(lambda state: not state["seconds"][-1][4])
+        web.click("replace", "leader", then="1 of 2")
+        web.await_writes()

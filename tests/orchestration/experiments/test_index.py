@@ -1,0 +1,90 @@
+"""``quorumeter runs`` and ``index.html`` list every run that is there."""
+
+import json
+import shutil
+
+import pytest
+
+from orchestration.cli.main import run
+from tests.cluster.tool import ROOT
+
+
+@pytest.fixture
+def root(tmp_path):
+    return shutil.copytree(ROOT / "reports" / "example", tmp_path / "sweep").parent
+
+
+@pytest.fixture
+def listed(root, capsys):
+    def rows():
+        assert run(["runs", "--json", "--out", str(root)]) == 0
+        return {row["folder"]: row for row in json.loads(capsys.readouterr().out)["runs"]}
+
+    return rows
+
+
+def change(path, **fields):
+    path.write_text(json.dumps(json.loads(path.read_bytes()) | fields))
+
+
+def test_runs_of_all_kinds_and_versions_are_listed_once_the_newest_first(root, listed):
+    for version in ("b25db94", "7f12491"):
+        for name in ("finished", "stopped", "saturate", "calibrated"):
+            shutil.copytree(ROOT / "tests" / "compat" / version / name, root, dirs_exist_ok=True)
+    (root / "sweep" / "advice").rename(root / "advice")
+    folders = {path.parent.relative_to(root).as_posix() for path in root.rglob("manifest.json")}
+    shutil.copytree(root / "sweep", root / "latest")
+    rows = listed()
+    assert rows.keys() == folders | {"advice"}
+    times = [row["started_at"] for row in rows.values()]
+    assert times == sorted(times, reverse=True)
+    assert rows["writes/20261224T075536Z"]["verdict"] == "interrupted"
+    assert not [row for row in rows.values() if row["verdict"] == "damaged"]
+    assert rows["sweep/chaos"]["figures"]["lost"][""][2] == [2, 0]
+    assert all(folder in (root / "index.html").read_text("utf-8") for folder in rows)
+
+
+@pytest.mark.parametrize("name", ["manifest.json", "summary.json"])
+@pytest.mark.parametrize("content", [b"", b"[]", b"\xff", b'{"sentence": 1, "cells": []}'])
+def test_damaged_run_is_listed_as_such(root, listed, name, content):
+    ((root / "sweep").rename(root / "20260101T000000Z") / name).write_bytes(content)
+    assert listed()["20260101T000000Z"]["verdict"] == "damaged"
+
+
+@pytest.mark.parametrize(
+    ("status", "summary", "verdict"),
+    [
+        ("complete", {"result": "passed"}, "valid"),
+        ("complete", {"result": "breached"}, "breached"),
+        ("running", {}, "unfinished"),
+        ("interrupted", {"verdict": "violated"}, "violated"),
+    ],
+)
+def test_verdict_is_the_worst_that_is_known(root, listed, status, summary, verdict):
+    change(root / "sweep" / "manifest.json", status=status)
+    change(root / "sweep" / "summary.json", **summary)
+    assert listed()["sweep"]["verdict"] == verdict
+
+
+def test_deleted_run_is_gone_and_a_manifest_of_another_program_is_no_run(root, listed):
+    listed()
+    shutil.rmtree(root / "sweep")
+    (root / "app").mkdir()
+    (root / "app" / "manifest.json").write_text('{"name": "an app"}')
+    assert not listed()
+    assert "<h1>0 runs" in (root / "index.html").read_text("utf-8")
+
+
+def test_index_of_the_user_stays_and_the_list_is_printed(root, capsys):
+    (root / "index.html").write_text("My notes on quorumeter")
+    change(root / "sweep" / "manifest.json", label="[bold]new disks")
+    assert run(["runs", "--out", str(root)]) == 0
+    printed = capsys.readouterr()
+    assert "valid  [bold]new disks" in printed.out
+    assert "stays as it is" in printed.err
+    assert (root / "index.html").read_text() == "My notes on quorumeter"
+
+
+@pytest.mark.parametrize("label", ["two\nlines", "x" * 201])
+def test_label_is_one_short_line(label):
+    assert run(["sweep", "--dry-run", "--label", label]) == 64
