@@ -128,7 +128,7 @@ def test_out_receives_the_files(base, slower, tmp_path, capsys):
     assert run(["compare", str(base), str(slower), "--out", str(out)]) == 0
     names = sorted(path.name for path in out.iterdir())
     assert names == [
-        *("comparison.json", "comparison.md", "comparison.png", "comparison.svg"),
+        *(f"comparison.{kind}" for kind in ("html", "json", "md", "png", "svg")),
         *("percentile_spectra.png", "percentile_spectra.svg"),
     ]
     assert str(out / "comparison.md") in capsys.readouterr().err

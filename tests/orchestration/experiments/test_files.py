@@ -19,6 +19,7 @@ from orchestration.runs.records import UnreadableRunError, read_run
 from tests.orchestration.report import simulated
 
 VOID = {"meta", "link", "img", "br", "hr"}
+NO_ICON = "data:,"  # keeps a browser from asking for one
 
 
 class Page(HTMLParser):
@@ -33,7 +34,7 @@ class Page(HTMLParser):
     def handle_starttag(self, tag, attrs):
         """Note references and ids."""
         for name, value in attrs:
-            if name in {"src", "href", "xlink:href", "action", "data"}:
+            if name in {"src", "href", "xlink:href", "action", "data"} and value != NO_ICON:
                 self.references.append(value or "")
             if name == "id":
                 self.ids.append(value or "")
@@ -92,10 +93,11 @@ def test_page_needs_nothing_but_itself(run_dir):
     assert len(page.ids) == len(set(page.ids))
     assert all(reference.startswith("#") for reference in page.references)
     assert {reference[1:] for reference in page.references} <= set(page.ids)
-    assert not re.search(r"@import|url\((?!#)|<script|<link", text)
-    foreign = re.sub(r'xmlns(:\w+)?="[^"]*"', "", text).replace(simulated.LEADER_URL, "")
+    assert not re.search(r"@import|url\((?!#)|\bimport\b|fetch\(", text)
+    foreign = re.sub(r"http://www\.w3\.org/[\w/]+", "", text).replace(simulated.LEADER_URL, "")
     assert "://" not in foreign
-    assert summary.sentence in html.unescape(text)
+    title, _, rest = summary.sentence.partition(". ")
+    assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
 
 
 def test_page_does_not_call_threads_of_one_core_separate_cores(tmp_path):
@@ -117,7 +119,7 @@ def test_page_escapes_what_the_run_contains(tmp_path):
     run_dir = simulated.write_run(tmp_path, rows, scenario={"name": evil}, command=[evil])
     SWEEP.write(run_dir)
     text = (run_dir / "report.html").read_text(encoding="utf-8")
-    assert "<script" not in text
+    assert evil not in text
     assert html.escape(evil, quote=False) in text
 
 

@@ -71,9 +71,10 @@ def test_page_needs_nothing_but_itself_and_escapes_the_run(folder):
     page.feed(text)
     assert page.open == []
     assert all(reference.startswith("#") for reference in page.references)
-    assert "<script" not in text
+    assert evil not in text
     assert html.escape(evil, quote=False) in text
-    assert summary.sentence in html.unescape(text)
+    title, _, rest = summary.sentence.partition("; ")
+    assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
 
 
 @pytest.mark.parametrize("width", [40, 60, 80, 120])

@@ -209,7 +209,7 @@ def test_a_damaged_histogram_is_refused_by_the_name_of_its_file(tmp_path):
 
 
 def row(t_s, **changes):
-    plain = TimelineRow(t_s, 100, 98, 97, 1, 2, 5, 1.5, 2.5, 3.5)
+    plain = TimelineRow(t_s, 100, 98, 97, 1, 2, 5, 1.5, 2.5, 3.5, response_p95_ms=2.0)
     return plain._replace(**changes)
 
 
