@@ -252,7 +252,7 @@ class MariadbCluster(MariadbServers, LocalServers):
         return [self.program, "--no-defaults", *words]
 
     def rejoin(self, index: int) -> None:
-        """Start an empty server in place of one that has ended; `is_ready` has it follow.
+        """Start an empty server in place of one that has ended, and have it follow.
 
         With its own data a former primary could not follow: it may have writes that no other has.
         """
@@ -262,6 +262,12 @@ class MariadbCluster(MariadbServers, LocalServers):
         self._copy_empty(index)
         self.spawn(self._command(index, urlsplit(url).port or 0), url, index=index)
         self._tail = None
+        wait_until(lambda: bool(self._ask(url, "SELECT 1")), f"{url} has not started")
+        self._join(index)
+
+    def _join(self, index: int) -> None:
+        self._copy_data(self.nodes[index].url)
+        self._follow(index)
 
     def is_ready(self) -> bool:
         if not self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"):
@@ -269,8 +275,7 @@ class MariadbCluster(MariadbServers, LocalServers):
             self._ask(self.leader_url, CREATE)
         for index, node in enumerate(self.nodes):
             if node.url != self.leader_url and not self._replication(node.url):
-                self._copy_data(node.url)
-                self._follow(index)
+                self._join(index)
         tail, followers = self.positions()
         if self._tail is None:  # kept, since under load replicas never reach the latest position
             self._tail = tail
@@ -358,6 +363,9 @@ class MariadbCluster(MariadbServers, LocalServers):
         # The server's own log must have only transactions of the primary.
         load = ("--init-command=SET sql_log_bin = 0", f"--execute=source {path}")
         self.run(*self._client("mariadb", url), *load, MYSQL_PWD=self.secret)
+        # Else, as the next primary, it would take a replica at this position for one that diverged.
+        ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
+        self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)
 
     def _client(self, name: str, url: str) -> list[str | Path]:
         """The command of a client program, which reads the password from MYSQL_PWD."""

@@ -6,6 +6,7 @@ import itertools
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -56,6 +57,10 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
         secret=SECRET if engine.has_password else "",
     )
     cluster = make_cluster(engine.name, order)
+
+    def has_key(url, key):
+        return key in cluster.contents(url)
+
     try:
         cluster.start()
         cluster.set_quorum(1)
@@ -68,6 +73,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
             assert cluster.promote(engine.promotes[0]) == cluster.leader_url != old.url
             faults.end(fault, cluster, old)
             cluster.restart(old.node_id)
+            wait_until(partial(has_key, old.url, f"key {number}"), "the old leader does not follow")
             wait_whole(cluster)
             assert cluster.contents(cluster.leader_url)[f"key {number}"] == fault
             assert cluster.quorum().k == 1
@@ -168,5 +174,29 @@ def test_replicas_follow_one_that_was_promoted_while_writes_went_on(engine, rule
         cluster.restart(old.node_id)
         wait_whole(cluster)
         assert cluster.compare().status == "match"
+    finally:
+        cluster.stop()
+
+
+def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(tmp_path):
+    """The copy's own log has no transaction up to there, yet has to know that position."""
+    if why := availability(MARIADB).why_not:
+        pytest.skip(why)
+    folders = {"log_dir": tmp_path / "nodes", "data_dir": tmp_path / "data"}
+    order = ClusterOrder(
+        place="local", followers=2, ack="memory", delay_ms=(1, 1), secret=SECRET, **folders
+    )
+    cluster = make_cluster("mariadb", order)
+    try:
+        cluster.start()
+        cluster.restart("follower1")
+        cluster.set_quorum(1)
+        cluster.isolate("follower2", is_on=True)
+        with client_of(MARIADB, cluster.leader_url) as client:
+            assert "committed" in client.ask("write", "key", "value")
+        old, copied, behind = cluster.nodes
+        faults.begin("crash", cluster, old)
+        assert cluster.promote("quorum") == copied.url
+        wait_until(lambda: "key" in cluster.contents(behind.url), "follower2 does not follow")
     finally:
         cluster.stop()
