@@ -243,6 +243,7 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
 @click.command(cls=Command, example="quorumeter web --followers 3 --delay 0:100")
 @click.option("--engine", type=click.Choice([*registry.ENGINES]), help="Store to run (kv).")
 @options.followers
+@click.option("--size", "sizes", metavar="N", help="Number of members, for etcd and NATS (5).")
 @options.delay
 @options.delay_model
 @options.deployment

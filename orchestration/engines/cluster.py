@@ -173,6 +173,9 @@ class Cluster(Protocol):
         """How many chunks of data the relay has delayed so far, per link; None without a relay."""
         return None
 
+    def find_leader(self) -> None:
+        """Set `leader_url` to the node that leads now, if the nodes elect their leader."""
+
     def check(self) -> None:
         """Raise `ClusterError` with the reason unless the leader answers."""
         ...

@@ -6,7 +6,7 @@ the write quorum.
 
 import weakref
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -127,11 +127,14 @@ class EtcdCluster(EtcdServers, LocalServers):
         """Wait until the members have elected another leader."""
         if rule not in self.engine.promotes:
             return super().promote(rule)
-        wait_until(self._has_other_leader, "no other member leads")
+        wait_until(lambda: self._has_leader(self.follower_urls), "no other member leads")
         return self.leader_url
 
-    def _has_other_leader(self) -> bool:
-        for url in self.follower_urls:
+    def find_leader(self) -> None:
+        self._has_leader(node.url for node in self.nodes)
+
+    def _has_leader(self, urls: Iterable[str]) -> bool:
+        for url in urls:
             with suppress(ClusterError):
                 status = self._status(url)
                 if status.get("leader") == status["header"]["member_id"]:

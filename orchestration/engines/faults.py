@@ -32,7 +32,7 @@ MEANINGS: Final[Mapping[Fault, str]] = {
 STANDARD: Final = frozenset({1, 2})  # the file descriptors of stdout and stderr
 # These end the node's process.
 DEADLY: Final[frozenset[Fault]] = frozenset({"crash", "wipe", "full-disk", "zone"})
-# On a "full" disk files may still grow to the size of the node's log and this: it logs why it ends.
+# A "full" disk limits files to the size of the node's log plus this, so it can log why it exits.
 LAST_WORDS_BYTES = 16 * 1024
 FULL_DISK_TIMEOUT_S = 10.0
 

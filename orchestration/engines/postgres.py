@@ -221,7 +221,7 @@ class PostgresCluster(PostgresServers, LocalServers):
         url, leader = self.nodes[index].url, urlsplit(self.leader_url)
         self._forget(url)
         folder = self.home / str(index)
-        shutil.rmtree(folder)
+        shutil.rmtree(folder, ignore_errors=True)  # a copy that failed has left none
         self.run(
             self._program("pg_basebackup"),
             *(f"--pgdata={folder}", f"--host={HOST}", f"--port={leader.port}"),

@@ -24,7 +24,7 @@ from orchestration.system.terminal import make_console, one_line, print_json, pr
 INDEX = "index.html"
 # A page without this is the user's own.
 MARK = "Written by quorumeter runs"
-# Runs of `calibrate` and `compare-engines` lie one folder deeper; users may move runs one higher.
+# Three levels: `calibrate` and `compare-engines` nest their runs, and users move runs up.
 MANIFESTS = ("*/manifest.json", "*/*/manifest.json", "*/*/*/manifest.json")
 # The results of commands that join several runs.
 JOINED = {"advise": "advice/advice.json", "compare-engines": "engines/engines.json"}

@@ -1,7 +1,7 @@
 """Serves the cluster's page on Locust's web server, and guards all routes with the secret.
 
-It knows nothing of the cluster: see `contract.live`. It stands before Flask, whose work for a
-request would delay the load.
+It knows nothing of the cluster: see `contract.live`. It answers its routes without Flask, whose
+overhead would delay the load.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class ClusterPage:
         may_act = not self._secret or _is_same(request.cookies.get(cookie), self._secret)
         if method == "GET" and path in FILES:
             if self._secret and _is_same(request.args.get("secret"), self._secret):
-                # The secret leaves the address bar, which a class sees on the wall.
+                # The redirect takes the secret out of the address bar, which a class may see.
                 baked = f"{cookie}={self._secret}; Path=/; HttpOnly; SameSite=Lax"
                 return HTTPStatus.SEE_OTHER, b"", {"Location": path, "Set-Cookie": baked}
             file, kind = FILES[path]

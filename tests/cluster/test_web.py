@@ -131,10 +131,37 @@ def test_lost_zone_takes_force_and_the_load_follows_with_its_token(tool, monkeyp
         web.await_writes()
 
 
-@pytest.mark.parametrize("engine", ["postgres", "valkey"])
-def test_other_engine_takes_a_k_and_a_new_leader(tool, engine):
+def test_cluster_that_forms_anew_has_a_leader_again(tool):
+    """Nodes without disks forget their epoch."""
+    tool.run("up", "--followers", "1")
+    with playing(tool, "--delay", "1,2") as web:  # these links do not fit the kept cluster
+        web.click("lead", "follower1")
+        web.until(lambda state: state["cards"][1]["leads"])
+        names = "leader", "follower1", "follower2"
+        for action in ("kill", "start"):
+            for index, name in enumerate(names):
+                web.until(lambda state, at=index, due=action: due in state["cards"][at]["actions"])
+                web.click(action, name)
+            web.until(lambda state, due=action: due not in state["cards"][-1]["actions"])
+        web.until(lambda state: state["cards"][0]["leads"])
+
+
+def needs(engine):
     if why_not := availability(find(engine)).why_not:
         pytest.skip(why_not)
+
+
+def test_page_follows_an_election(tool):
+    needs("etcd")
+    with playing(tool, "--engine", "etcd", "--size", "3") as web:
+        (old,) = (card["name"] for card in web.shown()["cards"] if card["leads"])
+        web.click("kill", old)
+        web.until(lambda state: {card["name"] for card in state["cards"] if card["leads"]} - {old})
+
+
+@pytest.mark.parametrize("engine", ["postgres", "valkey"])
+def test_other_engine_takes_a_k_and_a_new_leader(tool, engine):
+    needs(engine)
     with playing(tool, "--engine", engine, "--followers", "2", "--delay", "20") as web:
         web.click("load", "50")
         web.click("k", "1", then="1 of 2")
@@ -143,3 +170,9 @@ def test_other_engine_takes_a_k_and_a_new_leader(tool, engine):
         web.until(lambda state: not state["seconds"][-1][4])
         web.click("replace", "leader", then="1 of 2")
         web.await_writes()
+        new = next(card["name"] for card in web.shown()["cards"] if card["leads"])
+        state = web.click("kill", new, then="No node leads")
+        assert state["cards"][0]["actions"] == []  # it has no leader to copy
+        web.click("replace", new, then="by force may lose")
+        web.until(lambda state: any("override" in card["actions"] for card in state["cards"]))
+        web.click("override", new, then="0 answer")

@@ -96,6 +96,11 @@ class Delays:
 
 def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any]:
     """Links as nodes take them, for followers at these URLs."""
+    if len(links) not in {0, 1, len(urls)}:
+        raise ClusterError(
+            f"--delay has {len(links)} links, and the cluster has {len(urls)} followers: give one "
+            "link for all, or one for each."
+        )
     pairs = zip(urls, each_of(links, len(urls)), strict=True) if links else ()
     return {url: {"delay_ms": link.delay_ms, "ack_ms": link.ack_ms} for url, link in pairs}
 

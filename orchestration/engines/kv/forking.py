@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 MAX_ORDER_BYTES = 128 * 1024
-IS_POSSIBLE = sys.platform == "linux"  # elsewhere sockets cannot do this, or processes not fork
+IS_POSSIBLE = sys.platform == "linux"  # other systems lack SOCK_SEQPACKET, or a safe fork
 
 
 class Template:
-    """This process's end of the template, which ends with it."""
+    """The connection to the template process, which exits when this process does."""
 
     def __init__(self, run: Callable[[Sequence[str], int], object]) -> None:
         """Start the template by `run`, which gets its command and a descriptor that it inherits."""
@@ -44,7 +44,7 @@ class Template:
 
 
 class Forked:
-    """A node that was forked; as `subprocess.Popen` has it."""
+    """A forked node, with `pid`, `poll` and `wait` like `subprocess.Popen`."""
 
     def __init__(self, answers: IO[str]) -> None:
         self._answers = answers

@@ -306,6 +306,17 @@ class LocalServers(Cluster):
 # Which replica to promote, for engines that do not elect their leader.
 
 
+class TooFewError(ClusterError):
+    """Too few replicas answer for a promotion."""
+
+    def __init__(self, answering: int, followers: int, rule: str, required: int) -> None:
+        self.answering = answering
+        self.finding = (
+            f"{answering} of {followers} replicas answer, and the rule {rule} needs {required}"
+        )
+        super().__init__(f"{self.finding}: restart the others, or choose another --rule.")
+
+
 def choose(rule: str, positions: Mapping[str, int], quorum: Quorum) -> str:
     """The URL of the replica to promote.
 
@@ -318,14 +329,11 @@ def choose(rule: str, positions: Mapping[str, int], quorum: Quorum) -> str:
         quorum: k and n.
 
     Raises:
-        ClusterError: Too few answer.
+        TooFewError: Too few answer.
     """
     required = min(quorum.followers - quorum.k + 1, quorum.followers) if rule == "quorum" else 1
-    if len(positions) < required:
-        raise ClusterError(
-            f"{len(positions)} of {quorum.followers} replicas answer, and the rule {rule} needs "
-            f"{required}: restart the others, or choose another --rule."
-        )
+    if len(positions) < (required := max(required, 1)):
+        raise TooFewError(len(positions), quorum.followers, rule, required)
     return next(iter(positions)) if rule == "first" else max(positions, key=positions.__getitem__)
 
 

@@ -1,4 +1,4 @@
-"""Looks at the cluster of the page, and carries out the clicks that this cluster allows."""
+"""Polls a cluster's state for the page, and carries out the page's clicks."""
 
 import threading
 from collections import Counter, deque
@@ -16,7 +16,8 @@ from orchestration.engines import faults
 from orchestration.engines.cluster import Cluster, Node, wait_until
 from orchestration.engines.kv import kept
 from orchestration.engines.kv.client import Delays, NodeClient, ask_at_once
-from orchestration.engines.registry import Engine
+from orchestration.engines.registry import OWN_RULE, Engine
+from orchestration.engines.servers.local import TooFewError
 from orchestration.engines.state import StateFile
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.live import Click
@@ -25,14 +26,14 @@ from orchestration.system import processes
 from orchestration.system.terminal import print_note
 
 UP, FROZEN, KILLED, CUT_OFF, SILENT = "up", "frozen", "killed", "cut off", "no answer"
-# It runs, but its acknowledgments do not count yet.
+# The follower runs, but its acknowledgments do not count toward the quorum yet.
 JOINING = "joining"
 # The action that ends each fault.
 MENDS = {FROZEN: "thaw", KILLED: "start", CUT_OFF: "reconnect"}
 DELAYS_MS = ((0, 0), (1, 3), (0, 100), (80, 100))
 ASK_TIMEOUT_S = 0.7
 RECOVERY_TIMEOUT_S = 10.0
-# Costs and shares are those of the writes since so many looks: five seconds.
+# Costs and shares cover the writes of this many looks: about five seconds.
 RECENT_LOOKS = 10
 
 
@@ -86,7 +87,7 @@ class View:
 
 
 def _fault_of(mark: processes.ProcessMark | None) -> str:
-    """What the system says of a node's process; empty if it runs, or is not ours."""
+    """Return `FROZEN` or `KILLED`; empty if the process runs, or was not started here."""
     if mark is None:
         return ""
     with suppress(psutil.NoSuchProcess):
@@ -96,7 +97,7 @@ def _fault_of(mark: processes.ProcessMark | None) -> str:
 
 
 class OwnStore:
-    """A cluster of our own store. Only if `note` names its processes may clicks break it."""
+    """A cluster of our own store. Clicks can break only the nodes that `note` lists."""
 
     def __init__(
         self, cluster: Cluster, control: NodeClient, note: StateFile | None, links: Sequence[Link]
@@ -112,7 +113,6 @@ class OwnStore:
         self._recent: deque[tuple[Counter[Any], Counter[Any]]] = deque(maxlen=RECENT_LOOKS)
         self._setting: object = None
         self._heard: set[str] = set()
-        self._epoch = 0  # the newest that had a leader: one that is cut off may not know of it
         self._refused = ""  # the node whose promotion was just refused
         self._broken: set[str] = set()
         self._former_delays: dict[str, Delays] = {}
@@ -131,9 +131,8 @@ class OwnStore:
         )
         statuses = {url: one for url, one in answers.items() if isinstance(one, dict)}
         self._heard |= statuses.keys()
-        self._epoch = max(
-            [self._epoch, *(one["epoch"] for one in statuses.values() if one["is_open"])]
-        )
+        # A leader that is cut off does not know that another node has begun a newer epoch.
+        newest = max((one["base_epoch"] for one in statuses.values()), default=0)
         cards = {}
         for url in self._names:
             status = statuses.get(url, {})
@@ -142,7 +141,7 @@ class OwnStore:
             cards[url] = Card(name, state, zone=self._zones.get(url, ""))
         view = replace(self._last, cards=[*cards.values()], leader_url="", costs=[])
         for url, status in statuses.items():
-            if status["is_open"] and status["epoch"] == self._epoch:
+            if status["is_open"] and status["epoch"] >= newest:
                 with suppress(ClusterError):  # it has just stopped leading
                     self._ask_leader(url, view, cards)
         for url in ours:
@@ -164,17 +163,17 @@ class OwnStore:
             card.name = link.node_id or card.name
             if link.is_connected or link.contiguous:  # else this leader has never heard of it
                 card.lag = positions.last_seq - link.contiguous
-            if url not in delays.links:  # else two followers' delays combine
+            if url not in delays.links:  # after a failover two links combine: no theory
                 card.link = _links_of(delays, [link.url])[0]
             counts = link.is_connected and not link.is_learner
             if counts and card.state == SILENT and reached not in self._heard:
-                card.state = UP  # in a network that only the leader reaches
+                card.state = UP  # only the leader reaches it, as in a Docker network
             elif not counts and card.state == cards[url].state == UP:
                 card.state = JOINING
         self._add_costs(view, followers)
 
     def _add_costs(self, view: View, followers: Mapping[str, Card]) -> None:
-        setting = self._epoch, view.delays, [card.state for card in view.cards]
+        setting = view.leader_url, view.delays, [card.state for card in view.cards]
         if setting != self._setting:
             self._recent.clear()
             self._setting = setting
@@ -233,7 +232,7 @@ class OwnStore:
         except RefusedError:
             self._refused = name
             raise
-        if view.delays in self._delays:  # they are a setting of each node
+        if view.delays in self._delays:  # each node has its own setting: copy it to the new leader
             self._set_delays(urls[name], self._delays[view.delays])
 
     def restore(self) -> None:
@@ -258,13 +257,14 @@ def _links_of(delays: Delays, urls: Sequence[str]) -> tuple[Link, ...]:
 class OtherStore:
     """A cluster of another engine. Clicks may break only servers that were started here.
 
-    None is frozen: a look at it would wait without end.
+    No server can be frozen: a look at it would block for ever.
     """
 
     def __init__(self, cluster: Cluster, engine: Engine, links: Sequence[Link]) -> None:
         self._cluster, self._engine, self._links = cluster, engine, links
         self._has_relays = cluster.facts().relay_ms is not None
         self._cut_off: set[str] = set()
+        self._is_refused = False  # whether the last click was a promotion that failed
         self._quorum = cluster.quorum()
         self._lock = threading.Lock()  # looks and clicks share the cluster's connections
 
@@ -274,6 +274,7 @@ class OtherStore:
             view = View(delays=as_option(self._links) if self._has_relays else "")
             lags: dict[str, int | None] = {}
             with suppress(ClusterError):
+                cluster.find_leader()
                 cluster.check()
                 self._quorum, found = cluster.quorum(), cluster.positions()
                 for name, at in found.followers if found else ():
@@ -302,8 +303,10 @@ class OtherStore:
         card = Card(node.node_id, _fault_of(node.process) or state, leads, lag=lags.get(name))
         if node.process is None or not self._engine.promotes:
             return card
-        if card.state == KILLED and has_led:
-            card.actions = ["replace"]
+        is_leader_lost = not view.leader_url and OWN_RULE not in self._engine.promotes
+        if card.state == KILLED and is_leader_lost:
+            # A follower starts from a copy of its leader's data, so the leader comes first.
+            card.actions = ["replace", *["override"] * self._is_refused] * has_led
         elif card.state in {KILLED, CUT_OFF}:
             card.actions = [MENDS[card.state]]
         else:
@@ -313,6 +316,7 @@ class OtherStore:
     def act(self, click: Click) -> None:
         cluster, name = self._cluster, click.value
         with self._lock:
+            self._is_refused = False
             if click.action == "k":
                 cluster.set_quorum(int(click.value))
             elif click.action == "kill":
@@ -320,12 +324,22 @@ class OtherStore:
                 faults.begin("crash", cluster, node)
             elif click.action == "start":
                 cluster.restart(name)
-            elif click.action == "replace":
-                cluster.promote(self._engine.promotes[0])
-                self._cut_off.clear()  # all follow the new leader
+            elif click.action in {"replace", "override"}:
+                self._replace(force=click.action == "override")
             else:
                 cluster.isolate(name, is_on=click.action == "isolate")
                 self._cut_off ^= {name}
+
+    def _replace(self, *, force: bool) -> None:
+        try:
+            self._cluster.promote("most-received" if force else self._engine.promotes[0])
+        except TooFewError as problem:
+            self._is_refused = bool(problem.answering)
+            advice = "Replace by force may lose acknowledged writes"
+            if not problem.answering:
+                advice = "no node can lead, so start `quorumeter web` again"
+            raise ClusterError(f"{problem.finding}: {advice}.") from problem
+        self._cut_off.clear()  # all follow the new leader
 
 
 def zones_of(links: Sequence[Link]) -> list[str]:

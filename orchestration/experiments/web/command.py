@@ -74,9 +74,8 @@ def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> 
         )
         board = Board(engine, _sweep_options(request, cluster))
         playground = Playground(store, board, engine, stack.enter_context(client), folder)
-        playground.may_begin = (
-            request.attach_url is None
-        )  # others' clusters get load only by a click
+        # A cluster of --attach gets no load until the user clicks.
+        playground.may_begin = request.attach_url is None
         command = [
             *(sys.executable, "-m", "locust", "-f", str(locustfile_path("writes"))),
             *("--host", cluster.leader_url, "--web-host", host, "--web-port", str(port)),
@@ -133,7 +132,7 @@ def _answers(client: httpx.Client) -> bool:
 
 def _announce(url: str, secret: str, cluster: Cluster, *, is_everywhere: bool) -> None:
     page = f"{url}{live.PAGE_PATH}{f'?secret={secret}' * bool(secret)}"
-    # Programs read Locust's own address here, and add its routes.
+    # A script that reads stdout expects Locust's own address, and appends routes to it.
     is_piped = not (secret or sys.stdout.isatty())
     make_console().print(url if is_piped else page, soft_wrap=True)
     if is_piped:
@@ -184,7 +183,7 @@ def _open_store(
     note = StateFile(state_folder()) if cluster else None
     stays = cluster is not None
     if cluster is None:
-        # Not for a cluster that stays: nodes that a click has started are our children.
+        # Not for a kept cluster: it would end the nodes that a click has started again.
         stack.enter_context(processes.no_child_left())
         cluster = stack.enter_context(_running(engine, order))
     if not engine.is_own:
@@ -200,16 +199,15 @@ def _open_store(
 
 
 def _held(order: ClusterOrder, step: Callable[..., object], *arguments: object) -> None:
-    """Take a step of the end, which a second Ctrl-C must not cut short."""
+    """Run a step of the clean-up; a second Ctrl-C waits until it is done."""
     with order.held():
         step(*arguments)
 
 
 def _kept_cluster(request: SweepRequest, order: ClusterOrder, stack: ExitStack) -> Cluster | None:
     """The cluster of `quorumeter up`; None if the options ask for another, or it cannot be used."""
-    if not request.what.is_own or {request.attach_url, request.followers, request.delay_model} != {
-        None
-    }:
+    given = request.attach_url, request.followers, request.delay_model
+    if not request.what.is_own or any(option is not None for option in given):
         return None
     try:
         if url := kept.find_kept():
@@ -251,8 +249,8 @@ def _sweep_options(request: SweepRequest, cluster: Cluster) -> list[str]:
 class Playground:
     """Keeps the page's state up to date, and carries out its clicks.
 
-    `watch` and `listen` have a thread each, so that the page moves while a click takes seconds.
-    Clicks belong to the main thread: a server ends with the thread that has started it.
+    `watch` and `listen` have a thread each, so that the charts move while a click takes seconds.
+    Clicks run in the main thread, since a server ends with the thread that has started it.
     """
 
     def __init__(

@@ -39,7 +39,7 @@ def meaning(view: View, engine: Engine) -> tuple[str, str]:
     if answering < k:
         effect = "none is acknowledged" if engine.is_own else engine.manual.too_few
         verb = "answers" if answering == 1 else "answer"
-        # Our own store lowers k only once half of its followers know of that.
+        # Our own store can lower k only if at least half of the followers answer.
         may_lower = "k" in view.choices and (not engine.is_own or 2 * answering >= followers)
         return (
             f"Writes wait for {count(k, 'follower')}, and {answering} {verb}: {effect}.",
@@ -131,10 +131,10 @@ class Board:
         """Mark what has changed, whether a click, a command or a failure has changed it."""
         if self._engine.quorum_is_of == "client" and offered.write_quorum is not None:
             view.k = offered.write_quorum
-        self.view, self.offered = view, offered
+        before, self.view, self.offered = self._setting, view, offered
         facts = [f"k={view.k}", f"delays {view.delays}", f"load {self._setting.load}"]
         facts += map(_fact_of, view.cards)
-        if new := [fact for fact in facts if fact not in self._facts]:
+        if (new := [fact for fact in facts if fact not in self._facts]) or before != self._setting:
             self._changed_s = at_s
             self._marks += [(round(at_s, 1), fact) for fact in new if self._seconds]
         self._facts = facts
@@ -144,8 +144,8 @@ class Board:
         theory = theory_ms(self.view, self.offered.rate_per_s) if times.total else None
         outcomes = times.total, second.unknown, second.refused, second.waiting
         self._seconds.append([round(at_s, 1), *_percentiles_ms(times), theory, *outcomes])
-        # A second counts if its writes began under this setting. A look sees a change only after
-        # a moment, so the setting also has to last until the next second.
+        # A second counts only if all its writes began after the last change of the setting. Looks
+        # see a change late, so a second is counted when the next one ends.
         before, self._before = self._before, (at_s - 1 - second.longest_ns / NS_PER_S, second)
         if before and before[0] >= self._changed_s:
             tally = self._tried[self._setting] = self._tried.pop(self._setting, Tally())

@@ -9,7 +9,7 @@ import msgspec
 PAGE_PATH = "/cluster/"
 STEER_PATH = "/cluster/steer"
 PAGE_FILE, STATE_FILE = "cluster.html", "state.json"
-# Only the command has the key: a steering names the server that gets the cluster's token.
+# Only `quorumeter web` may steer, since Locust sends the cluster's token to `leader_url`.
 KEY_VARIABLE = "QUORUMETER_WEB_KEY"
 # If there is a secret, browsers without it may only watch.
 SECRET_VARIABLE = "QUORUMETER_WEB_SECRET"  # noqa: S105 - the name of the variable
@@ -39,7 +39,7 @@ class Second(msgspec.Struct, frozen=True, tag=True):
     """The writes that ended in one second.
 
     Attributes:
-        acknowledged: how many took each time in ns.
+        acknowledged: the number of writes by their response time in ns.
         waiting: how many were open at its end.
         longest_ns: of all that ended, failed ones too.
     """

@@ -3,7 +3,8 @@
 const POLL_MS = 400;
 const SETTINGS = { k: 'Write quorum k', delays: 'Link delays', load: 'Writes/s' };
 const ACTIONS = { freeze: 'Freeze', thaw: 'Thaw', kill: 'Kill', start: 'Start', isolate: 'Cut off',
-  reconnect: 'Reconnect', lead: 'Lead', force: 'Lead by force', replace: 'Replace' };
+  reconnect: 'Reconnect', lead: 'Lead', force: 'Lead by force', replace: 'Replace',
+  override: 'Replace by force' };
 const blank = document.documentElement.cloneNode(true), peers = [];
 const [drawTimes, drawOutcomes] = [$('#times'), $('#outcomes')].map(
   host => plot(host, { heading: host.textContent, x_label: 'seconds' }, peers));
@@ -61,7 +62,7 @@ function cost([ms, zone], k) {
   const told = ms === null ? '–' : `${number(ms)} ms${zone && `, zone ${zone}`}`;
   return html('div', { class: state.chosen.k === String(k) ? 'good' : '' }, `k=${k}`,
     html('i', { style: `width: ${100 * ms / most}%` }),
-    k > state.answering ? 'too few answer' : told);
+    k > state.answering ? html('span', { class: 'bad' }, 'too few answer') : told);
 }
 
 function drawCharts({ range, marks, seconds: all }) {

@@ -15,7 +15,8 @@ const svg = (tag, attributes = {}, ...children) =>
   filled(document.createElementNS('http://www.w3.org/2000/svg', tag), attributes, children);
 const button = (text, onclick, attributes = {}) =>
   Object.assign(html('button', attributes, text), { onclick });
-const group = (name, ...children) => html('div', { role: 'group', 'aria-label': name }, ...children);
+const group = (name, ...children) =>
+  html('div', { role: 'group', 'aria-label': name }, ...children);
 
 // Round numbers from low to high, about `count` of them: 0, 20, 40, 60 for 0 to 73.
 function ticks(low, high, count, leastStep = 0) {
@@ -34,8 +35,10 @@ function scale(values, isLog) {
   if (!isLog) return { ticks: ticks(0, most * 1.1, 5), share: value => value / most / 1.1 };
   const low = Math.floor(Math.log10(Math.min(...positive)));
   const high = Math.max(Math.log10(most * 1.5), low + 1);
+  const factors = high - low > 2 ? [1] : [1, 2, 5];
   return {
-    ticks: ticks(low, high, 6, 1).map(power => 10 ** power),
+    ticks: ticks(low, high, 6, 1).flatMap(power => factors.map(factor => factor * 10 ** power))
+      .filter(tick => tick <= 10 ** high),
     share: value => Math.max(0, (Math.log10(value) - low) / (high - low)),
   };
 }
@@ -61,7 +64,8 @@ function plot(host, { heading, x_label: xLabel }, peers = []) {
     const toY = y => floor - axis.share(y) * (floor - top);
     toX = x => left + Math.min(1, Math.max(0, (x - from) / (to - from))) * (width - left - right);
     picture.setAttribute('viewBox', `0 0 ${width} ${height}`);
-    picture.replaceChildren(text(0, 12, 'start', unit), text(width / 2, height - 4, 'middle', xLabel));
+    picture.replaceChildren(
+      text(0, 12, 'start', unit), text(width / 2, height - 4, 'middle', xLabel));
     for (const [begin, end] of shades) picture.append(svg('rect', {
       x: toX(begin), width: toX(end) - toX(begin), y: top, height: floor - top,
       fill: 'var(--soft)', opacity: 0.16, 'shape-rendering': 'crispEdges' }));
@@ -128,7 +132,7 @@ function plot(host, { heading, x_label: xLabel }, peers = []) {
   return draw;
 }
 
-// A chart with switches for its view, its lines and its axis; `curves` is a `Curves` of document.py.
+// A chart of a `Curves` (document.py), with switches for its view, its lines and its axis.
 function explore(host, curves) {
   const hasValues = view => Object.values(curves.views[view]).flat().some(([, y]) => y !== null);
   const views = Object.keys(curves.views).filter(hasValues);
@@ -147,8 +151,8 @@ function explore(host, curves) {
     for (const each of host.querySelectorAll('button'))
       each.setAttribute('aria-pressed', on.has(each.textContent));
     const view = views.find(name => on.has(name));
-    const lines = names.map((name, index) => ({
-      name, points: curves.views[view][name], colour: `var(--c${index % 6})`, isDashed: index > 5 }));
+    const lines = names.map((name, index) => ({ name,
+      points: curves.views[view][name], colour: `var(--c${index % 6})`, isDashed: index > 5 }));
     draw({ lines: lines.filter(line => on.has(line.name)), shades: curves.shades,
       isLog: on.has('log scale'), unit: `${view}, ${curves.unit}` });
   }

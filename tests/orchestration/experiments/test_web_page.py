@@ -10,7 +10,7 @@ from orchestration.experiments.web.clusters import Card, View
 from orchestration.experiments.web.page import MOST_ROWS, Board, meaning, theory_ms
 from orchestration.load.contract.live import Offered, Second
 
-STATES = {"u": "up", "f": "frozen", "c": "cut off", "k": "killed"}
+STATES = {"u": "up", "f": "frozen", "c": "cut off", "k": "killed", "j": "joining"}
 
 
 def view(k, nodes="Uuuu", zones=""):
@@ -88,6 +88,15 @@ def test_outage_is_marked_and_has_no_response_time():
         [1, "0:100", "50/s", "", 50, 0, 0, 20, None],
     ]
     assert state["command"].endswith("--followers 3 --k 1,3 --delay 0:100 --rate 50 --duration 21")
+
+
+def test_refusals_while_a_follower_joins_stay_out_of_the_row_without_faults():
+    board = Board(KV, [])
+    board.see(view(3, "Uuuj"), Offered(50), 0)
+    board.add(second(1, writes=0, unknown=50), 5)
+    board.see(view(3), Offered(50), 5)
+    board.add(second(1), 6)
+    assert board.state(6)["tried"] == []
 
 
 def test_oldest_rows_give_way():
