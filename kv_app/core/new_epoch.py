@@ -77,8 +77,8 @@ class SealQuorum:
             )
         if self.survivors < self.required:
             return (
-                f"with a floor of {floor}, {self.required} of {self.followers} followers surely "
-                f"hold all that was acknowledged, {self.survivors} answer"
+                f"a write may be on only {floor} of {self.followers} followers, so "
+                f"{self.required} have to answer, and {self.survivors} do"
             )
         return ""
 

@@ -36,17 +36,19 @@ def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
         expect_acknowledged(page, r"[45]\d")
         press(page, "Write quorum k", "5")
         sentence.to_have_text(
-            "A write waits for 5 of 5 followers: it survives the leader and 4 more."
+            "A write waits for 5 of 5 followers: it survives the loss of the leader and 4 more."
         )
         expect(page.locator("#costs .good")).to_have_text(re.compile(r"k=5[\d.]+ ms"))
         press(page, "follower5", "Freeze")
-        sentence.to_have_text("Writes wait for 5 followers, and 4 answer: none is acknowledged.")
+        sentence.to_have_text(
+            "Writes wait for 5 followers, and 4 answer: no write is acknowledged."
+        )
         expect_acknowledged(page, "0")
         expect(page.locator("#times .legend")).to_contain_text("p50: \N{EN DASH}")
         expect(page.locator("#costs .good")).to_contain_text("too few answer")
         press(page, "Write quorum k", "3")
         sentence.to_have_text(
-            "A write waits for 3 of 5 followers: it survives the leader and 2 more."
+            "A write waits for 3 of 5 followers: it survives the loss of the leader and 2 more."
         )
         expect_acknowledged(page, r"[45]\d")
         # The outage is a gap in the line, and shaded.
@@ -57,6 +59,8 @@ def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
         expect_acknowledged(page, "0")
         press(page, "follower1", "Lead")
         expect(card(page, "follower1")).to_contain_text("leads")
+        expect(page.locator("#failover")).to_contain_text("with every acknowledged write")
+        expect(card(page, "leader")).to_contain_text("old leader")
         expect_acknowledged(page, r"[45]\d")
         for name, action, state in (
             ("follower5", "Thaw", "follows"),
@@ -70,7 +74,9 @@ def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
         for rate, seen in (("200", r"(19|20)\d"), ("10", "10")):
             press(page, "Writes/s", rate)
             expect_acknowledged(page, seen)
-        expect(page.locator("tbody tr").first).to_contain_text("3none10/sfollower2 cut off")
+        expect(page.locator("tbody tr").first).to_contain_text(
+            "k=3, delays none, 10/s, follower2 cut off"
+        )
         assert_usable(page)
         with page.expect_download() as download:
             page.get_by_text("Save this page").click()

@@ -14,6 +14,7 @@ from tests.cluster.nodes import wait_until
 from tests.cluster.test_kept_cluster import served, tool
 
 __all__ = ["tool"]
+TEXTS = "sentence", "hint", "problem", "failover"
 ROUTES = """
 from locust.env import Environment
 for rule in Environment().create_web_ui(delayed_start=True).app.url_map.iter_rules():
@@ -43,9 +44,7 @@ class Web(httpx.Client):
     def click(self, action, value, then=""):
         """Clicks, and waits for these words."""
         self.post("/cluster/click", json={"action": action, "value": value}).raise_for_status()
-        return self.until(
-            lambda state: then in state["sentence"] + state["hint"] + state["problem"]
-        )
+        return self.until(lambda state: any(then in state[name] for name in TEXTS))
 
     def await_writes(self):
         known = len(self.shown()["seconds"])
@@ -125,10 +124,21 @@ def test_lost_zone_takes_force_and_the_load_follows_with_its_token(tool, monkeyp
         web.click("kill", "follower1")
         web.click("kill", "leader", then="No node leads")
         web.click("k", "0", then="needs a leader")
-        web.click("lead", "follower2", then="force")
-        web.click("force", "follower2")
+        web.click("lead", "follower2", then="press Lead by force")
+        web.click("force", "follower2", then="It lowered k to 0")
         web.until(lambda state: state["cards"][2]["leads"])
         web.await_writes()
+
+
+def test_page_counts_what_a_leader_that_was_cut_off_took_along(tool):
+    with playing(tool, "--followers", "2", "--delay", "0") as web:
+        web.click("k", "0", then="no follower")
+        web.click("isolate", "leader", then="is cut off")
+        web.click("load", "50")
+        lag = web.until(lambda state: (state["cards"][1]["lag"] or 0) > 20)["cards"][1]["lag"]
+        web.click("lead", "follower1", then="press Lead by force")
+        said = web.click("force", "follower1", then="lost at least")["failover"]
+        assert lag - 1 <= int(said.split()[-3]) <= 50 * (len(web.shown()["seconds"]) + 3)
 
 
 def test_cluster_that_forms_anew_has_a_leader_again(tool):

@@ -20,6 +20,7 @@ from orchestration.engines.registry import OWN_RULE, Engine
 from orchestration.engines.servers.local import TooFewError
 from orchestration.engines.state import StateFile
 from orchestration.errors import ClusterError, RefusedError
+from orchestration.findings.wording import count
 from orchestration.load.contract.live import Click
 from orchestration.spec.links import as_option
 from orchestration.system import processes
@@ -64,6 +65,7 @@ class View:
         delays: as the option ``--delay`` has them; empty if they are not injected.
         costs: for each k from 0, the median wait in ms, and the zone that it mostly waits for.
         choices: the values that a click may set, by action.
+        failover: what the last promotion on the page did to acknowledged writes, and to k.
     """
 
     cards: list[Card] = field(default_factory=list)
@@ -73,6 +75,7 @@ class View:
     delay_model: str = "independent"
     costs: list[tuple[float | None, str]] = field(default_factory=list)
     choices: dict[str, list[str]] = field(default_factory=dict)
+    failover: str = ""
 
     @property
     def leader(self) -> Card | None:
@@ -114,6 +117,8 @@ class OwnStore:
         self._setting: object = None
         self._heard: set[str] = set()
         self._refused = ""  # the node whose promotion was just refused
+        self._failover = ""
+        self._committed = 0  # the last leader's position at the last look
         self._broken: set[str] = set()
         self._former_delays: dict[str, Delays] = {}
         self._last = View()
@@ -140,6 +145,7 @@ class OwnStore:
             state = CUT_OFF if status.get("isolated") else UP if status else ours.get(url) or SILENT
             cards[url] = Card(name, state, zone=self._zones.get(url, ""))
         view = replace(self._last, cards=[*cards.values()], leader_url="", costs=[])
+        view.failover = self._failover
         for url, status in statuses.items():
             if status["is_open"] and status["epoch"] >= newest:
                 with suppress(ClusterError):  # it has just stopped leading
@@ -155,7 +161,7 @@ class OwnStore:
         positions, delays = self._control.positions(url), self._control.delays(url)
         view.k, _ = self._control.quorum(url)
         view.delays, view.delay_model = self._option_of(delays), delays.delay_model
-        view.leader_url, cards[url].leads = url, True
+        view.leader_url, cards[url].leads, self._committed = url, True, positions.stable_seq
         followers = {}
         for link in positions.links:
             reached = self._reached.get(link.url, link.url)
@@ -189,7 +195,7 @@ class OwnStore:
             zone = max(+zones, key=zones.__getitem__, default="")
             view.costs.append((median_low(times.elements()) if times else None, zone))
         writes = sum(ranks[url, 1] for url in followers)
-        for url, card in followers.items() if writes and view.k else ():
+        for url, card in followers.items() if writes and 0 < view.k <= len(view.answering) else ():
             card.share = min(sum(ranks[url, rank + 1] for rank in range(view.k)) / writes, 1)
 
     def _option_of(self, delays: Delays) -> str:
@@ -208,7 +214,7 @@ class OwnStore:
         return ["freeze", "kill", "isolate", *([] if card.leads else promotions)]
 
     def act(self, click: Click) -> None:
-        view, self._refused = self._last, ""
+        view, self._refused, self._failover = self._last, "", ""
         if click.action == "k":
             self._control.set_quorum(view.leader_url, int(click.value))
         elif click.action == "delays":
@@ -227,11 +233,28 @@ class OwnStore:
         urls = {name: url for url, name in self._names.items()}
         # A promotion would wait for seconds for nodes that are frozen or cut off.
         members = [urls[card.name] for card in view.cards if card.state not in {FROZEN, CUT_OFF}]
+        committed = self._committed
         try:
-            self._control.promote(urls[name], write_quorum=None, force=force, members=members)
-        except RefusedError:
+            done = self._control.promote(
+                urls[name], write_quorum=None, force=force, members=members
+            )
+        except RefusedError as problem:
             self._refused = name
-            raise
+            if force or "use force" not in str(problem):
+                raise
+            raise ClusterError(
+                f"Too few nodes answer to be sure that {name} gets every acknowledged write. Bring "
+                "others back, or press Lead by force and risk the loss."
+            ) from problem
+        kept_writes = "with every acknowledged write"
+        if done["may_have_lost"]:
+            lost = committed - done["entries"]
+            kept_writes = "by force: the last acknowledged writes may be lost"
+            if lost > 0:
+                kept_writes = f"by force, and lost at least {count(lost, 'acknowledged write')}"
+        self._failover = f"{name} took over {kept_writes}."
+        if (k := done["write_quorum"]) < view.k:
+            self._failover += f" It lowered k to {k} until more followers answer."
         if view.delays in self._delays:  # each node has its own setting: copy it to the new leader
             self._set_delays(urls[name], self._delays[view.delays])
 

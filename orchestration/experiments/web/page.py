@@ -37,7 +37,7 @@ def meaning(view: View, engine: Engine) -> tuple[str, str]:
         alone = "what it acknowledges now is lost if another node leads"
         return f"The leader is cut off: {'no write is acknowledged' if k else alone}.", promote
     if answering < k:
-        effect = "none is acknowledged" if engine.is_own else engine.manual.too_few
+        effect = "no write is acknowledged" if engine.is_own else engine.manual.too_few
         verb = "answers" if answering == 1 else "answer"
         # Our own store can lower k only if at least half of the followers answer.
         may_lower = "k" in view.choices and (not engine.is_own or 2 * answering >= followers)
@@ -51,12 +51,18 @@ def meaning(view: View, engine: Engine) -> tuple[str, str]:
         return "A write waits for no follower: it can be lost with the leader.", ""
     more = f" and {k - 1} more" if k > 1 else ""
     condition = "" if engine.keeps_acknowledged else ", if a node that has it leads next"
-    spare = f"{count(answering - k, 'more follower')} can fail without stopping writes."
-    hints = [spare if answering > k else "No further follower may fail."]
+    hints = [f"New writes stall with the loss of {count(answering - k + 1, 'more follower')}."]
+    if "quorum" in engine.promotes and answering < (needed := followers - k + 1):
+        hints.append(f"A safe promotion would take {needed} followers that answer.")
     if (zone := view.leader.zone) and sum(card.zone == zone for card in view.answering) >= k:
         hints.append(f"But all copies of a write can be in zone {zone}, and be lost with it.")
     waits = f"A write waits for {k} of {count(followers, 'follower')}"
-    return f"{waits}: it survives the leader{more}{condition}.", " ".join(hints)
+    return f"{waits}: it survives the loss of the leader{more}{condition}.", " ".join(hints)
+
+
+def title_of(card: Card, view: View) -> str:
+    """The first leader keeps the name "leader" when another node has taken over."""
+    return "old leader" if card.name == "leader" and view.leader and not card.leads else card.name
 
 
 def theory_ms(view: View, rate_per_s: float) -> float | None:
@@ -122,7 +128,7 @@ class Board:
     def _setting(self) -> Setting:
         view, offered = self.view, self.offered
         load = count(offered.users, "client") if offered.users else f"{offered.rate_per_s:g}/s"
-        faults = [f"{card.name} {card.state}" for card in view.cards if card.state != UP]
+        faults = [f"{title_of(card, view)} {card.state}" for card in view.cards if card.state != UP]
         return Setting(
             view.k, view.delays, load, ", ".join(faults + ["no leader"] * (not view.leader))
         )
@@ -187,7 +193,9 @@ class Board:
                 "delays": view.delays,
                 "load": self._setting.load.removesuffix("/s"),
             },
+            "failover": view.failover,
             "cards": [replace(card, link=None) for card in view.cards],
+            "titles": [title_of(card, view) for card in view.cards],
             "costs": view.costs,
             "answering": len(view.answering),
             "range": [max(at_s - SHOWN_S, 0), max(at_s, SHOWN_S / 4)],

@@ -45,12 +45,12 @@ function setting([action, name]) {
     choices.includes(chosen) ? '' : html('b', {}, inWords(action, chosen)));
 }
 
-function card({ name, state: health, leads, zone, lag, share, actions }) {
-  const role = health !== 'up' ? health : leads ? '★ leads' : state.hasLeader ? 'follows' : 'up';
-  const facts = [zone && `, zone ${zone}`, lag !== null && `\nlag ${number(lag)}`,
+function card({ name, state: health, leads, zone, lag, share, actions }, index) {
+  const role = health !== 'up' ? health : leads ? 'leads' : state.hasLeader ? 'follows' : 'up';
+  const facts = [zone && `, zone ${zone}`, lag !== null && `\n${number(lag)} behind`,
     share !== null && `\nin ${Math.round(100 * share)}% of quorums`];
   return html('article', { class: health === 'up' ? '' : 'down', 'aria-label': name },
-    html('b', {}, name),
+    html('b', {}, `${state.titles[index]}${leads ? ' ★' : ''}`),
     html('p', { class: 'soft' }, html('span', { class: health === 'up' ? 'good' : 'bad' }, role),
       facts.filter(Boolean).join('')),
     mayAct && actions.length ?
@@ -86,13 +86,16 @@ function show(mode) {
   patch($('#mode'), mode);
   patch($('h1'), state.sentence);
   patch($('#hint'), state.hint);
+  patch($('#failover'), state.failover);
   patch($('#problem'), mayAct ? state.problem : '');
   patch($('#settings'), ...Object.entries(SETTINGS).map(setting));
   patch($('#cards'), ...state.cards.map(card));
   patch($('#costs'), ...state.costs.map(cost));
   $('#costs').parentNode.hidden = !state.costs.length;
   patch($('tbody'), ...state.tried.map(([k, delays, load, faults, ...figures]) => html('tr', {},
-    ...[k, inWords('delays', delays), load, faults || 'none'].map(text => html('td', {}, text)),
+    html('td', {},
+      [`k=${k}`, delays && `delays ${inWords('delays', delays)}`, load, faults].filter(Boolean)
+        .join(', ')),
     ...figures.map(figure => html('td', { class: 'number' }, number(figure))))));
   patch($('pre'), state.command);
   drawCharts(state);

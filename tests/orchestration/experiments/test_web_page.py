@@ -31,10 +31,11 @@ def second(ms, writes=50, unknown=0):
     ("seen", "engine", "words"),
     [
         (view(0), "kv", "can be lost with the leader"),
-        (view(1), "kv", "1 of 3 followers: it survives the leader. 2 more followers can fail"),
-        (view(2, "Uuuf"), "kv", "the leader and 1 more. No further follower may fail"),
-        (view(3, "Uuuk"), "kv", "2 answer: none is acknowledged. Lower k to 2"),
-        (view(3, "Uuck"), "kv", "1 answers: none is acknowledged. Bring followers back."),
+        (view(1), "kv", "loss of the leader. New writes stall with the loss of 3 more followers."),
+        (view(2, "Uuuf"), "kv", "and 1 more. New writes stall with the loss of 1 more follower."),
+        (view(1, "Uuuf"), "kv", "A safe promotion would take 3 followers"),
+        (view(3, "Uuuk"), "kv", "2 answer: no write is acknowledged. Lower k to 2"),
+        (view(3, "Uuck"), "kv", "1 answers: no write is acknowledged. Bring followers back."),
         (view(1, "Cuuu"), "kv", "cut off: no write is acknowledged"),
         (view(0, "Cuuu"), "kv", "is lost if another node leads"),
         (view(1, "kuuu"), "kv", "No node leads"),
@@ -49,6 +50,10 @@ def test_sentence_says_what_the_state_means(seen, engine, words):
 
 def test_quorum_that_leaves_the_zone_has_no_warning():
     assert "zone" not in meaning(view(2, zones="aabc"), KV)[1]
+
+
+def test_enough_followers_for_a_promotion_have_no_warning():
+    assert "promotion" not in meaning(view(2, "Uuuf"), KV)[1]
 
 
 def test_theory_is_that_of_the_followers_that_answer():
