@@ -118,10 +118,10 @@ def find_runs(root: Path) -> list[ListedRun]:
             for fields in _read(path, kind):
                 msgspec.convert(known | fields, ListedRun)
                 known |= fields
-        except _DAMAGED as problem:
+        except _DAMAGED:
             if "verdict" not in known and not _TIMESTAMP.match(folder.name):
                 continue  # another program's file of that name
-            known |= {"verdict": "damaged", "sentence": f"A file of it is damaged: {problem!a}"}
+            known |= {"verdict": "damaged", "sentence": "Its manifest or results are unreadable."}
         runs.append(msgspec.convert(known, ListedRun))
     return sorted(runs, key=lambda run: (run.started_at.timestamp(), run.folder), reverse=True)
 

@@ -387,8 +387,9 @@ MOST_POINTS = 600
 def over_time(run: Run) -> Curves:
     """Return a line for each k: its trials one after the other, with a gap between them."""
     trials: dict[str, dict[str, list[TrialSecond]]] = {}
+    has_acks = len({second.ack for second in run.timeline}) > 1
     for second in sorted(run.timeline, key=lambda second: (second.ack, second.k)):
-        name = ", ".join(filter(None, [f"k={second.k}", second.ack]))
+        name = f"k={second.k}, {second.ack}" if has_acks else f"k={second.k}"
         trials.setdefault(name, {}).setdefault(second.trial, []).append(second)
     # All trials get the same room, so that those of one block lie over each other.
     room_s = math.ceil(max((second.t_s for second in run.timeline), default=0))

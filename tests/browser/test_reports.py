@@ -59,4 +59,7 @@ def test_two_ticked_runs_are_compared(root, new_page, assert_usable, monkeypatch
 
 @pytest.mark.parametrize("kind", ["advice", "chaos", "saturate"])
 def test_other_reports_are_usable(kind, new_page, assert_usable):
-    assert_usable(new_page((ROOT / "reports" / "example" / kind / "report.html").as_uri()))
+    page = new_page((ROOT / "reports" / "example" / kind / "report.html").as_uri())
+    assert_usable(page)
+    # Only a phone says that a table scrolls.
+    assert page.locator(".wide").first.evaluate("table => table.scrollWidth <= table.clientWidth")

@@ -295,6 +295,9 @@ TITLES = {
 
 def draw_faults(run: ChaosRun, summary: ChaosSummary, footnote: str) -> Figure:
     faults = [fault for fault in TITLES if any(fault in part.timeline for part in run.parts)]
+    # Past the data, the line from a curve's end to its name would look like a steady rate.
+    lines = [line for part in run.parts for line in part.timeline.values()]
+    last_s = max(at_s for at_s, rate in _mean_line(lines) if rate is not None) + STEP_S / 2
     with report_charts.style():
         figure = report_charts.new_figure(
             "What clients notice when the leader is lost",
@@ -306,12 +309,12 @@ def draw_faults(run: ChaosRun, summary: ChaosSummary, footnote: str) -> Figure:
         )
         for index, fault in enumerate(faults):
             axes = figure.add_subplot(grid[index])
-            _draw_panel(axes, run, fault)
+            _draw_panel(axes, run, fault, last_s)
         axes.set_xlabel("seconds from the fault")
     return figure
 
 
-def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
+def _draw_panel(axes: Axes, run: ChaosRun, fault: str, last_s: float) -> None:
     axes.set_title(TITLES[fault], size=12, loc="left")
     led_s = _led_s(run, fault)
     axes.axvspan(0, led_s, color=PALE, alpha=0.6, lw=0)
@@ -330,7 +333,7 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
         if lost and k == 0 and fault in results.LEADS_ON:
             _draw_lost(axes, *zip(*lost, strict=True))
         ends.append((*points[-1], f"k={k}", colour))
-    axes.set_xlim(*SHOWN_S)
+    axes.set_xlim(SHOWN_S[0], last_s)
     axes.set_ylim(bottom=0)
     axes.set_ylabel("writes/s", color=GREY)
     report_charts.label_line_ends(axes, ends, size=11)

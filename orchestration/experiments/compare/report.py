@@ -7,7 +7,7 @@ import statistics
 from typing import TYPE_CHECKING
 
 from orchestration.analysis import stats
-from orchestration.analysis.stats import both_ways
+from orchestration.analysis.stats import TRIALS_NEEDED, both_ways
 from orchestration.experiments.compare.results import (
     BETTER,
     SHAPES,
@@ -145,7 +145,10 @@ def notes(comparison: Comparison) -> list[str]:
     alone = {"BASE": comparison.only_in_base, "NEW": comparison.only_in_new}
     keys = [*(cell.key for cell in comparison.cells), *comparison.only_in_base]
     keys += comparison.only_in_new
+    is_wide = any(min(cell.trials) == TRIALS_NEEDED for cell in comparison.cells)
+    advice = f"With {TRIALS_NEEDED} trials even a large change can be chance: run with --trials 5."
     return [
+        *[advice] * is_wide,
         *_unknown(comparison),
         *(f"Only in {run}: {listed(cells, among=keys)}." for run, cells in alone.items() if cells),
         *comparison.notes,

@@ -27,7 +27,7 @@ from orchestration.experiments.chaos.plan import (
     make_attached_plan,
     make_plan,
 )
-from orchestration.experiments.chaos.report import conclude, document, files
+from orchestration.experiments.chaos.report import conclude, document, draw_faults, files
 from orchestration.experiments.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
 from orchestration.histories.operation import Kind, Operation, Outcome
 from orchestration.load.contract.clients import ClientsPlan
@@ -377,6 +377,12 @@ def test_writes_around_a_fault_count_where_they_were_acknowledged():
     rounds = [lost_leader(1)]
     assert writes.timeline(rounds, "crash")[9:15] == [20, 0, 0, 10, 0, None]
     assert writes.response_ms(rounds, "crash")["p50"][9:13] == [20, None, None, 1_250]
+
+
+def test_chart_of_faults_ends_with_its_data():
+    run = run_of([lost_leader()], cluster(timeline={"crash": [100.0] * 20 + [None] * 39}))
+    (axes,) = draw_faults(run, summarise(run), "").axes
+    assert axes.get_xlim() == pytest.approx((-1, 1))
 
 
 def test_plan_of_a_run_survives_its_manifest():

@@ -71,6 +71,12 @@ def test_reason_of_some_figures_names_them(found):
     )
 
 
+@pytest.mark.parametrize("trials", [2, 3])
+def test_two_trials_are_said_to_be_too_few(found, trials):
+    rows = simulated.sweep([1], trials=trials)
+    assert ("--trials 5" in shown(*found(rows, rows), 200)) == (trials == 2)
+
+
 def test_markup_in_a_reason_is_text_and_charts_are_pictures(found, tmp_path):
     comparison, new = found(*mixed())
     assert "NEW is saturated ([b]9[/b] | dropped)." in shown(comparison, new, 120)
