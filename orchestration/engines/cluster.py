@@ -175,6 +175,7 @@ class Cluster(Protocol):
 
     def find_leader(self) -> None:
         """Set `leader_url` to the node that leads now, if the nodes elect their leader."""
+        return
 
     def check(self) -> None:
         """Raise `ClusterError` with the reason unless the leader answers."""
