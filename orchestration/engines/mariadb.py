@@ -252,9 +252,10 @@ class MariadbCluster(MariadbServers, LocalServers):
         return [self.program, "--no-defaults", *words]
 
     def rejoin(self, index: int) -> None:
-        """Start an empty server in place of one that has ended, and have it follow.
+        """Start an empty server in place of one that has ended; `is_ready` has it follow.
 
         With its own data a former primary could not follow: it may have writes that no other has.
+        Its clients have to leave before it gets the table, since it would take their writes.
         """
         url = self.nodes[index].url
         self._forget(url)
@@ -262,20 +263,16 @@ class MariadbCluster(MariadbServers, LocalServers):
         self._copy_empty(index)
         self.spawn(self._command(index, urlsplit(url).port or 0), url, index=index)
         self._tail = None
-        wait_until(lambda: bool(self._ask(url, "SELECT 1")), f"{url} has not started")
-        self._join(index)
-
-    def _join(self, index: int) -> None:
-        self._copy_data(self.nodes[index].url)
-        self._follow(index)
 
     def is_ready(self) -> bool:
         if not self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"):
             self._ask(self.leader_url, "CREATE DATABASE quorumeter")
             self._ask(self.leader_url, CREATE)
         for index, node in enumerate(self.nodes):
-            if node.url != self.leader_url and not self._replication(node.url):
-                self._join(index)
+            is_running = self._children[index].poll() is None
+            if is_running and node.url != self.leader_url and not self._replication(node.url):
+                self._copy_data(node.url)
+                self._follow(index)
         tail, followers = self.positions()
         if self._tail is None:  # kept, since under load replicas never reach the latest position
             self._tail = tail

@@ -169,6 +169,16 @@ def test_page_follows_an_election(tool):
         web.until(lambda state: {card["name"] for card in state["cards"] if card["leads"]} - {old})
 
 
+def test_restarted_replica_of_mariadb_follows_while_another_is_down(tool):
+    needs("mariadb")
+    with playing(tool, "--engine", "mariadb", "--followers", "2") as web:
+        web.click("kill", "follower1")
+        web.click("kill", "follower2")
+        web.until(lambda state: state["cards"][2]["actions"] == ["start"])
+        web.click("start", "follower2")
+        web.until(lambda state: state["cards"][2]["lag"] == 0)
+
+
 @pytest.mark.parametrize("engine", ["postgres", "valkey"])
 def test_other_engine_takes_a_k_and_a_new_leader(tool, engine):
     needs(engine)

@@ -299,6 +299,7 @@ class OtherStore:
             with suppress(ClusterError):
                 cluster.find_leader()
                 cluster.check()
+                cluster.is_whole()  # also connects servers that were started again
                 self._quorum, found = cluster.quorum(), cluster.positions()
                 for name, at in found.followers if found else ():
                     lags[name] = None if at is None or not found else max(found.leader - at, 0)

@@ -6,7 +6,6 @@ import itertools
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 
 import pytest
 
@@ -57,10 +56,6 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
         secret=SECRET if engine.has_password else "",
     )
     cluster = make_cluster(engine.name, order)
-
-    def has_key(url, key):
-        return key in cluster.contents(url)
-
     try:
         cluster.start()
         cluster.set_quorum(1)
@@ -73,7 +68,6 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
             assert cluster.promote(engine.promotes[0]) == cluster.leader_url != old.url
             faults.end(fault, cluster, old)
             cluster.restart(old.node_id)
-            wait_until(partial(has_key, old.url, f"key {number}"), "the old leader does not follow")
             wait_whole(cluster)
             assert cluster.contents(cluster.leader_url)[f"key {number}"] == fault
             assert cluster.quorum().k == 1
@@ -190,6 +184,7 @@ def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(
     try:
         cluster.start()
         cluster.restart("follower1")
+        wait_whole(cluster)
         cluster.set_quorum(1)
         cluster.isolate("follower2", is_on=True)
         with client_of(MARIADB, cluster.leader_url) as client:
