@@ -31,7 +31,7 @@ def test_chart_over_time_follows_switches_pointer_and_keys(root, new_page, asser
     chart.hover(position={"x": chart.bounding_box()["width"] - 5, "y": 50})
     legend.to_have_text("━ k=3: 99seconds: 7")
     page.get_by_role("button", name="log scale").click()
-    expect(chart).to_contain_text("p99, msseconds10100")
+    expect(chart).to_contain_text("p99, msseconds102050100")
     assert_usable(page)
 
 

@@ -28,6 +28,7 @@ async def test_leader_that_is_asked_what_its_promotion_would_come_to_says_that_i
             "missing": [],
         }
         assert (node["node_id"], node["is_voter"], node["is_leading"]) == ("n", True, True)
+        assert node["base_epoch"] == 1
         forced = (await client.post("/admin/promote", json={**DRY_RUN, "force": True})).json()
         assert (forced["epoch"], forced["leads_already"], forced["refusal"]) == (2, False, "")
         assert (await client.get("/admin/status")).json()["epoch"] == 1

@@ -122,6 +122,7 @@ def test_deployment_is_left_as_it_was_found(theirs):
     cluster = attached(theirs)
     before = found(cluster)
     assert cluster.quorum().followers == FOLLOWERS
+    assert cluster.ack() == theirs.order.ack
     assert cluster.leader_url in cluster.warning()
     cluster.start()
     try:

@@ -206,6 +206,8 @@ def test_zero_losses_at_k0_are_no_promise():
     demand = KNOWN | {"requirements": parse("loss_events/yr<0.1", "--require")}
     found = advise(*runs, Conditions(**demand))
     assert (found.chosen, found.options[0].answer) == ({"kv": 1}, "unknown")
+    shown = [advise_report.loss_events(one) for one in found.options[:2]]
+    assert shown == ["depends on your links", "at most 0.02"]
 
 
 def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():

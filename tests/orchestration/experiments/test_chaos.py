@@ -27,7 +27,7 @@ from orchestration.experiments.chaos.plan import (
     make_attached_plan,
     make_plan,
 )
-from orchestration.experiments.chaos.report import conclude, document, draw_faults, files
+from orchestration.experiments.chaos.report import conclude, document, files
 from orchestration.experiments.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
 from orchestration.histories.operation import Kind, Operation, Outcome
 from orchestration.load.contract.clients import ClientsPlan
@@ -381,7 +381,9 @@ def test_writes_around_a_fault_count_where_they_were_acknowledged():
 
 def test_chart_of_faults_ends_with_its_data():
     run = run_of([lost_leader()], cluster(timeline={"crash": [100.0] * 20 + [None] * 39}))
-    (axes,) = draw_faults(run, summarise(run), "").axes
+    (chart,) = document(run, summarise(run)).charts
+    assert not chart.is_empty
+    (axes,) = chart.draw().axes
     assert axes.get_xlim() == pytest.approx((-1, 1))
 
 
