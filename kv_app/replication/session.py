@@ -252,6 +252,8 @@ class Session:
                 self._channel.resume()
 
     def _on(self, message: LeaderMessage) -> None:
+        if self._hello is None and not isinstance(message, Hello):
+            raise ProtocolViolationError("a channel begins with a hello")
         match message:
             case Entries() | Delayed():
                 self._on_entries(message)

@@ -55,7 +55,14 @@ async def test_channel_replaced_before_its_welcome_was_sent_ends_like_any_other(
 
 @pytest.mark.parametrize(
     "message",
-    [Heartbeat(0, 0), entries(put(1)), SnapshotBegin(0, 0), SnapshotEnd(b""), Base(base(), "life")],
+    [
+        Heartbeat(0, 0),
+        entries(put(1)),
+        SnapshotBegin(0, 0),
+        SnapshotEnd(b""),
+        Base(base(), "life"),
+        Lost(),
+    ],
 )
 async def test_channel_without_a_hello_is_closed(message):
     """Nothing is taken from who has not said who he is."""
