@@ -94,7 +94,7 @@ class Watch:
 
     def _turns(self) -> dict[str, Any]:
         """Returns what the node reports of its turns since it was asked last."""
-        return _ask(self._node, signal.SIGUSR1, "TURNS_FILE")
+        return _ask(self._node, signal.SIGURG, "TURNS_FILE")
 
 
 def _ask(node: Node, number: signal.Signals, variable: str) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Runs a node on a loop that times its own turns; tells of them when it gets SIGUSR1.
+"""Runs a node on a loop that times its own turns; tells of them when it gets SIGURG.
 
 Run as a file, in the place of ``python -m kv_app``. It is asyncio's own loop, since that of uvloop
 lets nobody look between two turns; it is slower, so that a turn takes rather longer than in use.
@@ -8,7 +8,7 @@ timers to the next one; beside it the wall time, in which others may have had th
 No client writes as fast as the log is to be filled here: at SIGUSR2 a leader begins to write into
 its own log, as its HTTP does, at the next one it ends that.
 
-Environment: ``TURNS_FILE`` takes a line of JSON for each SIGUSR1, of all turns since the one
+Environment: ``TURNS_FILE`` takes a line of JSON for each SIGURG, of all turns since the one
 before. ``WRITES_FILE``, if there is one, takes a line when writing has ended; ``WRITES_PER_S``,
 ``WRITES_KEYS`` (how many keys, as ``KEY_FORMAT`` names them) and ``WRITES_BYTES`` (of a value) say
 what is written.
@@ -197,7 +197,7 @@ def main() -> None:
             file.write(json.dumps(turns.take()) + "\n")
 
     kv_app_main.server_config = timed_config
-    signal.signal(signal.SIGUSR1, tell)
+    signal.signal(signal.SIGURG, tell)
     kv_app_main.main()
 
 
