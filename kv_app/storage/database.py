@@ -97,8 +97,8 @@ class Checkpoint:
 # A step of a checkpoint ends after the entry with which it has this many operations. Requests wait
 # for each step.
 CHECKPOINT_STEP: Final = 512
-# Changes that may wait for the next batch. More would hold up requests when they are written.
-MAX_POSTPONED: Final = 16_384
+# Changes that may wait for the next batch. Writing one takes 2 µs, and holds up requests.
+MAX_POSTPONED: Final = 8_192
 # Their size: they take memory.
 MAX_POSTPONED_BYTES: Final = 4 << 20
 
