@@ -207,7 +207,7 @@ class Session:
         """Takes a message of the leader; a message that breaks the protocol ends the channel."""
         self._silence.heard()
         try:
-            self._on(_decode(payload))
+            self._on(self._read(payload))
         except DECODE_ERRORS as error:
             reason = f"a message that cannot be read: {error}"
             self._end_for(ProtocolViolationError(reason))
@@ -251,9 +251,13 @@ class Session:
             else:
                 self._channel.resume()
 
-    def _on(self, message: LeaderMessage) -> None:
+    def _read(self, payload: bytes) -> LeaderMessage:
+        message: LeaderMessage = _decode(payload)
         if self._hello is None and not isinstance(message, Hello):
             raise ProtocolViolationError("a channel begins with a hello")
+        return message
+
+    def _on(self, message: LeaderMessage) -> None:
         match message:
             case Entries() | Delayed():
                 self._on_entries(message)
