@@ -229,6 +229,8 @@ class MariadbCluster(MariadbServers, LocalServers):
         wait_point = self.order.settings.get("rpl_semi_sync_master_wait_point", "AFTER_SYNC")
         options = {
             "datadir": self.home / str(index),
+            # Not shared: a server that starts removes all temporary tables there.
+            "tmpdir": self.home / str(index),
             "port": port,
             "bind-address": HOST,
             "socket": self.home / f"{index}.sock",

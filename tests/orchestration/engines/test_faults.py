@@ -6,6 +6,7 @@ import itertools
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -183,8 +184,12 @@ def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(
     cluster = make_cluster("mariadb", order)
     try:
         cluster.start()
+        # A server that starts removes such files from its tmpdir; their owner would crash.
+        temporary = Path(cluster._ask(cluster.leader_url, "SELECT @@tmpdir")[0][0], "#sql-in-use")
+        temporary.touch()
         cluster.restart("follower1")
         wait_whole(cluster)
+        assert temporary.exists()
         cluster.set_quorum(1)
         cluster.isolate("follower2", is_on=True)
         with client_of(MARIADB, cluster.leader_url) as client:
