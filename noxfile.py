@@ -66,8 +66,13 @@ PURE_MODULES = (
     "orchestration/trials/audit.py",
 )
 
-# Database servers from conda-forge (Linux, macOS), since many systems lack them.
-SERVERS = ("valkey-server=9", "postgresql=18")
+# Database servers from conda-forge (Linux, macOS), since many systems lack them. Those that need
+# other versions of the same libraries have separate environments.
+SERVERS = {
+    "servers": ("valkey-server=9", "postgresql=18"),
+    "mysql": ("mysql-server=9", "mysql-client=9"),
+    "mongodb": ("mongodb=8",),
+}
 CONDAS = ("micromamba", "mamba", "conda")
 
 nox.needs_version = ">=2025.2.9"
@@ -130,16 +135,16 @@ def install_servers(session: nox.Session) -> None:
     conda = next(filter(None, map(shutil.which, CONDAS)), None)
     if conda is None or sys.platform == "win32":
         return
-    folder = environment("servers")
-    stamp = folder / "installed.txt"
-    wanted = " ".join(SERVERS)
-    if not stamp.is_file() or stamp.read_text() != wanted:
-        shutil.rmtree(folder, ignore_errors=True)
-        source = ("--override-channels", "--channel", "conda-forge")
-        command = (conda, "create", "--yes", "--quiet", "--prefix", str(folder), *source, *SERVERS)
-        session.run(*command, external=True, silent=True)
-        stamp.write_text(wanted)
-    session.env["PATH"] = f"{session.env['PATH']}{os.pathsep}{programs_of(folder)}"
+    source = ("--override-channels", "--channel", "conda-forge")
+    for name, packages in SERVERS.items():
+        folder, wanted = environment(name), " ".join(packages)
+        stamp = folder / "installed.txt"
+        if not stamp.is_file() or stamp.read_text() != wanted:
+            shutil.rmtree(folder, ignore_errors=True)
+            command = (conda, "create", "--yes", "--quiet", "--prefix", str(folder), *source)
+            session.run(*command, *packages, external=True, silent=True)
+            stamp.write_text(wanted)
+        session.env["PATH"] = f"{session.env['PATH']}{os.pathsep}{programs_of(folder)}"
 
 
 def environment(extra: str) -> Path:
@@ -185,7 +190,7 @@ def saturate(session: nox.Session) -> None:
 
 @nox.session
 def engines(session: nox.Session) -> None:
-    """Measure what each k costs on every engine that can start here, on one page (6 minutes)."""
+    """Measure what each k costs on every engine that can start here, on one page (9 minutes)."""
     install(session, "dev")
     install_servers(session)
     run(session, "quorumeter", "compare-engines", *session.posargs)
@@ -193,7 +198,7 @@ def engines(session: nox.Session) -> None:
 
 @nox.session
 def gallery(session: nox.Session) -> None:
-    """Show known failures of five stores, each on a small cluster (2 minutes)."""
+    """Show known failures of eight stores, each on a small cluster (4 minutes)."""
     install(session, "dev")
     install_servers(session)
     run(session, "quorumeter", "reproduce", *(session.posargs or ("--all", "--quiet")))

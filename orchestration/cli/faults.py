@@ -23,6 +23,12 @@ from orchestration.spec.request import DEFAULT_OUT
     type=click.Choice([name for name, engine in ENGINES.items() if engine.promotes]),
     help="Store to run (kv).",
 )
+@click.option(
+    "--promoter",
+    type=click.Choice([name for name, engine in ENGINES.items() if engine.agent_of]),
+    help="Program that notices a lost leader and promotes another node (this command does).",
+)
+@options.settings
 @options.followers
 @click.option(
     "--k",
@@ -38,8 +44,8 @@ from orchestration.spec.request import DEFAULT_OUT
 @click.option(
     "--faults",
     metavar="LIST",
-    help="Faults of the leaders, in turn: crash, isolate, pause, wipe, full-disk, zone "
-    "(crash,isolate).",
+    help="Faults of the leaders, in turn: crash, isolate, pause, wipe, full-disk, zone, "
+    "crash-server (crash,isolate).",
 )
 @click.option(
     "--further",
@@ -63,7 +69,7 @@ from orchestration.spec.request import DEFAULT_OUT
     "--rule",
     help="Which node leads next. quorum (default): the one that has received most, if enough nodes "
     "answer; most-received: the same without that condition; most-applied: the one that has "
-    "applied most; first: the first that answers. etcd elects its leader itself.",
+    "applied most; first: the first that answers. Some engines elect their leader themselves.",
 )
 @click.option(
     "--ack",

@@ -88,6 +88,14 @@ DELAY = Parsed("MS:MS", parse_links)
 URL = Parsed("URL", network.parse_url)
 TARGET = Parsed("URL", parse_target)
 FOLLOWERS = Parsed("N", limits.FOLLOWERS.parse)
+settings = click.option(
+    "--set",
+    "settings",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Setting of the engine, such as synchronous_standbys=FIRST for postgres; docs/engines.md "
+    "lists them. Repeatable.",
+)
 followers = click.option("--followers", type=FOLLOWERS, help="Number of followers (5).")
 quorums = click.option(
     "--k", "quorums", metavar="LIST", help="Write quorums: 0-5, 1,3 or 0-2,5 (0-n)."

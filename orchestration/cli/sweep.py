@@ -84,14 +84,7 @@ BESIDE_RESUME = {"resume_dir", "is_strict", "is_quiet", "is_json", "has_locust_h
     is_flag=True,
     help="Measure what the disk costs: short for --ack memory,fsync.",
 )
-@click.option(
-    "--set",
-    "settings",
-    multiple=True,
-    metavar="NAME=VALUE",
-    help="Setting of the engine, such as synchronous_standbys=FIRST for postgres; docs/engines.md "
-    "lists them. Repeatable.",
-)
+@options.settings
 @options.processes
 @click.option(
     "--workers",

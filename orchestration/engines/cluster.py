@@ -4,17 +4,19 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
 from typing import Generic, Literal, NamedTuple, Protocol, Self, TypeVar, get_args
 
 import msgspec
+import psutil
 
 from orchestration.analysis.links import Link, each_of, same_links
 from orchestration.engines.registry import Ack, DelayModel, Place, find
 from orchestration.errors import ClusterError
+from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 
 
@@ -26,6 +28,7 @@ class Node:
         process: None if the node runs in a container or was not started here.
         data_dir: None if the data is only in memory, or its folder is unknown.
         has_one_thread: whether the main thread of its process does all the work, as in our store.
+        pid_file: names the server, if ``process`` is an agent that starts one and outlives it.
         unplug_signal: cuts the node off and freezes it in one step; None if it has no such signal.
     """
 
@@ -34,7 +37,18 @@ class Node:
     process: ProcessMark | None
     data_dir: Path | None = field(default=None, kw_only=True)
     has_one_thread: bool = field(default=True, kw_only=True)
+    pid_file: Path | None = field(default=None, kw_only=True)
     unplug_signal: int | None = field(default=None, kw_only=True)
+
+    @property
+    def server(self) -> ProcessMark | None:
+        """The process that serves clients now."""
+        if self.pid_file is None:
+            return self.process
+        with suppress(psutil.NoSuchProcess):
+            if found := processes.server_of(self.pid_file):
+                return processes.mark(found.pid)
+        return None
 
 
 class Quorum(NamedTuple):

@@ -6,8 +6,9 @@ the write quorum.
 
 import weakref
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -19,11 +20,10 @@ from orchestration.engines.cluster import (
     Positions,
     Quorum,
     Written,
-    wait_until,
 )
 from orchestration.engines.registry import ETCD
 from orchestration.engines.servers.attached import AttachedServers
-from orchestration.engines.servers.local import LocalServers
+from orchestration.engines.servers.local import ElectingServers
 from orchestration.errors import ClusterError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST, free_ports
@@ -90,28 +90,20 @@ class EtcdServers(Cluster):
             raise ClusterError(f"{url} does not answer {path}: {problem}") from problem
 
 
-class EtcdCluster(EtcdServers, LocalServers):
+class EtcdCluster(EtcdServers, ElectingServers):
     """Members on this machine."""
 
+    unset = ("ETCD_",)
+
     def launch(self, ports: Sequence[int]) -> None:
-        peers = [f"http://{HOST}:{port}" for port in free_ports(len(ports))]
-        names = [f"member{index + 1}" for index in range(len(ports))]
-        cluster = ",".join(f"{name}={peer}" for name, peer in zip(names, peers, strict=True))
-        for name, port, peer in zip(names, ports, peers, strict=True):
-            url = f"http://{HOST}:{port}"
-            options = {
-                "name": name,
-                "data-dir": self.home / name,
-                "listen-client-urls": url,
-                "advertise-client-urls": url,
-                "listen-peer-urls": peer,
-                "initial-advertise-peer-urls": peer,
-                "initial-cluster": cluster,
-                "initial-cluster-state": "new",
-                "logger": "zap",
-                "log-level": "warn",
-            }
-            self.spawn([self.program, *(f"--{key}={value}" for key, value in options.items())], url)
+        peer_ports = free_ports(len(ports))
+        peers = {
+            self.name_of(index): f"http://{self.address_of(index, port)}"
+            for index, port in enumerate(peer_ports)
+        }
+        for name, port, peer_port in zip(peers, ports, peer_ports, strict=True):
+            options = options_of(self.home / name, port, peer_port, peers)
+            self.spawn([self.program, *options], f"http://{HOST}:{port}")
 
     def is_ready(self) -> bool:
         """Whether all members have the same leader."""
@@ -123,24 +115,9 @@ class EtcdCluster(EtcdServers, LocalServers):
                 return True
         return False
 
-    def promote(self, rule: str) -> str:
-        """Wait until the members have elected another leader."""
-        if rule not in self.engine.promotes:
-            return super().promote(rule)
-        wait_until(lambda: self._has_leader(self.follower_urls), "no other member leads")
-        return self.leader_url
-
-    def find_leader(self) -> None:
-        self._has_leader(node.url for node in self.nodes)
-
-    def _has_leader(self, urls: Iterable[str]) -> bool:
-        for url in urls:
-            with suppress(ClusterError):
-                status = self._status(url)
-                if status.get("leader") == status["header"]["member_id"]:
-                    self.lead(url)
-                    return True
-        return False
+    def leads(self, url: str) -> bool:
+        status = self._status(url)
+        return bool(status.get("leader") == status["header"]["member_id"])
 
     def set_quorum(self, k: int) -> None:
         """Look for the leader again: the members elect it."""
@@ -151,6 +128,24 @@ class EtcdCluster(EtcdServers, LocalServers):
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""
         return Quorum(self.order.followers // 2, self.order.followers)
+
+
+def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]) -> list[str]:
+    """The options of a member that has the name of its folder; ``peers`` has all members' URLs."""
+    options = {
+        "name": folder.name,
+        "data-dir": folder,
+        "listen-client-urls": f"http://{HOST}:{port}",
+        "advertise-client-urls": f"http://{HOST}:{port}",
+        "listen-peer-urls": f"http://{HOST}:{peer_port}",
+        "initial-advertise-peer-urls": peers[folder.name],
+        "initial-cluster": ",".join(f"{name}={peer}" for name, peer in peers.items()),
+        "initial-cluster-state": "new",
+        "pre-vote": "true",  # as from 3.5 on: a member that was cut off starts no election
+        "logger": "zap",
+        "log-level": "warn",
+    }
+    return [f"--{name}={value}" for name, value in options.items()]
 
 
 class AttachedEtcd(EtcdServers, AttachedServers):

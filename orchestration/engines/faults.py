@@ -18,7 +18,7 @@ from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 
-Fault = Literal["crash", "isolate", "pause", "wipe", "full-disk", "zone"]
+Fault = Literal["crash", "isolate", "pause", "wipe", "full-disk", "zone", "crash-server"]
 
 FAULTS: Final[tuple[Fault, ...]] = get_args(Fault)
 MEANINGS: Final[Mapping[Fault, str]] = {
@@ -28,10 +28,11 @@ MEANINGS: Final[Mapping[Fault, str]] = {
     "wipe": "its process is killed, and its data on disk are gone too",
     "full-disk": "its files cannot grow any more, as on a full disk, and it ends by itself",
     "zone": "it and the followers of its zone are cut off and killed; what they had sent is lost",
+    "crash-server": "its server is killed; the agent that looks after it goes on, and notices",
 }
 STANDARD: Final = frozenset({1, 2})  # the file descriptors of stdout and stderr
 # These end the node's process.
-DEADLY: Final[frozenset[Fault]] = frozenset({"crash", "wipe", "full-disk", "zone"})
+DEADLY: Final[frozenset[Fault]] = frozenset({"crash", "wipe", "full-disk", "zone", "crash-server"})
 # A "full" disk limits files to the size of the node's log plus this, so it can log why it exits.
 LAST_WORDS_BYTES = 16 * 1024
 FULL_DISK_TIMEOUT_S = 10.0
@@ -42,6 +43,8 @@ def injectable(engine: Engine, ack: Ack, *, has_relays: bool) -> list[Fault]:
     found: list[Fault] = ["crash", "pause"]
     if engine.is_own or has_relays:
         found += ["isolate", "zone"]
+    if engine.agent_of:
+        found.append("crash-server")
     if engine.is_own and ack == "fsync":
         # Other engines restart without data anyway, or handle a full disk in their own ways.
         found.append("wipe")
@@ -58,7 +61,7 @@ def prepare(fault: Fault, cluster: Cluster, node: Node) -> Callable[[], None]:
     """
     if fault == "isolate":
         return partial(cluster.isolate, node.node_id, is_on=True)
-    found = _processes_of(node)
+    found = _processes_of(node, is_whole=fault != "crash-server")
     if fault == "zone":
         return partial(_cut_off_and_kill, found, cluster, node)
     if fault == "full-disk":
@@ -114,12 +117,13 @@ def end(fault: Fault, cluster: Cluster, node: Node) -> None:
         processes.kill(_processes_of(node))  # without writes it still runs
 
 
-def _processes_of(node: Node) -> list[psutil.Process]:
-    """The node's process and its children: some servers have one per connection."""
-    found = processes.find(node.process) if node.process is not None else None
+def _processes_of(node: Node, *, is_whole: bool = True) -> list[psutil.Process]:
+    """All processes of a node, or of its server: some servers have one per connection."""
+    mark = node.process if is_whole else node.server
+    found = processes.find(mark) if mark is not None else None
     if found is None:
         raise ClusterError(f"{node.node_id} does not run as a process of this machine.")
-    return [found, *found.children(recursive=True)]
+    return processes.family(found, node.pid_file)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -147,7 +151,7 @@ def note_fault(nodes: Iterable[Node]) -> None:
         if node.process is None:
             found.urls[node.node_id] = node.url
         else:
-            found.nodes.append(node.process)
+            found.nodes += dict.fromkeys((node.process, node.server or node.process))
     replace_file(_path(), msgspec.json.encode(found))
 
 

@@ -1,7 +1,9 @@
-"""MariaDB: started here, or a deployment that runs already."""
+"""MariaDB: started here, or a deployment that runs already. `mysql` has where MySQL differs."""
 
 from __future__ import annotations
 
+import math
+import re
 import secrets
 import shutil
 import weakref
@@ -18,11 +20,11 @@ from orchestration.engines.cluster import (
     Written,
     wait_until,
 )
-from orchestration.engines.registry import MARIADB
+from orchestration.engines.registry import MARIADB, MYSQL, Engine
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import LocalServers, choose
 from orchestration.engines.servers.programs import give
-from orchestration.errors import ClusterError, bad_value
+from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
@@ -51,17 +53,17 @@ CREATE TABLE IF NOT EXISTS {TABLE} (name VARBINARY(1024) PRIMARY KEY, value LONG
 CHARACTER SET utf8mb4
 """
 WRITES = ("Com_insert", "Com_delete")
-# MySQL 8 has other names for these settings (rpl_semi_sync_source_...), and waits for k replicas.
-ONLY_MARIADB = "only MariaDB can be measured"
+SEMI_SYNC = re.compile("Rpl_semi_sync_(?:master|source)_(.*)")
 
 
 class MariadbServers(Cluster):
     """Queries for local and attached MariaDB."""
 
     secret: str
+    kind: ClassVar[Engine] = MARIADB
 
     def __init__(self, order: ClusterOrder) -> None:
-        super().__init__(MARIADB, order)  # type: ignore[call-arg]  # calls a subclass's other base
+        super().__init__(self.kind, order)  # type: ignore[call-arg]  # calls a subclass's other base
         self._connections: dict[str, pymysql.Connection[Any]] = {}
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
@@ -70,17 +72,17 @@ class MariadbServers(Cluster):
         """Set k on the primary; returns once commits wait for k, and the replicas are connected.
 
         Args:
-            k: whether a commit waits for a replica, 0 or 1.
+            k: how many replicas a commit waits for.
             replicas: how many have to be connected; None is all.
         """
         expected = self.quorum().followers if replicas is None else replicas
-        self._ask(self.leader_url, f"SET GLOBAL {SETTING} = {k}")
+        for name, value in self._settings_for(k).items():
+            self._ask(self.leader_url, f"SET GLOBAL {name} = {value}")
 
         def holds() -> bool:
-            status = self._status("Rpl_semi_sync_master_%")
-            clients = int(status["Rpl_semi_sync_master_clients"])
-            is_on = status["Rpl_semi_sync_master_status"] == "ON"
-            return is_on == bool(k) and (not k or clients >= expected)
+            status = self._semi_sync()
+            is_on = status["status"] == "ON"
+            return is_on == bool(k) and (not k or int(status["clients"]) >= expected)
 
         wait_until(holds, f"the primary does not take k={k}, or lacks a replica")
 
@@ -90,31 +92,47 @@ class MariadbServers(Cluster):
         return Written(self.leader_url, sum(int(status[name]) for name in WRITES))
 
     def unconfirmed(self) -> int:
-        """How many commits no replica acknowledged since the start; with k = 0, all of them."""
-        return int(self._status("Rpl_semi_sync_master_no_tx")["Rpl_semi_sync_master_no_tx"])
+        """How many commits too few replicas acknowledged since the start."""
+        return int(self._semi_sync()["no_tx"])
 
     def check(self) -> None:
         self._ask(self.leader_url, "SELECT 1")
 
     def positions(self) -> Positions:
-        """The sequence number of each server's last transaction, from its GTID."""
+        """The `position` of each server."""
         followers = [FollowerPosition(url, self.position(url)) for url in self.follower_urls]
         return Positions(self.position(self.leader_url) or 0, tuple(followers))
 
     def position(self, url: str) -> int | None:
-        """The number of a server's last transaction; None if the server does not answer."""
+        """How far a server has come; None if it does not answer."""
         with suppress(ClusterError):
-            ((position,),) = self._ask(url, "SELECT @@gtid_current_pos")
-            return number_of(position, self._domain())
+            return self._applied(url)
         return None
 
     def contents(self, url: str) -> Mapping[str, str]:
         rows = self._ask(url, f"SELECT name, value FROM {TABLE}")  # noqa: S608 - a name of our own
         return {name.decode(errors="replace"): value for name, value in rows}
 
+    def _applied(self, url: str) -> int:
+        """The number of a server's last transaction, from its GTID."""
+        return number_of(self._ask(url, "SELECT @@gtid_current_pos")[0][0], self._domain())
+
     def _domain(self) -> int:
         """The GTID domain of the primary's transactions."""
         return 0
+
+    def _settings_for(self, k: int) -> dict[str, int]:
+        """The variables that make commits wait for k replicas, in the order to set them."""
+        return {SETTING: k}
+
+    def _replication(self, url: str) -> dict[str, Any]:
+        """A server's replication status; empty if it has no primary."""
+        return next(iter(self._ask_by_name(url, "SHOW ALL SLAVES STATUS")), {})
+
+    def _semi_sync(self) -> dict[str, str]:
+        """The primary's status variables on its waits, by the end of their names: "no_tx"."""
+        found = self._status("Rpl_semi_sync_%").items()
+        return {name[1]: value for whole, value in found if (name := SEMI_SYNC.match(whole))}
 
     def _status(self, pattern: str) -> dict[str, str]:
         return dict(self._ask(self.leader_url, "SHOW GLOBAL STATUS LIKE %s", pattern))
@@ -128,7 +146,7 @@ class MariadbServers(Cluster):
         try:
             import pymysql  # noqa: PLC0415 - an optional dependency
         except ImportError as problem:
-            raise ClusterError(MARIADB.missing_client()) from problem
+            raise ClusterError(self.kind.missing_client()) from problem
         try:
             if url not in self._connections:
                 self._connections[url] = pymysql.connect(
@@ -146,7 +164,7 @@ class MariadbServers(Cluster):
                 cursor.execute(query, values or None)
                 return list(cursor.fetchall())
         except RuntimeError as problem:  # MySQL's login needs a package that pymysql does not bring
-            raise ClusterError(f"{url} is MySQL: {ONLY_MARIADB}.") from problem
+            raise ClusterError(f"To log in at {url}: pip install '{MYSQL.library}'.") from problem
         except (pymysql.Error, OSError) as problem:
             self._forget(url)
             raise ClusterError(f"{url} does not answer: {problem}") from problem
@@ -193,13 +211,12 @@ FLUSH PRIVILEGES;
 CREATE USER {user}@'{host}' IDENTIFIED BY '{secret}';
 GRANT ALL ON *.* TO {user}@'{host}' WITH GRANT OPTION;
 """
+CHANGE = """CHANGE MASTER TO MASTER_HOST=%s, MASTER_PORT=%s, MASTER_USER=%s, MASTER_PASSWORD=%s,
+MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1
+"""
 ACCOUNTS_FILE = "accounts.sql"
 # The folder with the empty database.
 EMPTY = "empty"
-# For a promotion, the position that is compared, and the threads of the replicas that stop first:
-# "" is all threads, so that what a replica has received but not applied is lost.
-POSITIONS = {"most-applied": ("Gtid_Slave_Pos", "")}
-RECEIVED = ("Gtid_IO_Pos", "IO_THREAD")
 
 
 class MariadbCluster(MariadbServers, LocalServers):
@@ -209,6 +226,10 @@ class MariadbCluster(MariadbServers, LocalServers):
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: (
         process.kill()  # a clean shutdown takes longer, for data that is deleted anyway
     )
+    accounts: ClassVar[str] = ACCOUNTS
+    replica: ClassVar[str] = "SLAVE"
+    """The word for a replica in statements."""
+    change: ClassVar[str] = CHANGE
     _tail: int | None = None
     """The position that all replicas have to reach for `is_ready`."""
 
@@ -218,7 +239,7 @@ class MariadbCluster(MariadbServers, LocalServers):
         accounts = self.home / ACCOUNTS_FILE
         accounts.touch(mode=0o600)
         accounts.write_text(
-            ACCOUNTS.format(user=USER, host=HOST, secret=self.secret), encoding="ascii"
+            self.accounts.format(user=USER, host=HOST, secret=self.secret), encoding="ascii"
         )
         give(accounts, self.account)
         for index, port in enumerate(ports):
@@ -226,7 +247,6 @@ class MariadbCluster(MariadbServers, LocalServers):
             self.spawn(self._command(index, port), f"mysql://{USER}@{HOST}:{port}")
 
     def _command(self, index: int, port: int) -> list[str | Path]:
-        wait_point = self.order.settings.get("rpl_semi_sync_master_wait_point", "AFTER_SYNC")
         options = {
             "datadir": self.home / str(index),
             # Not shared: a server that starts removes all temporary tables there.
@@ -237,21 +257,27 @@ class MariadbCluster(MariadbServers, LocalServers):
             "pid-file": self.home / f"{index}.pid",
             "server-id": index + 1,
             "log-bin": "binlog",
-            "log-slave-updates": 1,
-            "gtid-strict-mode": 1,
+            "report-host": HOST,  # so that the primary can tell clients where its replicas are
             "init-file": self.home / ACCOUNTS_FILE,
             "skip-name-resolve": 1,
             "innodb-buffer-pool-size": "64M",
             "max-connections": 300,
-            "rpl-semi-sync-slave-enabled": 1,
-            # A replica that stops waits up to 1 s for its primary, which may be frozen.
-            "rpl-semi-sync-slave-kill-conn-timeout": 1,
-            "rpl-semi-sync-master-timeout": WAIT_TIMEOUT_MS,
-            "rpl-semi-sync-master-wait-point": wait_point,
+            **self._own_options(),
+            **{name: self.setting(name) for name in self.engine.settings},
             **SYNCED[self.order.ack],
         }
         words = [f"--{name}={value}" for name, value in options.items()]
         return [self.program, "--no-defaults", *words]
+
+    def _own_options(self) -> dict[str, object]:
+        return {
+            "log-slave-updates": 1,
+            "gtid-strict-mode": 1,
+            "rpl-semi-sync-slave-enabled": 1,
+            # A replica that stops waits up to 1 s for its primary, which may be frozen.
+            "rpl-semi-sync-slave-kill-conn-timeout": 1,
+            "rpl-semi-sync-master-timeout": WAIT_TIMEOUT_MS,
+        }
 
     def rejoin(self, index: int) -> None:
         """Start an empty server in place of one that has ended; `is_ready` has it follow.
@@ -287,8 +313,6 @@ class MariadbCluster(MariadbServers, LocalServers):
         super().stop()
 
     def set_quorum(self, k: int) -> None:
-        if k > MARIADB.largest_k:
-            raise bad_value("k", k, "0 or 1: a commit of MariaDB waits for one replica at most")
         super().set_quorum(k)
         self.tell_quorum(k)
 
@@ -300,37 +324,47 @@ class MariadbCluster(MariadbServers, LocalServers):
     def promote(self, rule: str) -> str:
         if rule not in self.engine.promotes:
             return super().promote(rule)
-        (column, thread), quorum = POSITIONS.get(rule, RECEIVED), self.quorum()
-        choose(rule, answering := self._replica_positions(column), quorum)  # or raise an error
+        quorum, stop = self.quorum(), f"STOP {self.replica}"
+        # By "most-applied" all threads stop, and what a replica has only received is lost.
+        thread = "" if rule == "most-applied" else "IO_THREAD"
+        choose(rule, answering := self._replica_positions(rule), quorum)  # or raise an error
         # A replica that has received more than the new primary could not follow it: so all stop,
         # at the same time, since each waits for a second if the old primary is frozen.
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda url: self._ask(url, f"STOP SLAVE {thread}"), answering))
-        chosen = choose(rule, positions := self._replica_positions(column), quorum)
+            list(pool.map(lambda url: self._ask(url, f"{stop} {thread}"), answering))
+        chosen = choose(rule, positions := self._replica_positions(rule), quorum)
         wait_until(
             lambda: (self.position(chosen) or 0) >= positions[chosen],
             "the replica has not applied what it has received",
         )
-        self._ask(chosen, "STOP SLAVE")
-        self._ask(chosen, "RESET SLAVE ALL")
+        self._ask(chosen, stop)
+        self._ask(chosen, f"RESET {self.replica} ALL")
         self.lead(chosen)
         for index, node in enumerate(self.nodes):
             if node.url in positions.keys() - {chosen}:
-                self._ask(node.url, "STOP SLAVE")
+                self._ask(node.url, stop)
                 self._follow(index)
         # The new primary has its own settings: until k is set there, commits wait for no replica.
         self.tell_quorum(quorum.k, replicas=len(positions) - 1)
         self._tail = None
         return chosen
 
-    def _replica_positions(self, column: str) -> dict[str, int]:
+    def _replica_positions(self, rule: str) -> dict[str, int]:
         """The position of each replica that answers and has a primary, by URL."""
         found = {}
         for url in self.follower_urls:
             with suppress(ClusterError):
                 if replication := self._replication(url):
-                    found[url] = number_of(replication[column])
+                    is_applied = rule == "most-applied"
+                    found[url] = (
+                        self._applied(url) if is_applied else self._received(url, replication)
+                    )
         return found
+
+    def _received(self, url: str, replication: Mapping[str, Any]) -> int:
+        """The position that a replica will have once it has applied all that it has received."""
+        del url
+        return number_of(replication["Gtid_IO_Pos"])
 
     def _make_database(self) -> None:
         words = {"datadir": self.home / EMPTY, "auth-root-authentication-method": "normal"}
@@ -352,19 +386,23 @@ class MariadbCluster(MariadbServers, LocalServers):
 
         To replicate everything from the first write on would take longer after each failover.
         """
+        self._dump_and_load(url, "mariadb-dump", "mariadb", "--master-data", "--gtid")
+        # Else, as the next primary, it would take a replica at this position for one that diverged.
+        ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
+        self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)
+
+    def _dump_and_load(self, url: str, dump: str, client: str, *options: str) -> None:
         path = self.home / f"{urlsplit(url).port}.sql"
         self.run(
-            *self._client("mariadb-dump", self.leader_url),
-            *("--single-transaction", "--master-data", "--gtid", f"--result-file={path}"),
+            *self._client(dump, self.leader_url),
+            *("--single-transaction", *options, f"--result-file={path}"),
             *("--databases", "quorumeter"),
             MYSQL_PWD=self.secret,
         )
         # The server's own log must have only transactions of the primary.
-        load = ("--init-command=SET sql_log_bin = 0", f"--execute=source {path}")
-        self.run(*self._client("mariadb", url), *load, MYSQL_PWD=self.secret)
-        # Else, as the next primary, it would take a replica at this position for one that diverged.
-        ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
-        self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)
+        load = (*self._client(client, url), "--init-command=SET sql_log_bin = 0")
+        with path.open("rb") as statements:
+            self.run(*load, stdin=statements, MYSQL_PWD=self.secret)
 
     def _client(self, name: str, url: str) -> list[str | Path]:
         """The command of a client program, which reads the password from MYSQL_PWD."""
@@ -375,21 +413,13 @@ class MariadbCluster(MariadbServers, LocalServers):
         """Have a server replicate from the primary, starting where its data ends."""
         port = self.link_to_leader(index, urlsplit(self.leader_url).port or 0)
         url = self.nodes[index].url
-        change = (
-            f"CHANGE MASTER TO MASTER_HOST='{HOST}', MASTER_PORT={port}, MASTER_USER='{USER}', "
-            "MASTER_PASSWORD=%s, MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1"
-        )
-        self._ask(url, change, self.secret)
-        self._ask(url, "START SLAVE")
+        self._ask(url, self.change, HOST, port, USER, self.secret)
+        self._ask(url, f"START {self.replica}")
 
     def _copy_empty(self, index: int) -> None:
         folder = self.home / str(index)
         shutil.copytree(self.home / EMPTY, folder)
         give(folder, self.account)
-
-    def _replication(self, url: str) -> dict[str, Any]:
-        """A server's replication status; empty if it has no primary."""
-        return next(iter(self._ask_by_name(url, "SHOW ALL SLAVES STATUS")), {})
 
 
 # --------------------------------------------------------------------------------------------------
@@ -427,6 +457,9 @@ class AttachedMariadb(MariadbServers, AttachedServers):
         if not self._ask(self.leader_url, "SHOW TABLES FROM quorumeter"):
             self._ask(self.leader_url, "DROP DATABASE quorumeter")
 
+    def identify(self) -> Engine:
+        return MARIADB if "MariaDB" in self._version() else MYSQL
+
     def examine(self) -> None:
         no_table = f"none_{secrets.token_hex(8)}"
         if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
@@ -437,14 +470,14 @@ class AttachedMariadb(MariadbServers, AttachedServers):
             )
 
     def quorum(self) -> Quorum:
-        """Whether commits wait for a replica now, and how many replicas can acknowledge them."""
-        (version,) = self._ask(self.leader_url, "SELECT version()")[0]
-        if "MariaDB" not in version:
-            raise ClusterError(f"{self.leader_url} is MySQL {version}: {ONLY_MARIADB}.")
-        if self._ask(self.leader_url, "SHOW ALL SLAVES STATUS"):
+        """How many replicas commits wait for now, and how many can acknowledge them."""
+        if (found := self.identify()) is not self.kind:
+            raise ClusterError(f"{self.leader_url} is {found.name}: measure it as that engine.")
+        if self._replication(self.leader_url):
             raise ClusterError(f"{self.leader_url} is a replica: attach to its primary.")
-        replicas = int(self._status("Rpl_semi_sync_master_clients")["Rpl_semi_sync_master_clients"])
-        return Quorum(min(self._is_on(), replicas), replicas, is_fixed=bool(self.why_fixed()))
+        # The product of a count and a switch, or the switch alone.
+        k, replicas = math.prod(self._settings_now().values()), int(self._semi_sync()["clients"])
+        return Quorum(min(k, replicas), replicas, is_fixed=bool(self.why_fixed()))
 
     def why_fixed(self) -> str:
         """Tested by listing the replicas, which takes the same right as changing k."""
@@ -457,11 +490,13 @@ class AttachedMariadb(MariadbServers, AttachedServers):
             self.tell_quorum(k)
 
     def setting(self) -> Mapping[str, str]:
-        return {} if self.quorum().is_fixed else {SETTING: str(self._is_on())}
+        found = {} if self.quorum().is_fixed else self._settings_now()
+        return {name: str(value) for name, value in found.items()}
 
     def restore(self, setting: Mapping[str, str]) -> None:
-        if self._is_on() != int(setting[SETTING]):
-            self._ask(self.leader_url, f"SET GLOBAL {SETTING} = {setting[SETTING]}")
+        for name, value in self._settings_now().items():
+            if value != int(setting[name]):
+                self._ask(self.leader_url, f"SET GLOBAL {name} = {int(setting[name])}")
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         statements = [f"DROP TABLE IF EXISTS {TABLE}", "DROP DATABASE IF EXISTS quorumeter"]
@@ -476,8 +511,12 @@ class AttachedMariadb(MariadbServers, AttachedServers):
     def _domain(self) -> int:
         return int(self._ask(self.leader_url, "SELECT @@gtid_domain_id")[0][0])
 
-    def _is_on(self) -> int:
-        return int(self._ask(self.leader_url, f"SELECT @@{SETTING}")[0][0])
+    def _version(self) -> str:
+        return str(self._ask(self.leader_url, "SELECT version()")[0][0])
+
+    def _settings_now(self) -> dict[str, int]:
+        names = self._settings_for(1)
+        return {name: int(self._ask(self.leader_url, f"SELECT @@{name}")[0][0]) for name in names}
 
     def _is_denied(self, statement: str) -> bool:
         """Whether the user lacks the right; other failures do not count."""

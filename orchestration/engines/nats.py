@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import json
 import socket
+from base64 import b64decode, urlsafe_b64decode
 from typing import TYPE_CHECKING, Any, BinaryIO
 from urllib.parse import urlsplit
 
 from orchestration.engines.cluster import Cluster, FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.registry import NATS
-from orchestration.engines.servers.local import LocalServers
+from orchestration.engines.servers.local import ElectingServers
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST, free_ports
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from orchestration.engines.cluster import ClusterOrder
 
 ANSWER_TIMEOUT_S = 5.0
+ELECTION_POLL_S = 0.25
 # Requests before we read the replies: a server closes connections that read too slowly.
 ASKED_AT_ONCE = 500
 STREAM = "quorumeter"
@@ -36,11 +38,11 @@ jetstream {{ store_dir: {folder}{sync_interval} }}
 """
 # Left out for a single server, which would wait for others.
 CLUSTER = """
-cluster {{ name: quorumeter, listen: "{host}:{port}", routes: {routes} }}
+cluster {{ name: quorumeter, listen: "{host}:{port}", advertise: "{address}", routes: {routes} }}
 """
 
 
-class NatsCluster(LocalServers):
+class NatsCluster(ElectingServers):
     """Servers on this machine; the leader is the one that leads the stream."""
 
     def __init__(self, order: ClusterOrder) -> None:
@@ -48,8 +50,9 @@ class NatsCluster(LocalServers):
 
     def launch(self, ports: Sequence[int]) -> None:
         routes = free_ports(len(ports))
-        for index, (port, route) in enumerate(zip(ports, routes, strict=True), 1):
-            name = f"member{index}"
+        addresses = [self.address_of(index, route) for index, route in enumerate(routes)]
+        for index, (port, route) in enumerate(zip(ports, routes, strict=True)):
+            name = self.name_of(index)
             config = CONFIG.format(
                 name=name,
                 host=HOST,
@@ -58,8 +61,9 @@ class NatsCluster(LocalServers):
                 sync_interval=SYNC_INTERVAL[self.order.ack],
             )
             if len(ports) > 1:
-                urls = json.dumps([f"nats://{HOST}:{each}" for each in routes])
-                config += CLUSTER.format(host=HOST, port=route, routes=urls)
+                urls = json.dumps([f"nats://{each}" for each in addresses])
+                own = addresses[index]
+                config += CLUSTER.format(host=HOST, port=route, address=own, routes=urls)
             path = self.home / f"{name}.conf"
             path.write_text(config, encoding="utf-8")
             self.spawn([self.program, "--config", path], f"nats://{HOST}:{port}")
@@ -77,6 +81,12 @@ class NatsCluster(LocalServers):
         # To create a stream again with the same settings changes nothing.
         self._ask(url, f"{API}.STREAM.CREATE.{STREAM}", settings)
         return self._has_leader()
+
+    def leads(self, url: str) -> bool:
+        """Only the leader answers, and none does during an election: so the wait is short."""
+        (answer,) = _ask_all(url, [(f"{API}.STREAM.INFO.{STREAM}", b"")], ELECTION_POLL_S)
+        names = {node.url: node.node_id for node in self.nodes}
+        return bool((json.loads(answer).get("cluster") or {}).get("leader") == names[url])
 
     def set_quorum(self, k: int) -> None:
         """Look for the leader again: the servers elect it."""
@@ -110,9 +120,9 @@ class NatsCluster(LocalServers):
         self._info()
 
     def contents(self, url: str) -> Mapping[str, str]:
-        """All subjects with their last messages.
+        """All keys with their last messages.
 
-        A server answers from its own replica if that is up to date, and else asks another server.
+        For a follower, any server that takes its replica for up to date may answer.
         """
         subjects: list[str] = []
         while True:  # an answer has at most 100,000 subjects
@@ -121,9 +131,15 @@ class NatsCluster(LocalServers):
             subjects += (page := info["state"].get("subjects") or ())
             if not page or len(subjects) >= info.get("total", 0):
                 break
-        values = _ask_all(url, [(f"{API}.DIRECT.GET.{STREAM}.{one}", b"") for one in subjects])
+        if url == self.leader_url:
+            request = f"{API}.STREAM.MSG.GET.{STREAM}"
+            asks = [(request, json.dumps({"last_by_subj": one}).encode()) for one in subjects]
+            messages = [json.loads(one).get("message", {}) for one in _ask_all(url, asks)]
+            values = [b64decode(one.get("data", "")) for one in messages]
+        else:
+            values = _ask_all(url, [(f"{API}.DIRECT.GET.{STREAM}.{one}", b"") for one in subjects])
         return {
-            subject: value.decode(errors="replace")
+            key_of(subject): value.decode(errors="replace")
             for subject, value in zip(subjects, values, strict=True)
         }
 
@@ -152,13 +168,20 @@ class NatsCluster(LocalServers):
         return found
 
 
-def _ask_all(url: str, questions: Sequence[tuple[str, bytes]]) -> list[bytes]:
+def key_of(subject: str) -> str:
+    """The key that the load's client has encoded in a subject."""
+    return urlsafe_b64decode(subject.rpartition(".")[2] + "==").decode(errors="replace")
+
+
+def _ask_all(
+    url: str, questions: Sequence[tuple[str, bytes]], timeout_s: float = ANSWER_TIMEOUT_S
+) -> list[bytes]:
     """The server's reply to each request; ClusterError if one is missing."""
     at = urlsplit(url)
     found: dict[int, bytes] = {}
     try:
         with (
-            socket.create_connection((at.hostname, at.port), ANSWER_TIMEOUT_S) as connection,
+            socket.create_connection((at.hostname, at.port), timeout_s) as connection,
             connection.makefile("rb") as answers,
         ):
             connection.sendall(b'CONNECT {"verbose":false,"headers":true}\r\nSUB _INBOX.q.* 1\r\n')

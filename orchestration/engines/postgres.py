@@ -18,7 +18,7 @@ from orchestration.engines.cluster import (
     Written,
     wait_until,
 )
-from orchestration.engines.registry import POSTGRES
+from orchestration.engines.registry import POSTGRES, Engine
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import NOWHERE, LocalServers, choose
 from orchestration.engines.servers.programs import give
@@ -64,11 +64,12 @@ class PostgresServers(Cluster):
 
     order: ClusterOrder
     secret: str
+    kind: ClassVar[Engine] = POSTGRES
     opening: ClassVar[str] = ""
     """SQL that each new connection executes first."""
 
     def __init__(self, order: ClusterOrder) -> None:
-        super().__init__(POSTGRES, order)  # type: ignore[call-arg]  # calls a subclass's other base
+        super().__init__(self.kind, order)  # type: ignore[call-arg]  # calls a subclass's other base
         self._connections: dict[str, psycopg.Connection[Any]] = {}
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
@@ -105,6 +106,17 @@ class PostgresServers(Cluster):
         )
         started, writes = self._ask(self.leader_url, query, TABLE)[0]
         return Written(started, int(writes))
+
+    def positions(self) -> Positions:
+        """Bytes of the log that the primary has written, and that each standby has applied."""
+        query = "SELECT (pg_current_wal_lsn() - '0/0')::bigint"
+        leader = int(self._ask(self.leader_url, query)[0][0])
+        names = {node.url: node.node_id for node in self.nodes}
+        followers = [
+            FollowerPosition(names[url], self._position(url, "pg_last_wal_replay_lsn()"))
+            for url in self.follower_urls
+        ]
+        return Positions(leader, tuple(followers))
 
     def check(self) -> None:
         self._ask(self.leader_url, "SELECT 1")
@@ -165,6 +177,15 @@ def close_all(connections: dict[str, psycopg.Connection[Any]]) -> None:
 # PostgreSQL on this machine: starts the servers, and promotes a standby.
 
 USER = "quorumeter"
+PARAMETERS = {
+    "unix_socket_directories": "",
+    "max_connections": 300,
+    "max_wal_senders": 32,  # enough for all standbys and a pg_basebackup
+    "shared_buffers": "32MB",
+    "wal_keep_size": "256MB",  # a copy follows although another one was made after it
+    "wal_retrieve_retry_interval": "100ms",  # between two tries to reach the primary
+    "lc_messages": "C",  # in English, as `start` looks for PORT_TAKEN in the log
+}
 # The standby that has received most is promoted; by the rule "most-applied", that has applied most.
 RECEIVED = "pg_last_wal_receive_lsn()"
 POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
@@ -201,14 +222,8 @@ class PostgresCluster(PostgresServers, LocalServers):
         options = {
             "port": port,
             "listen_addresses": HOST,
-            "unix_socket_directories": "",
             "synchronous_commit": SYNCHRONOUS_COMMIT[self.order.ack],
-            "max_connections": 300,
-            "max_wal_senders": 32,  # enough for all standbys and a pg_basebackup
-            "shared_buffers": "32MB",
-            "wal_keep_size": "256MB",  # a copy follows although another one was made after it
-            "wal_retrieve_retry_interval": "100ms",  # between two tries to reach the primary
-            "lc_messages": "C",  # in English, as `start` looks for PORT_TAKEN in the log
+            **PARAMETERS,
         }
         words = [word for name, value in options.items() for word in ("-c", f"{name}={value}")]
         return [self.program, "-D", self.home / str(index), *words]
@@ -226,7 +241,7 @@ class PostgresCluster(PostgresServers, LocalServers):
             self._program("pg_basebackup"),
             *(f"--pgdata={folder}", f"--host={HOST}", f"--port={leader.port}"),
             *(f"--username={USER}", "--checkpoint=fast", "--no-sync", "--no-password"),
-            **self._login,
+            PGPASSWORD=self.secret,
         )
         (folder / "standby.signal").touch()
         self._set_leader(index, self.link_to_leader(index, leader.port or 0))
@@ -254,17 +269,6 @@ class PostgresCluster(PostgresServers, LocalServers):
         """The names of the standbys, such as "follower1, follower2"."""
         urls = [node.url for node in self.nodes]
         return ", ".join(_standby_name(urls.index(url)) for url in self.follower_urls)
-
-    def positions(self) -> Positions:
-        """Bytes of the log that the primary has written, and that each standby has applied."""
-        query = "SELECT (pg_current_wal_lsn() - '0/0')::bigint"
-        leader = int(self._ask(self.leader_url, query)[0][0])
-        names = {node.url: node.node_id for node in self.nodes}
-        followers = [
-            FollowerPosition(names[url], self._position(url, "pg_last_wal_replay_lsn()"))
-            for url in self.follower_urls
-        ]
-        return Positions(leader, tuple(followers))
 
     def promote(self, rule: str) -> str:
         if rule not in self.engine.promotes:

@@ -15,7 +15,7 @@ from orchestration.errors import UsageError
 
 Place = Literal["local", "compose", "attached"]
 """Nodes are started as processes of this machine or as containers, or they run already."""
-Ack = Literal["memory", "fsync", "apply", "waitaof", ""]
+Ack = Literal["memory", "fsync", "apply", "waitaof", "majority", ""]
 """When nodes acknowledge a write; "" for an existing cluster, which has its own setting."""
 DelayModel = Literal["independent", "fifo"]
 """With independent delays an entry can overtake another one on its link; with fifo none does."""
@@ -35,9 +35,12 @@ class Program:
     Attributes:
         name: the name of its file.
         places: glob patterns of its path, for systems that install it outside the PATH.
-        package: Debian's package.
+        package: Debian's package; empty if there is none.
         conda: conda-forge's package; empty if there is none.
+        pypi: the package as pip takes it; empty if there is none.
+        licence: named beside the packages, if it is not one of free software.
         says: a word in the output of ``--version``, if another program has the same name.
+        unless: a word there that only the other program has.
         oldest: the first version that can be measured; empty if all can.
     """
 
@@ -47,6 +50,9 @@ class Program:
     conda: str = ""
     says: str = ""
     oldest: str = ""
+    unless: str = ""
+    pypi: str = ""
+    licence: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,8 +101,11 @@ class Engine:
         waits_for: which followers a write waits for, as a clause; {k} stands for the write quorum.
         promise: what its makers promise for acknowledged writes, in a sentence.
         program: the server's program; our own store has none.
+        companions: further programs that its nodes need.
+        agent_of: the engine whose servers this one starts and promotes; empty if there is none.
         has_one_thread: whether a node does its work in one thread.
         has_password: whether clients of local nodes log in with a password.
+        password_variable: from which the engine's own clients read a password.
         needs_disk: whether its nodes write to disk even if they acknowledge from memory.
         settings: further settings of local nodes by name: each value with a clause on what it does;
             the first is the default.
@@ -107,6 +116,7 @@ class Engine:
         has_linearizable_reads: whether clients can ask for reads that miss no acknowledged write.
         promotes: the rules by which the leader can be replaced, the first is the default; empty if
             the tool cannot replace it.
+        election_s: about how long its nodes take by themselves to replace a leader that is gone.
         keeps_acknowledged: whether its default rule loses no write that k followers acknowledged;
             else that depends on which node is promoted.
         is_kept: whether ``quorumeter up`` can start a cluster that outlives the command.
@@ -129,8 +139,11 @@ class Engine:
     waits_for: str = "the {k} fastest of all followers"
     promise: str = ""
     program: Program = Program("")
+    companions: tuple[Program, ...] = ()
+    agent_of: str = ""
     has_one_thread: bool = True
     has_password: bool = False
+    password_variable: str = ""
     needs_disk: bool = False
     settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     delay_ms: tuple[float, float] | None = None
@@ -139,9 +152,16 @@ class Engine:
     is_idempotent: bool = False
     has_linearizable_reads: bool = False
     promotes: tuple[str, ...] = ()
+    election_s: float = 0.0
     keeps_acknowledged: bool = False
     is_kept: bool = False
     manual: Manual = Manual()
+
+    def quorums(self, followers: int, acks: Iterable[str] = ()) -> range:
+        """The k that can be chosen; a majority of 3 members is the leader and k=1."""
+        if "majority" in acks:
+            return range((followers + 1) // 2, (followers + 1) // 2 + 1)
+        return range(min(followers, self.largest_k or followers) + 1)
 
     def who_counts(self, k: int | str, settings: Iterable[str] = ()) -> str:
         """Which followers a write waits for with these values of ``--set``, as a clause."""
@@ -214,6 +234,7 @@ VALKEY: Final = Engine(
     promise="WAIT makes the loss of a write less likely, and replicas are still no consistent "
     "store: a failover can lose acknowledged writes (documentation of WAIT).",
     program=Program("valkey-server", package="valkey-server", conda="valkey-server"),
+    password_variable="REDISCLI_AUTH",  # noqa: S106 - a name
     delay_ms=(0.0, 0.0),
     promotes=("quorum", "most-received", "most-applied", "first"),
     manual=Manual(
@@ -303,6 +324,7 @@ ETCD: Final = Engine(
     "(linearizable).",
     program=Program("etcd", package="etcd-server", conda="etcd", oldest="3.4"),
     needs_disk=True,
+    delay_ms=(0.0, 0.0),
     has_linearizable_reads=True,
     promotes=(OWN_RULE,),
     keeps_acknowledged=True,
@@ -333,7 +355,18 @@ NATS: Final = Engine(
     "just then (jepsen.io/analyses/nats-2.12.1).",
     program=Program("nats-server", package="nats-server"),
     needs_disk=True,
+    delay_ms=(0.0, 0.0),
+    promotes=(OWN_RULE,),
+    election_s=7.0,
     keeps_acknowledged=True,
+    manual=Manual(
+        setting="num_replicas: {members}",
+        at_k0="num_replicas: 1",
+        by_ack={"fsync": "sync_interval: always"},
+        change="`nats stream edit --replicas` does that without a restart.",
+        too_few="writes fail",
+        next_leader="The servers elect the next leader themselves.",
+    ),
 )
 MARIADB: Final = Engine(
     name="mariadb",
@@ -342,12 +375,13 @@ MARIADB: Final = Engine(
     has_one_thread=False,
     places={"local": 8.0, "attached": 0.0},
     schemes=("mysql", "mariadb"),
+    reads=("leader", "followers"),
     acks={
         "memory": "a replica's system has the write in the relay log, not yet synced",
         "fsync": "a replica has the write on disk in its relay log, and so has the primary",
     },
     largest_k=1,
-    library="pymysql",
+    library="pymysql[rsa]",
     waits_for="the fastest of all followers",
     promise="A commit that waited for a replica survives the loss of the primary if that replica "
     "is promoted; after a timeout commits stop waiting, and only a status variable tells.",
@@ -358,6 +392,7 @@ MARIADB: Final = Engine(
         says="MariaDB",  # MySQL has a mysqld, too
     ),
     has_password=True,
+    password_variable="MYSQL_PWD",  # noqa: S106 - a name
     needs_disk=True,
     settings={
         "rpl_semi_sync_master_wait_point": {
@@ -377,8 +412,112 @@ MARIADB: Final = Engine(
         "`Gtid_IO_Pos`.",
     ),
 )
+MYSQL: Final = replace(
+    MARIADB,
+    name="mysql",
+    title="MySQL, semi-synchronous",
+    module="orchestration.engines.mysql",
+    client="mariadb",
+    places={"local": 15.0, "attached": 0.0},
+    schemes=("mysql",),
+    largest_k=0,
+    waits_for=KV.waits_for,
+    promise="A commit that waited for its replicas survives the loss of the source if one of them "
+    "is promoted; after a timeout commits stop waiting, and only a status variable tells.",
+    program=Program(
+        "mysqld",
+        places=("/usr/sbin/mysqld",),
+        conda="mysql-server mysql-client",
+        unless="MariaDB",
+        oldest="8.0.30",
+    ),
+    settings={
+        "rpl_semi_sync_source_wait_point": MARIADB.settings["rpl_semi_sync_master_wait_point"]
+    },
+    manual=replace(
+        MARIADB.manual,
+        setting="rpl_semi_sync_source_enabled = 1\n"
+        "rpl_semi_sync_source_wait_for_replica_count = {k}",
+        at_k0="rpl_semi_sync_source_enabled = 0",
+        too_few="commits wait for `rpl_semi_sync_source_timeout`, then succeed without a replica",
+        next_leader="You or a tool such as Orchestrator have to promote the replica that has "
+        "received most (`Retrieved_Gtid_Set`).",
+    ),
+)
+MONGODB: Final = Engine(
+    name="mongodb",
+    title="MongoDB with w = k + 1",
+    module="orchestration.engines.mongodb",
+    reads=("leader", "followers"),
+    has_one_thread=False,
+    places={"local": 8.0, "attached": 0.0},
+    schemes=("mongodb",),
+    quorum_is_of="client",
+    acks={
+        "memory": "the member has applied the write in memory (j: false)",
+        "fsync": "the member has the write on disk in its journal, and so has the primary "
+        "(j: true)",
+        "majority": "a majority of the members has the write on disk in its journal "
+        '(w: "majority")',
+    },
+    library="pymongo",
+    promise="A write that a majority has acknowledged survives the loss of the primary; with "
+    "fewer members it can be rolled back.",
+    program=Program("mongod", conda="mongodb", oldest="5.0", licence="SSPL"),
+    has_password=True,
+    needs_disk=True,
+    settings={
+        "electionTimeoutMillis": {
+            "10000": "the members elect another primary after 10 s without one, as they come",
+            "1000": "they do so after 1 s",
+        }
+    },
+    delay_ms=(0.0, 0.0),
+    promotes=(OWN_RULE,),
+    election_s=10.0,
+    manual=Manual(
+        setting="w: {w}",
+        at_k0="w: 1",
+        by_ack={"fsync": "j: true", "majority": '# or, whatever the size: w: "majority"'},
+        change="Each client chooses its write concern; `setDefaultRWConcern` sets the default.",
+        too_few="writes stay on the primary, and report a `wtimeout`",
+        next_leader="The members elect the next primary themselves.",
+    ),
+)
+PATRONI: Final = replace(
+    POSTGRES,
+    name="patroni",
+    title="PostgreSQL, promoted by Patroni",
+    module="orchestration.engines.patroni",
+    client="postgres",
+    places={"local": 12.0},
+    schemes=(),
+    promise="In a synchronous mode Patroni promotes only a standby that has all acknowledged "
+    "commits; unless the mode is strict, commits stop waiting when no standby is left.",
+    program=Program("patroni", pypi="patroni[etcd3]", oldest="4.1"),
+    companions=(POSTGRES.program, ETCD.program),
+    agent_of=POSTGRES.name,
+    settings={
+        "synchronous_mode": {
+            "quorum": "a commit waits for any k standbys",
+            "on": "a commit waits for k standbys that Patroni chooses",
+            "strict": "as on, and commits wait even if no standby is left",
+        }
+    },
+    promotes=(OWN_RULE,),
+    election_s=20.0,
+    manual=replace(
+        POSTGRES.manual,
+        setting="synchronous_mode: {synchronous_mode}\nsynchronous_node_count: {k}",
+        at_k0="synchronous_mode: off",
+        change="`patronictl edit-config` does that without a restart.",
+        too_few="Patroni lowers k; with `synchronous_mode_strict` not below 1",
+        next_leader="Patroni promotes a standby by itself.",
+    ),
+)
 ENGINES: Final[dict[str, Engine]] = {
-    engine.name: engine for engine in (KV, VALKEY, REDIS, POSTGRES, ETCD, NATS, MARIADB)
+    engine.name: engine
+    for engine in (KV, VALKEY, REDIS, POSTGRES, ETCD, NATS, MARIADB, MYSQL, MONGODB, PATRONI)
 }
 
 # Before there were other engines, --engine said where the nodes of kv run: old scenario files and
@@ -402,6 +541,20 @@ def find(name: str | None) -> Engine:
     if name not in ENGINES:
         raise UsageError(f"There is no engine {name!r}: choose one of {', '.join(choices())}.")
     return ENGINES[name]
+
+
+def promoted_by(name: str | None, promoter: str | None) -> Engine:
+    """The engine for ``--engine`` and ``--promoter``.
+
+    Raises:
+        UsageError: The promoter is for another engine.
+    """
+    if promoter is None:
+        return find(name)
+    agent = find(promoter)
+    if name not in {None, agent.agent_of, agent.name}:
+        raise UsageError(f"--promoter {promoter} is for {agent.agent_of}: give that --engine.")
+    return agent
 
 
 def known(kind: str) -> Engine | None:
@@ -438,7 +591,8 @@ def settings_of(engine: Engine, texts: Sequence[str]) -> dict[str, str]:
 
 def waits_for_first(settings: Iterable[str]) -> bool:
     """Whether a write waits for certain followers with these values of ``--set``."""
-    return any(text.replace(" ", "") == "synchronous_standbys=FIRST" for text in settings)
+    certain = {"synchronous_standbys=FIRST", "synchronous_mode=on", "synchronous_mode=strict"}
+    return any(text.replace(" ", "") in certain for text in settings)
 
 
 def counted(links: tuple[Link, ...], k: int, settings: Iterable[str]) -> tuple[Link, ...]:

@@ -97,7 +97,7 @@ class EnginesOrder:
             sizes = ",".join(str(size) for size in range(1, largest + 1, 2))
             request = replace(request, followers=None, quorums=None, sizes=sizes)
         elif request.quorums is None:
-            request = replace(request, quorums=f"0-{min(followers, engine.largest_k or followers)}")
+            request = replace(request, quorums=f"0-{engine.quorums(followers)[-1]}")
         if engine.delay_ms is None:
             return replace(request, links=None, delay_model=None)
         return replace(request, links=request.links or same_links(1, (0.0, 0.0)))

@@ -18,7 +18,7 @@ from rich.table import Table
 from orchestration.analysis.links import same_links
 from orchestration.engines import faults, valkey
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
-from orchestration.engines.registry import find
+from orchestration.engines.registry import OWN_RULE, find
 from orchestration.engines.servers.programs import availability
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.experiments.chaos import results as chaos_results
@@ -151,10 +151,13 @@ class Story:
 DELAY_MS = (0.0, 1.0)
 WAIT_MS = 400
 KEY, VALUE = "order-17", "paid"
+INSERT = "INSERT INTO quorumeter.kv (key, value) VALUES (%s, %s)"
 
 
 @contextmanager
-def _cluster(engine: str, scene: Scene, followers: int = 1) -> Iterator[Cluster]:
+def _cluster(
+    engine: str, scene: Scene, followers: int = 1, k: int = 1, **settings: str
+) -> Iterator[Cluster]:
     needs_disk = find(engine).needs_disk
     order = ClusterOrder(
         place="local",
@@ -163,6 +166,7 @@ def _cluster(engine: str, scene: Scene, followers: int = 1) -> Iterator[Cluster]
         data_dir=scene.run.path / "data" if needs_disk else None,
         ack=next(iter(find(engine).acks)),
         delay_ms=DELAY_MS,
+        settings=settings,
         secret=scene.secret,
         held=scene.guard.held,
     )
@@ -170,7 +174,7 @@ def _cluster(engine: str, scene: Scene, followers: int = 1) -> Iterator[Cluster]
     try:
         cluster.start()
         faults.note_fault(cluster.nodes)
-        cluster.set_quorum(1)
+        cluster.set_quorum(k)
         yield cluster
     finally:
         with scene.guard.held():
@@ -230,7 +234,6 @@ def cancelled_wait(scene: Scene) -> Observation:
     """PostgreSQL: a commit whose wait is cancelled is visible, and lost with the primary."""
     import psycopg  # noqa: PLC0415 - an extra brings it
 
-    insert = "INSERT INTO quorumeter.kv (key, value) VALUES (%s, %s)"
     with _cluster("postgres", scene) as cluster:
         old = _leader(cluster)
         cluster.isolate(old.node_id, is_on=True)
@@ -239,7 +242,7 @@ def cancelled_wait(scene: Scene) -> Observation:
             writer.add_notice_handler(lambda notice: warnings.append(str(notice.message_primary)))
             cancel = threading.Timer(WAIT_MS / 1_000, writer.cancel_safe)
             cancel.start()
-            status = writer.execute(insert, (KEY, VALUE)).statusmessage
+            status = writer.execute(INSERT, (KEY, VALUE)).statusmessage
             cancel.join()
         seen = cluster.contents(old.url).get(KEY)
         faults.begin("crash", cluster, old)
@@ -258,11 +261,67 @@ def cancelled_wait(scene: Scene) -> Observation:
     )
 
 
-def silent_fallback(scene: Scene) -> Observation:
-    """MariaDB: after a timeout commits stop waiting, without an error."""
+def promoted_without(scene: Scene) -> Observation:
+    """Patroni: the primary's machine is lost just after a commit, and the standby is promoted."""
+    import psycopg  # noqa: PLC0415 - an extra brings it
+
+    with _cluster("patroni", scene, k=0) as cluster:
+        old = _leader(cluster)
+        with psycopg.connect(old.url, password=scene.secret, autocommit=True) as writer:
+            cluster.isolate(old.node_id, is_on=True)
+            status = writer.execute(INSERT, (KEY, VALUE)).statusmessage
+        faults.begin("crash", cluster, old)
+        began_s = time.perf_counter()
+        new = cluster.promote(OWN_RULE)
+        took_s = time.perf_counter() - began_s
+        left = cluster.contents(new).get(KEY)
+    return Observation(
+        (status, left) == ("INSERT 0 1", None),
+        [
+            f"The primary loses its network, commits a row ({status!r}), and dies.",
+            f"After {took_s:.0f} s Patroni promotes the standby, which reads {left!r}.",
+        ],
+    )
+
+
+def rolled_back(scene: Scene) -> Observation:
+    """MongoDB: a write with w=1 is acknowledged, and ends up in a file."""
+    import bson  # noqa: PLC0415 - an extra brings it
+    import pymongo  # noqa: PLC0415 - as above
+
+    with _cluster("mongodb", scene, followers=2, k=0, electionTimeoutMillis="1000") as cluster:
+        old = _leader(cluster)
+        client: pymongo.MongoClient[Any] = pymongo.MongoClient(
+            old.url, password=scene.secret, directConnection=True, w=1
+        )
+        with client:
+            client.admin.command("ping")  # logs in: the write has to come within a second
+            cluster.isolate(old.node_id, is_on=True)
+            done = client.quorumeter.kv.insert_one({"_id": KEY, "value": VALUE})
+        cluster.promote(OWN_RULE)
+        cluster.restart(old.node_id)
+        wait_until(cluster.is_whole, "the old primary does not follow")
+        left = [cluster.contents(node.url).get(KEY) for node in cluster.nodes]
+        folder = scene.run.path / "data" / "servers"
+        files = {
+            path.relative_to(folder): bson.decode_all(path.read_bytes())
+            for path in folder.glob("*/rollback/*/*.bson")
+        }
+    return Observation(
+        done.acknowledged and not any(left) and bool(files),
+        [
+            "The primary is cut off from both secondaries, and acknowledges a write with w=1.",
+            f"They elect another. The old one comes back, and the three members read {left}.",
+            *(f"The write is in the file {path}: {found}." for path, found in files.items()),
+        ],
+    )
+
+
+def silent_fallback(scene: Scene, engine: str = "mariadb") -> Observation:
+    """MariaDB and MySQL: after a timeout commits stop waiting, without an error."""
     import pymysql  # noqa: PLC0415 - an extra brings it
 
-    with _cluster("mariadb", scene) as cluster:
+    with _cluster(engine, scene) as cluster:
         old, (replica,) = _leader(cluster), cluster.follower_urls.values()
         port = int(old.url.rpartition(":")[2])
         cluster.isolate(old.node_id, is_on=True)
@@ -404,6 +463,36 @@ _STORIES = (
         engine="mariadb",
         play=silent_fallback,
         instead="Watch Rpl_semi_sync_master_no_tx, and raise the timeout.",
+    ),
+    Story(
+        name="silent-fallback-mysql",
+        title="MySQL waits for its replica until a timeout, and then for none, in silence.",
+        promise="After rpl_semi_sync_source_timeout the source reverts to asynchronous "
+        "replication.",
+        source="https://dev.mysql.com/doc/refman/8.4/en/replication-semisync.html",
+        engine="mysql",
+        play=partial(silent_fallback, engine="mysql"),
+        instead="Watch Rpl_semi_sync_source_no_tx, and raise the timeout.",
+    ),
+    Story(
+        name="patroni-as-it-comes",
+        title="Patroni promotes a standby that lacks the last commits.",
+        promise="By default replication is asynchronous, and a failover may lose committed "
+        "transactions.",
+        source="https://patroni.readthedocs.io/en/latest/replication_modes.html",
+        engine="patroni",
+        play=promoted_without,
+        instead="Set synchronous_mode, and synchronous_mode_strict if commits must never go alone.",
+    ),
+    Story(
+        name="rolled-back",
+        title="MongoDB acknowledges a write with w=1, and rolls it back after an election.",
+        promise="A write that has not reached the secondaries when the primary steps down is "
+        "rolled back, and saved in a file.",
+        source="https://www.mongodb.com/docs/manual/core/replica-set-rollbacks/",
+        engine="mongodb",
+        play=rolled_back,
+        instead='Write with w: "majority", the default since version 5.0.',
     ),
     _asynchronous(
         "kv",

@@ -12,7 +12,7 @@ import secrets
 import stat
 import sys
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from shlex import quote
 from typing import TYPE_CHECKING
@@ -20,7 +20,8 @@ from typing import TYPE_CHECKING
 import click
 
 from orchestration.engines.cluster import Cluster, ClusterGroup, ClusterOrder, make_cluster
-from orchestration.engines.registry import DEFAULT_FOLLOWERS, find, settings_of
+from orchestration.engines.registry import DEFAULT_FOLLOWERS, ENGINES, find, settings_of
+from orchestration.engines.servers.attached import AttachedServers
 from orchestration.errors import ExitCode, UsageError
 from orchestration.experiments.index import write_index
 from orchestration.experiments.kind import kind_of
@@ -88,7 +89,7 @@ def resolve(request: SweepRequest, *, fresh_seed: int) -> Scenario:
     finally:
         cluster.stop()
     return to_scenario(
-        request,
+        identified(request),
         followers=found.followers,
         fresh_seed=fresh_seed,
         fixed_quorum=found.k if found.is_fixed else None,
@@ -334,20 +335,30 @@ def worst(codes: Sequence[int]) -> int:
 
 def attached(request: SweepRequest, secret: str, planned_bytes: int = 0) -> Cluster:
     delay_ms, links = delays_of(request.links)
-    return make_cluster(
-        request.what.name,
-        ClusterOrder(
-            place="attached",
-            attach_url=(request.attach_url or "").rstrip("/"),
-            reached_urls=request.reached_urls,
-            delay_ms=delay_ms,
-            links=links,
-            settings=settings_of(request.what, request.settings),
-            secret=secret,
-            planned_bytes=planned_bytes,
-            say=print_note,
-        ),
+    order = ClusterOrder(
+        place="attached",
+        attach_url=(request.attach_url or "").rstrip("/"),
+        reached_urls=request.reached_urls,
+        delay_ms=delay_ms,
+        links=links,
+        secret=secret,
+        planned_bytes=planned_bytes,
+        say=print_note,
     )
+    engine = identified(request).what
+    return make_cluster(engine.name, replace(order, settings=settings_of(engine, request.settings)))
+
+
+def identified(request: SweepRequest) -> SweepRequest:
+    """The request with the engine that answers at its URL, if its scheme is that of several."""
+    scheme = (request.attach_url or "").partition("://")[0]
+    if sum(scheme in engine.schemes for engine in ENGINES.values()) <= 1:
+        return request
+    secret = password_of(request.what, "attached", request.password_file)
+    order = ClusterOrder(place="attached", attach_url=request.attach_url or "", secret=secret)
+    cluster = make_cluster(request.what.name, order)
+    assert isinstance(cluster, AttachedServers)  # noqa: S101 - as all engines with a scheme
+    return replace(request, engine=cluster.identify().name)
 
 
 def make_clusters(session: Session, guard: SignalGuard, secret: str) -> ClusterGroup[ClusterKind]:
@@ -390,9 +401,6 @@ def order_of(session: Session, kind: ClusterKind, guard: SignalGuard, secret: st
 # --------------------------------------------------------------------------------------------------
 # The password of the store that is measured: random, or given by the user. No report has it.
 
-# The variables from which the engines' own clients read a password.
-OWN_VARIABLES = {"valkey": "REDISCLI_AUTH", "redis": "REDISCLI_AUTH", "mariadb": "MYSQL_PWD"}
-
 
 def password_of(engine: Engine, place: Place, password_file: Path | None = None) -> str:
     """The password for a cluster; empty if it needs none, or none is known.
@@ -407,7 +415,7 @@ def password_of(engine: Engine, place: Place, password_file: Path | None = None)
         return ""  # CLUSTER_TOKEN, which both sides read themselves
     if password_file is not None:
         return _read(password_file)
-    names = [PASSWORD_VARIABLE, OWN_VARIABLES.get(engine.name, PASSWORD_VARIABLE)]
+    names = [PASSWORD_VARIABLE, engine.password_variable or PASSWORD_VARIABLE]
     return next((found for name in names if (found := os.environ.get(name))), "")
 
 

@@ -521,9 +521,10 @@ TURN_NS = NS_PER_MS
 class GreenletClient(Client):
     """The client of an engine that has a `Driver`: a greenlet for each request in flight."""
 
-    def __init__(self, driver: Driver) -> None:
+    def __init__(self, driver: Driver, token: str | None = None) -> None:
         super().__init__(OtherGreenlets(TURN_NS))
-        self._driver = driver
+        self._driver, self._token = driver, token
+        self._followers: dict[str, Driver] = {}  # those that serve reads, by their target
         self._workers: list[Greenlet] = []
         self._open: set[Exchange] = set()
         # The worker that became idle last gets the next request: its stack may still be in caches.
@@ -543,7 +544,8 @@ class GreenletClient(Client):
 
     def close(self) -> None:
         gevent.killall(self._workers)
-        self._driver.close()
+        for driver in (self._driver, *self._followers.values()):
+            driver.close()
         super().close()
 
     def send(self, exchange: Exchange) -> None:
@@ -570,6 +572,10 @@ class GreenletClient(Client):
 
     def _carry_out(self, operation: Any) -> Any:
         try:
+            if type(operation) is Read and (node := operation.node) is not None:
+                if node not in self._followers:
+                    self._followers[node] = type(self._driver)(node, self._token)
+                return self._followers[node].ask(operation)
             return self._driver.ask(operation)
         except Exception as error:  # noqa: BLE001 - the recorder counts it
             return error
@@ -585,4 +591,4 @@ def open_client(
     kind = client_of(engine)
     if issubclass(kind, WireProtocol):
         return SocketClient(kind, target, token, timeout_s=timeout_s)
-    return GreenletClient(kind(target, token))
+    return GreenletClient(kind(target, token), token)

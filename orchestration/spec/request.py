@@ -196,7 +196,7 @@ class SweepRequest:
             )
         if self.attach_url is not None and self.engine is not None:
             meant = engine_of(self.attach_url)
-            if meant is not None and meant is not self.what:
+            if meant is not None and urlsplit(self.attach_url).scheme not in self.what.schemes:
                 raise UsageError(
                     f"--attach names a {meant.name} server, and --engine is {self.engine}: leave "
                     "--engine out."
@@ -385,7 +385,11 @@ def to_scenario(
         rate_per_s = DEFAULT_RATE_PER_S
     (delay_ms, links), delay_model = delays_of(request.links), request.delay_model
     if where != "attached":
-        usual_ms = (0.0, 1_000.0) if is_seed and engine.delay_ms else engine.delay_ms
+        usual_ms = (
+            (0.0, 1_000.0)
+            if is_seed and engine.delay_ms and engine.axis == "k"
+            else engine.delay_ms
+        )
         delay_ms = delay_ms or usual_ms or (0.0, 0.0)
         delay_model = delay_model or engine.delay_models[0]
     return Scenario(
@@ -431,7 +435,7 @@ def _axis(
     if fixed_quorum is not None:
         if request.sizes or request.quorums not in {None, str(fixed_quorum)}:
             raise UsageError(
-                f"--k: this deployment has k={fixed_quorum}, which the database user may not "
+                f"--k: this deployment has k={fixed_quorum}, which a run may not "
                 "change; leave --k out to measure that."
             )
         return followers, (fixed_quorum,)
@@ -447,15 +451,25 @@ def _axis(
         return sizes[-1] - 1, tuple(size // 2 for size in sizes)
     if request.sizes is not None:
         raise UsageError(f"--size: the write quorum of {engine.name} can be chosen; give --k.")
-    least = min(1, followers) if request.workload == "seed" else 0
-    most = min(followers, engine.largest_k or followers)
-    text = f"{least}-{most}" if request.quorums in {None, "all"} else request.quorums
+    possible = engine.quorums(followers, request.acks or ())
+    least = max(min(1, followers) if request.workload == "seed" else 0, possible[0])
+    text = f"{least}-{possible[-1]}" if request.quorums in {None, "all"} else request.quorums
     quorums = limits.parse_quorums(text, request.quorums_name, followers)
-    if max(quorums) > most:
-        raise UsageError(
-            f"{request.quorums_name}: a write of {engine.name} waits for {most} follower at most."
-        )
+    check_quorums(quorums, possible, engine, request.quorums_name)
     return followers, quorums
+
+
+def check_quorums(
+    quorums: Collection[int], possible: range, engine: registry.Engine, option: str
+) -> None:
+    """Refuse a k that the engine does not have; ``possible`` is from `Engine.quorums`."""
+    if set(quorums) <= set(possible):
+        return
+    if possible[0]:
+        raise UsageError(f"{option}: a majority is the leader and k={possible[0]}; leave it out.")
+    raise UsageError(
+        f"{option}: a write of {engine.name} waits for {possible[-1]} follower at most."
+    )
 
 
 def _check_is_used(request: SweepRequest) -> None:

@@ -75,6 +75,7 @@ def spawn(
     has_pipes: bool = False,
     account: tuple[int, int] | None = None,
     inherited: Sequence[int] = (),
+    folder: Path | None = None,
 ) -> Child:
     """Start ``command`` in a session of its own; all its output goes to ``log_path``.
 
@@ -92,13 +93,14 @@ def spawn(
             stderr goes to the log.
         account: user and group to run as, if this process is root; None is this process's own.
         inherited: descriptors that it gets under the same numbers.
+        folder: another working directory.
     """
     program, variables = _python_itself(command, environment)
     with log_path.open("ab") as log:
         child = subprocess.Popen(  # noqa: S603 - the project's own command, no shell
             [*(() if outlives else _ending_with_parent()), *program],
             env=variables,
-            cwd=log_path.parent,
+            cwd=folder or log_path.parent,
             stdin=subprocess.PIPE if has_pipes else subprocess.DEVNULL,
             stdout=subprocess.PIPE if has_pipes else log,
             stderr=log,
@@ -175,6 +177,25 @@ def find(wanted: ProcessMark) -> psutil.Process | None:
     except psutil.NoSuchProcess:
         return None
     return process if is_same and _is_alive(process) else None
+
+
+def server_of(pid_file: Path | None) -> psutil.Process | None:
+    """The server that has written its pid into this file in its working directory, if it runs."""
+    with suppress(OSError, ValueError, psutil.Error):
+        if pid_file is not None:
+            process = psutil.Process(int(pid_file.read_bytes().partition(b"\n")[0]))
+            # The file outlives a crash, and another process may have that pid now.
+            return process if pid_file.parent.samefile(process.cwd()) else None
+    return None
+
+
+def family(process: psutil.Process, pid_file: Path | None = None) -> list[psutil.Process]:
+    """A process and its descendants; with a `server_of` that has left it, that one's as well."""
+    found = [process, *process.children(recursive=True)]
+    if (server := server_of(pid_file)) is not None:
+        with suppress(psutil.NoSuchProcess):
+            found += [one for one in family(server) if one not in found]
+    return found
 
 
 def is_another(wanted: ProcessMark) -> bool:

@@ -168,7 +168,7 @@ class MachineWatch:
 
     @classmethod
     def of(cls, cluster: Cluster) -> Self:
-        pids = {node.url: node.process.pid for node in cluster.nodes if node.process is not None}
+        pids = {node.url: server.pid for node in cluster.nodes if (server := node.server)}
         leader = pids.pop(cluster.leader_url, None)
         has_one_thread = all(node.has_one_thread for node in cluster.nodes)
         return cls(leader, pids.values(), has_one_thread=has_one_thread)

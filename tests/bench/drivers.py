@@ -66,7 +66,9 @@ YARDSTICKS = {
     "etcd": Yardstick("wrk", native.wrk_etcd),
     "nats": Yardstick("raw socket", native.raw_nats),
     "mariadb": Yardstick("PyMySQL", native.raw_pymysql, share=0.0, more_ms=0.25),
+    "mongodb": Yardstick("PyMongo", native.raw_pymongo, share=0.0, more_ms=0.25),
 }
+YARDSTICKS |= {"mysql": YARDSTICKS["mariadb"], "patroni": YARDSTICKS["postgres"]}
 
 
 def measure_drivers(bench: Bench) -> None:

@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
+import pymongo
 import pymysql
 
 from orchestration.engines.registry import POSTGRES
@@ -158,6 +159,7 @@ def raw_pymysql(target: Target) -> LoadResult:
             user=target.parts.username,
             password=target.secret,
             autocommit=True,
+            ssl_disabled=True,
         ) as connection,
         connection.cursor() as cursor,
     ):
@@ -166,6 +168,22 @@ def raw_pymysql(target: Target) -> LoadResult:
             # A value that the key has already is no write to MariaDB.
             row = names[number % KEYS], f"{time.time_ns()}{text}"[:VALUE_BYTES]
             return cursor.execute(mariadb.UPSERT, row) > 0
+
+        return _write_back_to_back(write, target.seconds)
+
+
+def raw_pymongo(target: Target) -> LoadResult:
+    """The same upsert by the same client library, without gevent."""
+    names, text = keys(), value()
+    options = {"password": target.secret, "directConnection": True, "retryWrites": False}
+    with pymongo.MongoClient(target.url, w=target.write_quorum + 1, **options) as client:
+        collection = client.quorumeter.kv
+
+        def write(number: int) -> bool:
+            new = {"$set": {"value": f"{time.time_ns()}{text}"[:VALUE_BYTES]}}
+            return collection.update_one(
+                {"_id": names[number % KEYS]}, new, upsert=True
+            ).acknowledged
 
         return _write_back_to_back(write, target.seconds)
 

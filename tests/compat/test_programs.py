@@ -20,7 +20,7 @@ from orchestration.experiments import session
 from orchestration.load.contract import renamed
 from orchestration.load.contract.results import read_trial
 from orchestration.report import media
-from tests.orchestration.engines import test_mongodb
+from tests.compat import fake_pymongo
 from tests.orchestration.experiments.test_engines import swept, write_by
 from tests.orchestration.load import conftest
 
@@ -30,7 +30,7 @@ SESSIONS = """
     lock simulate kills failovers catchup soak fuzz verdicts mutants random_mutants comparisons
 """
 leader_url = conftest.leader_url
-pymongo = test_mongodb.mongodb
+pymongo = fake_pymongo.pymongo
 
 
 @pytest.fixture(scope="module")
@@ -186,4 +186,4 @@ def test_a_deployment_of_an_engine_of_users_is_measured(tmp_path, monkeypatch):
     )
     assert (code, manifest["status"], manifest["engine"]) == (0, "complete", "mongodb")
     assert {row["k"]: row["parity"]["status"] for row in rows} == dict.fromkeys(range(3), "match")
-    assert not test_mongodb.Collection.data, "what was written is removed"
+    assert not fake_pymongo.Collection.data, "what was written is removed"

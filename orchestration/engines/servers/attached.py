@@ -4,6 +4,7 @@ import json
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import ClassVar
 
 from orchestration.engines.cluster import (
     SETTLE_TIMEOUT_S,
@@ -32,6 +33,9 @@ class AttachedServers(Cluster):
     change: if this process is killed, the next command restores them. `stop` undoes each change
     even if others cannot be undone.
     """
+
+    settings_of_k: ClassVar[int] = 1
+    """How many of the first entries of `setting` are settings of the server."""
 
     def __init__(self, engine: Engine, order: ClusterOrder) -> None:
         self.engine, self.order = engine, order
@@ -67,6 +71,10 @@ class AttachedServers(Cluster):
     @abstractmethod
     def ack(self) -> str:
         """When nodes acknowledge a write: a key of `Engine.acks`, or "unknown"."""
+
+    def identify(self) -> Engine:
+        """The engine that answers there, if several have the same kind of URL."""
+        return self.engine
 
     def examine(self) -> None:
         """Check rights and space for the planned writes, and for their removal; change nothing.
@@ -119,13 +127,15 @@ class AttachedServers(Cluster):
             why = self.why_fixed()
             return f"{text} The write quorum stays at k={quorum.k}: {why}." if why else text
         # After a killed run the server may still have our value: the owner's is in the note.
-        for name, value in (self._noted() or self.setting()).items():
-            return (
-                f"{text} {name} is changed meanwhile, also for all other clients: at k=0 their "
-                "commits wait for no follower, and at a larger k they stop while fewer are "
-                f"connected. It is restored afterwards: now it is {value!r}."
-            )
-        return text
+        changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
+        if not changed:
+            return text
+        now = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        return (
+            f"{text} The write quorum is changed meanwhile, also for all other clients: at k=0 "
+            "their commits wait for no follower, and at a larger k they stop while fewer are "
+            f"connected. Afterwards it is restored to {now}."
+        )
 
     def start(self) -> None:
         """Check everything, note what will be restored, and only then write.

@@ -11,10 +11,10 @@ import sys
 import threading
 import time
 from abc import abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import ClassVar
+from typing import IO, ClassVar
 from urllib.parse import urlsplit
 
 import psutil
@@ -39,6 +39,9 @@ PORT_TAKEN = "already in use"
 REAP_TIMEOUT_S = 1.0
 # In place of the leader's port, this cuts a link: no server listens at port 0.
 NOWHERE = 0
+NO_RELAY = "{} can be cut off only if links have a delay: set --delay."
+# Longer than any engine takes to notice that its leader is gone, and to choose another.
+ELECTION_TIMEOUT_S = 60.0
 
 
 class LocalServers(Cluster):
@@ -53,6 +56,8 @@ class LocalServers(Cluster):
     refuses_root: ClassVar[bool] = False
     """Whether the server refuses to run as root, as PostgreSQL does: then it gets an `account`."""
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.terminate()
+    unset: ClassVar[tuple[str, ...]] = ()
+    """Prefixes of variables that servers do not get: they could lead to a cluster of the user."""
 
     def __init__(self, engine: Engine, order: ClusterOrder) -> None:
         self.engine, self.order = engine, order
@@ -87,6 +92,14 @@ class LocalServers(Cluster):
         """
         self.spawn(self._commands[index], self._nodes[index].url, index=index)
 
+    def name_of(self, index: int) -> str:
+        return f"follower{index}" if index else "leader"
+
+    def pid_file_of(self, index: int) -> Path | None:
+        """See `Node.pid_file`."""
+        del index
+        return None
+
     # --- helpers for these methods --------------------------------------------------------------
 
     def spawn(
@@ -97,10 +110,7 @@ class LocalServers(Cluster):
         Its environment is that of this process, with the variables added.
         """
         index = len(self._nodes) if index is None else index
-        if self.engine.axis == "size":
-            name = f"member{index + 1}"  # the servers elect their leader
-        else:
-            name = f"follower{index}" if index else "leader"
+        name = self.name_of(index)
         words = [str(word) for word in command]
         with self.order.held():
             child = processes.spawn(
@@ -109,14 +119,22 @@ class LocalServers(Cluster):
                 self.log_of(name),
                 self.order.cores,
                 account=self.account,
+                # That of the logs may be closed to the account.
+                folder=self.home.resolve() if self.account else None,
             )
             mark = processes.mark(child.pid)
-            node = Node(name, url, mark, has_one_thread=self.engine.has_one_thread)
+            node = Node(
+                name,
+                url,
+                mark,
+                has_one_thread=self.engine.has_one_thread,
+                pid_file=self.pid_file_of(index),
+            )
             self._children[index : index + 1] = [child]
             self._commands[index : index + 1] = [command]
             self._nodes[index : index + 1] = [node]
 
-    def run(self, *command: str | Path, **variables: str) -> None:
+    def run(self, *command: str | Path, stdin: IO[bytes] | None = None, **variables: str) -> None:
         """Run a tool such as ``initdb`` to its end, as the servers' user.
 
         Raises:
@@ -125,6 +143,7 @@ class LocalServers(Cluster):
         account = self.account
         done = subprocess.run(  # noqa: S603 - programs of the engine
             [str(word) for word in command],
+            stdin=stdin or subprocess.DEVNULL,
             capture_output=True,
             text=True,
             errors="replace",
@@ -141,7 +160,15 @@ class LocalServers(Cluster):
     def _environment(self, variables: Mapping[str, str]) -> dict[str, str]:
         # The servers' user may have no access to this process's TMPDIR.
         temporary = {"TMPDIR": str(self.home)} if self.account else {}
-        return {**os.environ, **temporary, **variables}
+        kept = {name: text for name, text in os.environ.items() if not name.startswith(self.unset)}
+        return {**kept, **temporary, **variables}
+
+    def setting(self, name: str) -> str:
+        """The value of one of `Engine.settings`."""
+        return self.order.settings.get(name) or next(iter(self.engine.settings[name]))
+
+    def index_of(self, node_id: str) -> int:
+        return [node.node_id for node in self._nodes].index(node_id)
 
     def link_to_leader(self, index: int, leader_port: int) -> int:
         """Link a server to the leader; returns the port to connect to, the relay's if there is one.
@@ -218,8 +245,8 @@ class LocalServers(Cluster):
 
     def set_quorum(self, k: int) -> None:
         """Remember k for `quorum`; an engine whose leader has the setting changes it there, too."""
-        if not 0 <= k <= self.order.followers:
-            raise bad_value("k", k, f"a whole number from 0 to {self.order.followers}")
+        if not 0 <= k <= (most := self.engine.quorums(self.order.followers)[-1]):
+            raise bad_value("k", k, f"a whole number from 0 to {most}")
         self._k = k
 
     def quorum(self) -> Quorum:
@@ -239,7 +266,7 @@ class LocalServers(Cluster):
 
     def restart(self, node_id: str) -> None:
         """Start a server again as a follower; a former leader that still runs is ended first."""
-        index = [node.node_id for node in self._nodes].index(node_id)
+        index = self.index_of(node_id)
         if (mark := self._nodes[index].process) is not None:
             processes.stop([mark], type(self).ask_to_end)
         self._children[index].wait()
@@ -250,12 +277,12 @@ class LocalServers(Cluster):
 
         Only a follower is linked again by ``is_on=False``. A leader stays cut off until `restart`.
         """
-        index = [node.node_id for node in self._nodes].index(node_id)
+        index = self.index_of(node_id)
         is_leader = index == self._leader
         if is_leader and is_on:
             self._is_leader_cut_off = True
         if self._links is None:
-            raise ClusterError(f"{node_id} can be cut off only if links have a delay: set --delay.")
+            raise ClusterError(NO_RELAY.format(node_id))
         if is_on:
             cut = range(len(self._nodes)) if is_leader else [index]
             for each in cut:
@@ -300,6 +327,70 @@ class LocalServers(Cluster):
             name = next(iter(names), self._nodes[0].node_id)
             lines = processes.tail(self.log_of(name))
             raise ClusterError(f"{self.program.name}: {reason} Last lines of {name}:\n{lines}")
+
+
+class ElectingServers(LocalServers):
+    """Members that choose their leader. Each has one address for all others: `address_of`."""
+
+    @abstractmethod
+    def leads(self, url: str) -> bool:
+        """Whether this member says that it leads; a `ClusterError` means no."""
+
+    def address_of(self, index: int | None, port: int) -> str:
+        """Where other members reach this port of a member: at the relay, if there is one.
+
+        With None it is the port of a service that all members call.
+        """
+        return f"{HOST}:{self._links.tell('address', index, port)[0] if self._links else port}"
+
+    def name_of(self, index: int) -> str:
+        return f"member{index + 1}"
+
+    def spawn(
+        self, command: Sequence[str | Path], url: str, index: int | None = None, **variables: str
+    ) -> None:
+        index = len(self._nodes) if index is None else index
+        super().spawn(command, url, index, **variables)
+        if self._links is not None:
+            path = self.pid_file_of(index)
+            self._links.tell("member", index, self._children[index].pid, path and str(path))
+
+    def lead(self, url: str) -> None:
+        super().lead(url)
+        if self._links is not None:
+            self._links.tell("lead", self._leader)
+
+    def find_leader(self) -> None:
+        self.has_leader(node.url for node in self._nodes)
+
+    def has_leader(self, urls: Iterable[str]) -> bool:
+        """Whether one of these members leads; then it becomes `leader_url`."""
+        for url in urls:
+            with suppress(ClusterError):
+                if self.leads(url):
+                    self.lead(url)
+                    return True
+        return False
+
+    def promote(self, rule: str) -> str:
+        """Wait until the members have chosen another leader."""
+        if rule not in self.engine.promotes:
+            return super().promote(rule)
+        others = [*self.follower_urls]
+        wait_until(lambda: self.has_leader(others), "no other member leads", ELECTION_TIMEOUT_S)
+        return self.leader_url
+
+    def restart(self, node_id: str) -> None:
+        """Reconnect a member, and start it if it has ended: it finds the leader by itself."""
+        if self._links is not None:
+            self.isolate(node_id, is_on=False)
+        if self._children[index := self.index_of(node_id)].poll() is not None:
+            self.rejoin(index)
+
+    def isolate(self, node_id: str, *, is_on: bool) -> None:
+        if self._links is None:
+            raise ClusterError(NO_RELAY.format(node_id))
+        self._links.tell("cut", self.index_of(node_id), is_on)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -365,19 +456,19 @@ class DelayedLinks:
 
     def port_for(self, follower: int, leader_port: int) -> int:
         """Point a follower's link at this port of the leader; returns the link's own port."""
-        self._tell(f"point {follower} {leader_port}")
+        self.tell("point", follower, leader_port)
         return self._ports[follower]
 
     def chunks(self) -> Sequence[int]:
         """How many chunks of data each link has delayed so far."""
-        return self._tell("count")[:-1]
+        return self.tell("count")[:-1]
 
     def own_ms(self) -> float:
         """The median time that the relay itself adds to a round trip."""
         with socket.create_server((HOST, 0)) as server:
             threading.Thread(target=_echo, args=(server,), daemon=True).start()
             port = int(server.getsockname()[1])
-            self._tell(f"point {len(self._ports) - 1} {port}")
+            self.tell("point", len(self._ports) - 1, port)
             return max(_ping_ms(self._ports[-1]) - _ping_ms(port), 0.0)
 
     def stop(self) -> None:
@@ -387,12 +478,13 @@ class DelayedLinks:
                     pipe.close()
         self.process.wait()
 
-    def _tell(self, line: str) -> list[int]:
+    def tell(self, *command: object) -> list[int]:
+        """Send one of the commands that `relay` lists, and return its answer."""
         stdin, stdout = self.process.stdin, self.process.stdout
         assert stdin is not None  # noqa: S101 - it was started with pipes
         assert stdout is not None  # noqa: S101 - as above
         try:
-            stdin.write(f"{line}\n".encode())
+            stdin.write(f"{json.dumps(command)}\n".encode())
             answer: list[int] = json.loads(stdout.readline())
         except (OSError, ValueError) as problem:
             last = processes.tail(self._log_path)

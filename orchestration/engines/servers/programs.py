@@ -32,12 +32,21 @@ def find_program(wanted: Program) -> Path:
     """
     for found in _candidates(wanted):
         # Valkey's packages have a redis-server, too.
-        if not wanted.says or wanted.says in _output(found, "--version"):
+        said = _output(found, "--version") if wanted.says or wanted.unless else ""
+        if wanted.says in said and not (wanted.unless and wanted.unless in said):
             return found
-    ways = [f"your system's package {wanted.package}"]
-    if wanted.conda:
-        ways.append(f"conda install -c conda-forge {wanted.conda}")
-    raise ClusterError(f"There is no {wanted.name} here: install it by {' or '.join(ways)}.")
+    ways = {
+        f"your system's package {wanted.package}": wanted.package,
+        f"conda install -c conda-forge {wanted.conda}": wanted.conda,
+        f"pip install '{wanted.pypi}'": wanted.pypi,
+    }
+    terms = [f"{wanted.oldest} or newer"] * bool(wanted.oldest)
+    terms += [f"licence {wanted.licence}"] * bool(wanted.licence)
+    raise ClusterError(
+        f"There is no {wanted.name} here: install it by "
+        + " or ".join(way for way, name in ways.items() if name)
+        + (f" ({'; '.join(terms)})." if terms else ".")
+    )
 
 
 def _candidates(wanted: Program) -> Iterator[Path]:
@@ -103,7 +112,7 @@ def availability(engine: Engine) -> Availability:
     if engine is KV or not engine.program.name:
         return Availability()
     try:
-        program = find_program(engine.program)
+        program, *_ = map(find_program, (engine.program, *engine.companions))
     except ClusterError as problem:
         return Availability(why_not=str(problem))
     if why := engine.missing_client():
@@ -169,15 +178,53 @@ def give(path: Path, account: Account | None) -> None:
             os.chown(each, *account, follow_symlinks=False)
 
 
-def reachable(program: Path, account: Account | None, home: Path) -> Path:
-    """The program, or a copy of its whole installation in ``home`` if the account cannot run it."""
+def reachable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
+    """The program, or a copy of its whole installation in ``home`` if the account cannot run it.
+
+    The copy lacks folders with the names ``without``.
+    """
     # Links are kept: some programs behave by the name that they are called by.
     if account is None or can_enter(program.parent, account):
         return program
     program = program.resolve()  # PREFIX/bin/NAME, which may need all of PREFIX
-    prefix, copy = program.parents[1], home / "program"
-    shutil.copytree(prefix, copy, symlinks=True)
+    prefix = program.parents[1]
+    copy = Path(tempfile.mkdtemp(prefix="program-", dir=home))
+    ignore = shutil.ignore_patterns(*without)
+    shutil.copytree(
+        prefix, copy, symlinks=True, ignore=ignore, copy_function=_link_or_copy, dirs_exist_ok=True
+    )
     return copy / program.relative_to(prefix)
+
+
+def reachable_script(
+    script: Path, account: Account | None, home: Path
+) -> tuple[list[str | Path], dict[str, str]]:
+    """The command and variables with which the account can run a `reachable` script of Python.
+
+    The script's first line names its interpreter, which may lie in root's home, as pyenv's do.
+    """
+    with script.open("rb") as file:
+        # Where that line would be too long, pip writes the name on the second.
+        named = re.search(rb"/[^\s'\"]*/python[\d.]*", file.readline() + file.readline())
+    if account is None or named is None:
+        return [script], {}
+    python = Path(os.fsdecode(named[0]))
+    if can_enter(python.parent, account) and can_enter(python.resolve().parent, account):
+        return [script], {}
+    python = reachable(python.resolve(), account, home, "site-packages", "test")
+    packages = script.parents[1].glob("lib/python*/site-packages")
+    return [python, script], {
+        "PYTHONPATH": os.pathsep.join(map(str, packages)),
+        "LD_LIBRARY_PATH": str(python.parents[1] / "lib"),
+    }
+
+
+def _link_or_copy(source: str, target: str) -> None:
+    """An installation has hundreds of MB; within one file system a link takes no time."""
+    try:
+        os.link(source, target)
+    except OSError:
+        shutil.copy2(source, target)
 
 
 def can_enter(folder: Path, account: Account) -> bool:

@@ -1,15 +1,25 @@
-"""A TCP relay that delays the links between servers which have no link delays of their own.
+"""A TCP relay that delays and cuts the links between servers which cannot do that themselves.
 
 Run it as ``python -m orchestration.engines.servers.relay LINKS``. LINKS is JSON: a list of [port,
-quantiles, delay of acknowledgments in ms, seed]. The quantiles are pairs of a share and ms, with
-straight lines between them. The relay connects a client of a link's port to the link's target. Each
-chunk of data from the target is delayed by a time drawn from the quantiles, and none overtakes
-another. A replica connects to its primary, so that data to the target are acknowledgments.
+quantiles, delay of acknowledgments in ms, seed], one for each follower. The quantiles are pairs of
+a share and ms, with straight lines between them. Each chunk of data to a follower is delayed by a
+time drawn from the quantiles, and none overtakes another. Data to the leader are acknowledgments.
 
-Standard input has commands, each answered by a JSON list of the chunks that each link has delayed:
+Each line of standard input is a command as a JSON list. Its answer is a JSON list, too: the chunks
+that each link has delayed, unless another is named here.
 
-- ``point LINK PORT``: close the link's connections; from now on its target is this port.
-- ``count``: only answer.
+A replica that is told where its primary is connects to the port of its link:
+
+- ``point LINK PORT``: close the link's connections; from now on they go to this port.
+
+A member that has one address for all others stands behind the relay, which finds out by the
+connecting process who calls:
+
+- ``address MEMBER PORT``: open a port that leads to this one of a member, and answer with it.
+  MEMBER is null for a service that all members call, without a delay.
+- ``member MEMBER PID PID_FILE``: the process of a member, and the file of a server that it starts.
+- ``lead MEMBER``: this member leads.
+- ``cut MEMBER IS_ON``: end and refuse all connections of a member, or allow them again.
 
 The relay ends with its standard input. It uses threads, since their sleeps are exact to 0.1 ms, and
 those of an event loop only to 1 ms.
@@ -26,11 +36,19 @@ import threading
 import time
 from bisect import bisect_right
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING
 
+import psutil
+
+from orchestration.system import processes
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
+
+    Delay = Callable[[], float]
 
 HOST = "127.0.0.1"
 CHUNK_BYTES = 64 * 1024
@@ -40,45 +58,27 @@ FULL_POLL_S = 0.001
 
 
 class Link:
-    """A port, whose connections go to the target."""
+    """The delays of one follower, and a port whose connections go to its leader."""
 
     def __init__(
         self, port: int, points: Sequence[tuple[float, float]], ack_ms: float, seed: int
     ) -> None:
         self.chunks = 0
-        self.target = 0
+        self.ack_ms = ack_ms
+        self._target = 0
         self._random = random.Random(seed)  # noqa: S311 - delays, no secrets
         self._shares, self._times_ms = zip(*points, strict=True)
-        self._ack_ms = ack_ms
         self._open: list[socket.socket] = []
-        self._server = socket.create_server((HOST, port))
-        _start(self._accept)
+        _listen(port, self._connect)
 
     def point(self, target: int) -> None:
         """Send connections to this port from now on, and close existing ones."""
-        self.target = target
+        self._target = target
         ended, self._open = self._open, []
         for each in ended:
             _end(each)
 
-    def _accept(self) -> None:
-        while True:
-            near, _ = self._server.accept()
-            try:
-                far = socket.create_connection((HOST, self.target))
-            except OSError:
-                near.close()  # the client tries again
-                continue
-            for each in (near, far):
-                each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._open += [near, far]
-            if self._ack_ms:
-                _start(self._hold_back, near, far, lambda: self._ack_ms)
-            else:
-                _start(_pass_on, near, far)
-            _start(self._hold_back, far, near, self._draw_ms)
-
-    def _draw_ms(self) -> float:
+    def draw_ms(self) -> float:
         self.chunks += 1
         share = self._random.random()
         upper = bisect_right(self._shares, share)
@@ -86,20 +86,107 @@ class Link:
         from_ms, to_ms = self._times_ms[upper - 1 : upper + 1]
         return float(from_ms + (share - from_share) / (to_share - from_share) * (to_ms - from_ms))
 
-    def _hold_back(
-        self, source: socket.socket, sink: socket.socket, delay_ms: Callable[[], float]
-    ) -> None:
-        waiting: SimpleQueue[tuple[float, bytes]] = SimpleQueue()
-        _start(_send_due, waiting, sink)
-        due_s = 0.0
-        with suppress(OSError):
-            while data := source.recv(CHUNK_BYTES):
-                now_s = time.perf_counter()
-                due_s = max(due_s, now_s + delay_ms() / 1_000)
-                waiting.put((due_s, data))
-                while waiting.qsize() > MAX_CHUNKS:
-                    time.sleep(FULL_POLL_S)
-        waiting.put((due_s, b""))
+    def _connect(self, near: socket.socket) -> None:
+        ack = (lambda: self.ack_ms) if self.ack_ms else None
+        self._open += [near, _join(near, self._target, ack, self.draw_ms)]
+
+
+class Members:
+    """Members with one address each. Member i has link i - 1; member 0 has that of the leader."""
+
+    def __init__(self, links: Sequence[Link]) -> None:
+        self.leader = 0
+        self.processes: dict[int, tuple[int, Path | None]] = {}
+        self._links = links
+        self._cut_off: set[int] = set()
+        # Both sockets of each connection, with the members at its ends.
+        self._open: dict[socket.socket, set[int | None]] = {}
+        self._lock = threading.Lock()
+
+    def address(self, member: int | None, target: int) -> int:
+        return _listen(0, partial(self._connect, member, target))
+
+    def cut(self, member: int, *, is_on: bool) -> None:
+        with self._lock:
+            self._cut_off = self._cut_off | {member} if is_on else self._cut_off - {member}
+            for each, ends in self._open.items():
+                if ends & self._cut_off:
+                    _end(each)
+
+    def _connect(self, member: int | None, target: int, near: socket.socket) -> None:
+        caller = self._caller(near.getpeername()[1])
+        there, back = (
+            partial(self._delay_ms, *ends) for ends in ((caller, member), (member, caller))
+        )
+        with self._lock:
+            if {caller, member} & self._cut_off:
+                raise ConnectionRefusedError
+            self._open = {each: ends for each, ends in self._open.items() if each.fileno() >= 0}
+            self._open |= dict.fromkeys((near, _join(near, target, there, back)), {caller, member})  # noqa: RUF024 - never changed
+
+    def _delay_ms(self, sender: int | None, receiver: int | None) -> float:
+        if sender is None or receiver is None or sender == receiver:
+            return 0.0
+        leader = self.leader
+        if receiver == leader:
+            return self._links[(sender or leader) - 1].ack_ms
+        return self._links[(receiver or leader) - 1].draw_ms()
+
+    def _caller(self, port: int) -> int | None:
+        """The member that has connected from this port; None if it is another program."""
+        found: list[tuple[int, float, int, psutil.Process]] = []
+        for member, (pid, pid_file) in [*self.processes.items()]:
+            with suppress(psutil.Error):
+                for one in processes.family(psutil.Process(pid), pid_file):
+                    with suppress(psutil.Error):
+                        found.append((one.pid != pid, -one.create_time(), member, one))
+        # Each look takes milliseconds, and a server may have a process for each client. Most
+        # callers are a member's own process, or one that was just started.
+        for *_, member, one in sorted(found, key=lambda each: each[:2]):
+            with suppress(psutil.Error):
+                if any(each.laddr.port == port for each in one.net_connections("tcp4")):
+                    return member
+        return None
+
+
+def _listen(port: int, connect: Callable[[socket.socket], None]) -> int:
+    """Pass each connection to a port on to ``connect``; returns the port, any free one for 0."""
+    server = socket.create_server((HOST, port))
+
+    def accept() -> None:
+        while True:
+            near, _ = server.accept()
+            try:
+                connect(near)
+            except OSError:
+                near.close()  # the caller tries again
+
+    _start(accept)
+    return int(server.getsockname()[1])
+
+
+def _join(near: socket.socket, target: int, there: Delay | None, back: Delay) -> socket.socket:
+    """Connect to a port, and pass data on in both directions; returns the new socket."""
+    far = socket.create_connection((HOST, target))
+    for each in (near, far):
+        each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    _start(partial(_hold_back, near, far, there) if there else partial(_pass_on, near, far))
+    _start(partial(_hold_back, far, near, back))
+    return far
+
+
+def _hold_back(source: socket.socket, sink: socket.socket, delay_ms: Delay) -> None:
+    waiting: SimpleQueue[tuple[float, bytes]] = SimpleQueue()
+    _start(partial(_send_due, waiting, sink))
+    due_s = 0.0
+    with suppress(OSError):
+        while data := source.recv(CHUNK_BYTES):
+            now_s = time.perf_counter()
+            due_s = max(due_s, now_s + delay_ms() / 1_000)
+            waiting.put((due_s, data))
+            while waiting.qsize() > MAX_CHUNKS and sink.fileno() >= 0:
+                time.sleep(FULL_POLL_S)
+    waiting.put((due_s, b""))
 
 
 def _send_due(waiting: SimpleQueue[tuple[float, bytes]], sink: socket.socket) -> None:
@@ -129,18 +216,28 @@ def _end(one: socket.socket) -> None:
     one.close()
 
 
-def _start(work: object, *arguments: object) -> None:
-    threading.Thread(target=work, args=arguments, daemon=True).start()  # type: ignore[arg-type]
+def _start(work: Callable[[], None]) -> None:
+    threading.Thread(target=work, daemon=True).start()
 
 
 def main() -> None:
     """Relay until standard input ends."""
     links = [Link(*settings) for settings in json.loads(sys.argv[1])]
+    members = Members(links)
     for line in sys.stdin:
-        match line.split():
+        answer = None
+        match json.loads(line):
             case ["point", link, port]:
-                links[int(link)].point(int(port))
-        sys.stdout.write(json.dumps([link.chunks for link in links]) + "\n")
+                links[link].point(port)
+            case ["address", member, port]:
+                answer = [members.address(member, port)]
+            case ["member", member, pid, pid_file]:
+                members.processes[member] = pid, pid_file and Path(pid_file)
+            case ["lead", member]:
+                members.leader = member
+            case ["cut", member, is_on]:
+                members.cut(member, is_on=is_on)
+        sys.stdout.write(json.dumps(answer or [link.chunks for link in links]) + "\n")
         sys.stdout.flush()
     os._exit(0)  # does not wait for the threads
 

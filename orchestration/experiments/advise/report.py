@@ -341,7 +341,7 @@ def _line(one: Option, advice: Advice, leader: Leader) -> str:
     if leader.names:
         values["synchronous_standbys"] = "FIRST"
     return engine.manual.setting.format(
-        k=leader.k, members=2 * leader.k + 1, names=leader.names or "...", **values
+        k=leader.k, w=leader.k + 1, members=2 * leader.k + 1, names=leader.names or "...", **values
     )
 
 

@@ -452,8 +452,7 @@ def leaving_zone(engine: str, zones: Mapping[str, str], leader: str = "leader") 
     store, others = find(engine), [zone for name, zone in zones.items() if name != leader]
     zone = zones.get(leader)
     k = 1 + others.count(zone) if zone else 1
-    is_possible = k <= min(len(others), store.largest_k or len(others))
-    return k if is_possible and "{names}" not in store.manual.setting else 0
+    return k if k in store.quorums(len(others)) and "{names}" not in store.manual.setting else 0
 
 
 def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:

@@ -19,7 +19,7 @@ from msgspec.structs import asdict, replace
 
 from orchestration.engines import faults
 from orchestration.engines.cluster import ClusterOrder, Node, make_cluster, wait_until
-from orchestration.engines.registry import FORCED, OWN_RULE, find
+from orchestration.engines.registry import FORCED, OWN_RULE, find, settings_of
 from orchestration.errors import ClusterError
 from orchestration.experiments.chaos.plan import CLIENTS, further_losses
 from orchestration.experiments.chaos.results import (
@@ -262,6 +262,9 @@ class Campaign:
         """
         deadline_s = time.monotonic() + PROMOTE_LIMIT_S
         old, plan = self._cluster.leader_url, self._stage.plan
+        if plan.rule == OWN_RULE:  # only a wait, which Ctrl-C may end
+            self._cluster.promote(OWN_RULE)
+            return False
         rule, engine = plan.rule, find(plan.engine)
         may_refuse = plan.most_taken > further_losses(engine, plan.followers, self._stage.k)
         while True:
@@ -327,6 +330,7 @@ def _order(stage: Stage, logs: Path, secret: str) -> ClusterOrder:
         delay_ms=plan.delay_ms,
         links=plan.links,
         delay_seed=plan.seed + stage.part,
+        settings=settings_of(engine, plan.settings),
         secret=secret,
         variables=KV_SETTINGS if engine.is_own else {},
         held=stage.guard.held,
@@ -373,6 +377,7 @@ class Writes:
         is_ok = np.array([one.is_ok for one in writes], np.bool_)
         order = np.argsort(self.end_ns[is_ok])
         self.acked_ns = self.end_ns[is_ok][order]
+        self._once_ns = {one.key: one.end_ns or 0 for one in writes if one.is_ok and _is_once(one)}
         self._took_ms = (self.acked_ns - self.start_ns[is_ok][order]) / NS_PER_MS
 
     def measure(self, one: Round, whole_since_ns: int = 0) -> Round:
@@ -392,6 +397,7 @@ class Writes:
             writes_per_s=round((calm.size - 1) * NS_PER_S / int(began_ns - calm[0]), 1)
             if calm.size
             else None,
+            lost_late=sum(self._once_ns.get(key, 0) > one.led_ns for key in one.lost),
             in_flight=int(((self.start_ns < until_ns) & (self.end_ns > since_ns)).sum()),
             recent=int(first - np.searchsorted(acked, began_ns - NS_PER_S)),
             outage_ms=float(gaps_ns.max(initial=0) / NS_PER_MS),

@@ -17,12 +17,14 @@ from orchestration.engines.registry import (
     Ack,
     Engine,
     find,
+    promoted_by,
+    settings_of,
 )
 from orchestration.errors import UsageError
 from orchestration.findings.wording import count
 from orchestration.spec import limits
 from orchestration.spec.links import delays_of, followers_of
-from orchestration.spec.request import engine_of
+from orchestration.spec.request import check_quorums, engine_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,6 +52,7 @@ ROUND_S: dict[Fault, float] = {
     "wipe": 2.5,
     "full-disk": 3.5,
     "zone": 2.5,
+    "crash-server": 8.0,
 }
 START_S = 5.0
 
@@ -113,6 +116,7 @@ class ChaosPlan:
     rate_per_s: float = RATE_PER_S
     seed: int = 1
     attached: Attached | None = None
+    settings: tuple[str, ...] = ()
 
     @property
     def neighbours(self) -> tuple[int, ...]:
@@ -143,7 +147,9 @@ class ChaosPlan:
 
     @property
     def expected_s(self) -> float:
-        each = sum(ROUND_S[fault] for fault in self.faults) / len(self.faults)
+        election_s = find(self.engine).election_s
+        rounds_s = [ROUND_S[one] + election_s * (one != "crash-server") for one in self.faults]
+        each = sum(rounds_s) / len(rounds_s)
         return sum(START_S + kills * each for _, kills in self.clusters())
 
     @property
@@ -177,6 +183,8 @@ class ChaosRequest:
     """The options of ``chaos``; None is the default."""
 
     engine: str | None = None
+    promoter: str | None = None
+    settings: tuple[str, ...] = ()
     ack: str | None = None
     followers: int | None = None
     quorums: str | None = None
@@ -195,7 +203,8 @@ class ChaosRequest:
 
 
 def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
-    engine = find(request.engine)
+    engine = promoted_by(request.engine, request.promoter)
+    settings_of(engine, request.settings)
     if not engine.promotes:
         can = ", ".join(name for name, one in ENGINES.items() if one.promotes)
         raise UsageError(f"--engine {engine.name}: `chaos` does not support it, only {can}.")
@@ -217,6 +226,7 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
         links=each_of(links, followers) if links else (),
         rate_per_s=request.rate_per_s or RATE_PER_S,
         seed=fresh_seed if request.seed is None else request.seed,
+        settings=request.settings,
     )
     _check_survivors(plan, engine)
     return plan
@@ -243,12 +253,10 @@ def _quorums(request: ChaosRequest, engine: Engine) -> tuple[int, tuple[int, ...
             )
         return followers, (followers // 2,)
     followers = followers_of(request.links, request.followers, DEFAULT_FOLLOWERS)
-    most = min(followers, engine.largest_k or followers)
-    quorums = limits.parse_quorums(
-        f"0-{min(most, 3)}" if request.quorums is None else request.quorums, "--k", followers
-    )
-    if max(quorums) > most:
-        raise UsageError(f"--k: a write of {engine.name} waits for {most} follower at most.")
+    possible = engine.quorums(followers, [request.ack or ""])
+    text = ",".join(map(str, possible[:4])) if request.quorums is None else request.quorums
+    quorums = limits.parse_quorums(text, "--k", followers)
+    check_quorums(quorums, possible, engine, "--k")
     return followers, quorums
 
 
@@ -267,8 +275,12 @@ def further_losses(engine: Engine, followers: int, k: int) -> int:
 def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
     """Refuse faults after which no other node can lead."""
     most = plan.followers - 1 - plan.lagging
-    if engine.promotes == (OWN_RULE,):  # these members elect their leader by themselves
+    if engine.agent_of:  # it refuses to promote a follower that may lack a write
         most = min(further_losses(engine, plan.followers, k) for k in plan.quorums)
+    elif engine.promotes == (OWN_RULE,):  # a majority of all members has to be left to elect
+        most = plan.followers // 2 - 1
+        if most < 0:
+            raise UsageError(f"--followers: {engine.name} needs 2 at least to elect a leader.")
     if plan.most_taken > most:
         raise UsageError(
             f"The faults take {count(plan.most_taken, 'follower')} with the leader, and at most "
@@ -336,7 +348,7 @@ def check_place(request: ChaosRequest) -> None:
                 "--follower and --allow-faults are for an existing cluster: name it with --attach."
             )
         return
-    asked = find(request.engine)
+    asked = promoted_by(request.engine, request.promoter)
     engine = asked if not asked.is_own else engine_of(request.attach_url) or asked
     if not engine.is_own:
         raise UsageError(

@@ -97,6 +97,12 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
                 if one.refused
             ),
             *(
+                f"k={one.k}: an old leader acknowledged {one.lost_late:,} of the lost writes when "
+                "another node led already."
+                for one in summary.goods
+                if one.lost_late
+            ),
+            *(
                 f"k={part.k}: what the nodes had on disk is kept in {part.data}, until there are "
                 f"{MOST_VIOLATED} newer violations."
                 for part in [part for part in run.parts if part.data][-MOST_VIOLATED:]
@@ -246,6 +252,7 @@ def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
         "engine": manifest.engine_version or plan.engine,
         **({"attached to": plan.attached.url} if plan.attached else {}),
         "followers": plan.followers,
+        **({"settings": ", ".join(plan.settings)} if plan.settings else {}),
         "rule of promotion": plan.rule,
         "moment of faults": "after an acknowledgment" if plan.is_aimed else "random",
         "link delays, ms": plan.delay_ms,
@@ -290,6 +297,7 @@ TITLES = {
     "wipe": "The leader loses its disk",
     "full-disk": "The leader's disk is full",
     "zone": "The leader's zone is lost",
+    "crash-server": "The leader's server crashes",
 }
 
 

@@ -60,6 +60,8 @@ class Round(msgspec.Struct, kw_only=True):
     aim_ms: float | None = None
     is_refused: bool = False
     writes_per_s: float | None = None
+    lost_late: int = 0
+    """Of the lost writes, those that the old leader acknowledged when another one led already."""
 
     @property
     def counts(self) -> bool:
@@ -203,6 +205,7 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
     lost_by_fault: dict[str, list[int]] = {}
     refused: int = 0
     forecast: float | None = None
+    lost_late: int = 0
 
     def outage_in_words(self, fault: str) -> str:
         """Return the median time without an acknowledged write: "0.52 s"."""
@@ -322,6 +325,7 @@ def _outcome_at(
             fault: sorted(len(one.lost) for one in losing if one.fault == fault)
             for fault in _kinds(losing)
         },
+        lost_late=sum(one.lost_late for one in rounds),
         refused=sum(one.is_refused for one in rounds),
         forecast=exposed_ms and exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE,
     )

@@ -315,8 +315,7 @@ class OtherStore:
             for card, zone in zip(view.cards, zones_of(self._links), strict=False):
                 card.zone = zone
             if engine.axis == "k" and not is_fixed:
-                most = min(followers, engine.largest_k or followers)
-                view.choices["k"] = [str(k) for k in range(most + 1)]
+                view.choices["k"] = [str(k) for k in engine.quorums(followers)]
             return view
 
     def _card(self, node: Node, view: View, lags: Mapping[str, int | None]) -> Card:

@@ -28,7 +28,7 @@ from orchestration.engines.registry import Engine, settings_of
 from orchestration.engines.servers.programs import availability
 from orchestration.engines.state import StateFile, state_folder
 from orchestration.errors import ClusterError, QuorumeterError
-from orchestration.experiments.session import check_consent, password_of, resolve
+from orchestration.experiments.session import check_consent, identified, password_of, resolve
 from orchestration.experiments.web.clusters import OtherStore, OwnStore
 from orchestration.experiments.web.page import GENTLE_RATE, Board
 from orchestration.load.contract import live
@@ -59,6 +59,7 @@ def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> 
         ClusterError: the cluster or Locust did not start, or Locust ended by itself.
         Interrupted: the user stopped it.
     """
+    request = identified(request)
     engine, host = request.what, web_host or HOST
     _free_port(host, web_port)
     with ExitStack() as stack:

@@ -23,6 +23,8 @@ from orchestration.load.drivers.base import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from pymysql.connections import Connection
 
 TABLE = "quorumeter.kv"
@@ -32,11 +34,6 @@ UPSERT = (
 )
 REMOVE = f"DELETE FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
 SELECT = f"SELECT value FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
-# How many more connections the server accepts.
-FREE = """
-SELECT @@max_connections - CAST(variable_value AS INT)
-FROM information_schema.global_status WHERE variable_name = 'THREADS_CONNECTED'
-"""
 # Longer than a commit waits for its replica, and over before the load generator stops to wait.
 READ_TIMEOUT_S = CLIENT_TIMEOUT_S
 CONNECT_TIMEOUT_S = 5
@@ -52,10 +49,17 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
         super().__init__(target, token)
         self._user = parts.username or ""
 
+    def followers(self) -> list[str]:
+        """The replicas that report their host to the primary (``report_host``)."""
+        connection = self._connect()
+        try:
+            found = _show(connection, "REPLICAS", "SLAVE HOSTS")
+        finally:
+            self._disconnect(connection)
+        return [f"mysql://{self._user}@{host}:{port}" for _, host, port, *_ in found if host]
+
     def _is_replica(self, connection: Connection[Any]) -> bool:
-        with connection.cursor() as cursor:
-            cursor.execute("SHOW SLAVE STATUS")
-            return bool(cursor.fetchall())
+        return bool(_show(connection, "REPLICA STATUS", "SLAVE STATUS"))
 
     def _carry_out(self, connection: Connection[Any], operation: Any) -> Any:
         try:
@@ -91,8 +95,10 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
                 read_timeout=READ_TIMEOUT_S,
             )
             with connection.cursor() as cursor:
-                cursor.execute(FREE)
-                (self._free,) = cursor.fetchone() or (0,)
+                cursor.execute("SHOW GLOBAL STATUS LIKE 'Threads_connected'")
+                ((_, connected),) = cursor.fetchall()
+                cursor.execute("SELECT @@max_connections")
+                self._free = cursor.fetchall()[0][0] - int(connected)
         except (pymysql.MySQLError, OSError) as error:
             raise DriverError("unreachable", definite=True, detail=str(error)) from error
         return connection
@@ -100,6 +106,19 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
     def _disconnect(self, connection: Connection[Any]) -> None:
         with suppress(pymysql.MySQLError, OSError):
             connection.close()
+
+
+def _show(connection: Connection[Any], what: str, older: str) -> Sequence[tuple[Any, ...]]:
+    """The rows of a SHOW statement, in the older words if the server does not know the new ones."""
+    try:
+        with connection.cursor() as cursor:
+            try:
+                cursor.execute(f"SHOW {what}")
+            except pymysql.ProgrammingError:
+                cursor.execute(f"SHOW {older}")
+            return list(cursor.fetchall())
+    except pymysql.MySQLError as error:
+        raise DriverError("refused", definite=True, detail=str(error)) from error
 
 
 CLIENT = MariadbDriver

@@ -7,7 +7,7 @@ its leader replies once a majority of its replicas has the message.
 from __future__ import annotations
 
 import itertools
-from base64 import b64decode, urlsafe_b64decode, urlsafe_b64encode
+from base64 import b64decode, urlsafe_b64encode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -166,11 +166,6 @@ class NatsConnection:
 def subject_of(key: str) -> str:
     """The subject of a key; the key is encoded, since "." and others have a meaning in subjects."""
     return f"{STREAM}.{urlsafe_b64encode(key.encode()).rstrip(b'=').decode()}"
-
-
-def key_of(subject: str) -> str:
-    text = subject.rpartition(".")[2]
-    return urlsafe_b64decode(text + "=" * (-len(text) % 4)).decode()
 
 
 def _outcome(operation: Any, body: bytes) -> Any:

@@ -8,4 +8,6 @@ def pytest_collection_modifyitems(items):
 
 def _fits(item):
     mark = item.get_closest_marker("engines")
-    return not mark or item.callspec.params["theirs"].name in mark.args
+    return not mark or any(
+        getattr(one, "name", "") in mark.args for one in item.callspec.params.values()
+    )

@@ -4,6 +4,7 @@ from base64 import b64encode
 
 from orchestration.engines.etcd import EtcdCluster
 from orchestration.engines.mariadb import MariadbCluster
+from orchestration.engines.mongodb import MongoCluster
 from orchestration.engines.postgres import PostgresCluster
 from orchestration.engines.valkey import ask
 
@@ -33,6 +34,9 @@ def move_in(theirs):
             theirs._ask(url, "DROP DATABASE quorumeter")
             theirs._ask(url, "CREATE DATABASE own")
             theirs._ask(url, "CREATE TABLE own.own AS SELECT 42 AS id")
+        case MongoCluster():
+            theirs._ask(url, {"drop": "kv"}, "quorumeter")
+            theirs._ask(url, {"insert": "own", "documents": [{"_id": 42}]}, "own")
         case EtcdCluster():
             put(theirs, "quorumeter", "the owner's")
         case _:
@@ -54,6 +58,12 @@ RIGHTS = {
         "REPLICA MONITOR ON *.*": False,
         "REPLICATION MASTER ADMIN ON *.*": True,
     },
+    "mysql": {
+        "ALL ON quorumeter.*": False,
+        "REPLICATION CLIENT ON *.*": False,
+        "SYSTEM_VARIABLES_ADMIN ON *.*": True,
+    },
+    "mongodb": {"readWrite@quorumeter": False, "clusterMonitor@admin": False},
     "valkey": dict.fromkeys(
         ("+select", "+ping", "+info", "+role", "+scan", "+set", "+get", "+mget", "+del", "+wait"),
         False,
@@ -76,6 +86,9 @@ def admit(theirs, rights, secret):
             theirs._ask(url, f"CREATE USER {GUEST} IDENTIFIED BY '{secret}'")
             for right in rights:
                 theirs._ask(url, f"GRANT {right} TO {GUEST}")
+        case MongoCluster():
+            roles = [dict(zip(("role", "db"), one.split("@"), strict=True)) for one in rights]
+            theirs._ask(url, {"createUser": GUEST, "pwd": secret, "roles": roles})
         case EtcdCluster():
             ours = {"key": _encoded("quorumeter/"), "range_end": _encoded("quorumeter0")}
             for path, document in (
@@ -104,6 +117,8 @@ def dismiss(theirs, secret):
             theirs._ask(url, f"DROP ROLE {GUEST}")
         case MariadbCluster():
             theirs._ask(url, f"DROP USER {GUEST}")
+        case MongoCluster():
+            theirs._ask(url, {"dropUser": GUEST})
         case EtcdCluster():
             theirs.secret = token(theirs, "root", secret)
             theirs._ask(url, "/v3/auth/disable", {})
@@ -146,6 +161,10 @@ def seen(theirs):
                 settings,
                 *(theirs._ask(url, query) for query in ("SHOW DATABASES", "SELECT * FROM own.own")),
             ]
+        case MongoCluster():
+            with theirs._client(url) as client:
+                config = client.admin.command("replSetGetConfig")["config"]
+                return [config, client.list_database_names(), [*client.own.own.find()]]
         case EtcdCluster():
             everything = {"key": "AA==", "range_end": "AA=="}
             return theirs._ask(url, "/v3/kv/range", everything)["kvs"]

@@ -22,13 +22,16 @@ from orchestration.engines.cluster import (
 )
 from orchestration.engines.etcd import OURS, EtcdServers
 from orchestration.engines.mariadb import number_of
+from orchestration.engines.mysql import count_of
 from orchestration.engines.postgres import PostgresCluster, quorum_of
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import LocalServers
 from orchestration.engines.servers.programs import availability
 from orchestration.engines.valkey import ask
 from orchestration.errors import ClusterError
+from orchestration.experiments.session import resolve
 from orchestration.load.contract.workload import PREFIX
+from orchestration.spec.request import SweepRequest
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import Tool
@@ -166,8 +169,11 @@ def test_place_that_is_somebodys_is_not_touched(theirs):
     cluster = attached(theirs)
     cluster.make_place()
     write_key(cluster)
-    if theirs.engine.name in {"mariadb", "postgres"}:
+    if theirs.engine.name in {"mariadb", "mysql", "postgres"}:
         theirs._ask(theirs.leader_url, "INSERT INTO quorumeter.kv VALUES ('theirs', '1')")
+    if theirs.engine.name == "mongodb":
+        row = {"insert": "kv", "documents": [{"_id": "theirs", "value": "1"}]}
+        theirs._ask(theirs.leader_url, row, "quorumeter")
     before = cluster.contents(cluster.leader_url)
     assert before
     try:
@@ -235,14 +241,14 @@ def test_a_follower_is_refused_before_anything_is_written(theirs):
         leader, followers = theirs.positions()
         return {one.position for one in followers} == {leader}
 
-    if theirs.engine.name == "mariadb":
+    if theirs.engine.name in {"mariadb", "mysql"}:
         wait_until(is_idle, "they have what earlier tests wrote")
     before, positions = seen(theirs), theirs.positions()
     for url in theirs.follower_urls:
         with pytest.raises(ClusterError, match="attach to"):
             attached(theirs, url).start()
     assert seen(theirs) == before
-    if theirs.engine.name == "mariadb":  # others go on by themselves
+    if theirs.engine.name in {"mariadb", "mysql"}:  # others go on by themselves
         assert theirs.positions() == positions
 
 
@@ -356,6 +362,43 @@ def test_transactions_are_counted_in_the_domain_that_is_written_to(domain, numbe
     assert number_of("0-1-42,1-1-7", domain) == number
 
 
+@pytest.mark.parametrize(
+    ("gtids", "count"),
+    [("", 0), ("3e11-47:5", 1), ("3e11-47:1-4:7,\n24da-16:1-2", 7), ("3e11-47:1-2:tag_1:1-3", 5)],
+)
+def test_transactions_of_all_sources_are_counted(gtids, count):
+    assert count_of(gtids) == count
+
+
+@pytest.mark.engines("mariadb", "mysql")
+def test_url_of_mysql_is_the_engine_that_answers(theirs, monkeypatch):
+    """With as many k as it has."""
+    monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+    scenario = resolve(SweepRequest(attach_url=theirs.leader_url), fresh_seed=1)
+    largest = {"mariadb": 1, "mysql": FOLLOWERS}[theirs.engine.name]
+    assert (scenario.engine, scenario.quorums[-1]) == (theirs.engine.name, largest)
+
+
+@pytest.mark.engines("mysql")
+def test_count_and_switch_are_both_restored(theirs):
+    before, cluster = seen(theirs), attached(theirs)
+    assert "replica_count = '1' and rpl_semi_sync_source_enabled = '1'" in cluster.warning()
+    cluster.start()
+    try:
+        for k in (2, 0):
+            cluster.set_quorum(k)
+            assert cluster.quorum().k == k
+    finally:
+        cluster.stop()
+    assert seen(theirs) == before
+
+
+@pytest.mark.engines("mongodb")
+def test_majority_in_the_url_is_one_k(theirs):
+    cluster = attached(theirs, theirs.leader_url.replace("journal=false", "w=majority"))
+    assert (cluster.ack(), cluster.quorum()) == ("majority", (1, FOLLOWERS, True))
+
+
 @pytest.mark.engines("mariadb")
 def test_replica_that_does_not_acknowledge_is_no_follower(theirs):
     """One for reports, say; nobody waits for it, neither at the start nor at the end."""
@@ -433,9 +476,9 @@ def test_member_that_another_one_answers_for_is_not_compared(theirs, monkeypatch
 
 
 def test_compared_with_nobody_is_no_match(theirs):
-    """MariaDB does not tell how far its replicas are."""
+    """MariaDB and MySQL do not tell how far their replicas are."""
     status = attached(theirs, reached_urls=()).compare().status
-    assert status == ("none" if theirs.engine.name == "mariadb" else "match")
+    assert status == ("none" if theirs.engine.name in {"mariadb", "mysql"} else "match")
 
 
 def test_leader_that_is_gone_is_an_error_of_the_comparison(theirs, monkeypatch):

@@ -20,13 +20,15 @@ from orchestration.engines.cluster import (
 )
 from orchestration.engines.nats import NatsCluster
 from orchestration.errors import ClusterError
+from orchestration.load.drivers.nats import subject_of
 
 FULL = {"a": "1", "b": "2"}
 
 
 def test_replicas_of_a_stream_are_compared_by_all_their_subjects(monkeypatch):
     """A server names 100,000 at most in an answer; here it is three."""
-    names = [f"quorumeter.{number}" for number in range(7)]
+    keys = [f"key {number}" for number in range(7)]
+    names = [*map(subject_of, keys)]
 
     def ask(_url, _subject, asked):
         page = names[asked["offset"] :][:3]
@@ -36,7 +38,7 @@ def test_replicas_of_a_stream_are_compared_by_all_their_subjects(monkeypatch):
     monkeypatch.setattr(cluster, "_ask", ask)
     monkeypatch.setattr(NatsCluster, "leader_url", "nats://leader")
     monkeypatch.setattr(nats, "_ask_all", lambda _url, asked: [b"value"] * len(asked))
-    assert list(cluster.contents("nats://follower")) == names
+    assert list(cluster.contents("nats://follower")) == keys
 
 
 def compared(follower, *positions, leader=FULL, say=lambda _: None):

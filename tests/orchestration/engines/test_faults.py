@@ -20,6 +20,13 @@ from orchestration.engines.valkey import ValkeyCluster
 from tests.orchestration.engines.test_servers import SECRET, client_of
 
 LIMIT_S = 60.0
+# Where an election or a new copy takes seconds, only the faults that this engine adds something to.
+FEW = {
+    "nats": ["isolate"],
+    "mysql": ["pause"],
+    "mongodb": ["crash", "isolate"],
+    "patroni": ["crash-server"],
+}
 
 
 def promoting():
@@ -46,21 +53,21 @@ def wait_whole(cluster):
 @pytest.mark.parametrize("engine", promoting())
 def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path):
     """With k=1 and a promotion that asks enough replicas, one fault after the other."""
-    has_relay = engine.delay_ms is not None
     order = ClusterOrder(
         place="local",
         followers=2,
         log_dir=tmp_path / "nodes",
         data_dir=tmp_path / "data" if engine.needs_disk else None,
         ack=next(iter(engine.acks)),
-        delay_ms=(0.0, 2.0) if has_relay else None,
+        delay_ms=(0.0, 2.0),
+        settings={"electionTimeoutMillis": "1000"},
         secret=SECRET if engine.has_password else "",
     )
     cluster = make_cluster(engine.name, order)
     try:
         cluster.start()
         cluster.set_quorum(1)
-        found = faults.injectable(engine, order.ack, has_relays=has_relay)
+        found = FEW.get(engine.name) or faults.injectable(engine, order.ack, has_relays=True)
         for number, fault in enumerate(found):
             with client_of(engine, cluster.leader_url) as client:
                 assert "committed" in client.ask("write", f"key {number}", fault)

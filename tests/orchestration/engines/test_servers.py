@@ -1,4 +1,5 @@
 """Every engine whose servers start here: what it keeps, what k means on it, and what it leaves."""
+# ruff: noqa: FBT003 - commands are lists of JSON values
 
 from __future__ import annotations
 
@@ -10,18 +11,20 @@ import subprocess
 import sys
 import threading
 import time
+from base64 import b64encode
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-import psutil
 import pytest
 
 from orchestration.engines import faults
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import ENGINES, KV
 from orchestration.engines.servers.programs import availability
+from orchestration.system import processes
+from orchestration.system.network import free_ports
 
 if TYPE_CHECKING:
     from orchestration.engines.cluster import Cluster
@@ -65,11 +68,11 @@ def running(request, tmp_path_factory):
     cluster = make_cluster(engine.name, order)
     try:
         cluster.start()
-        processes = [node.process for node in cluster.nodes if node.process is not None]
+        marks = [mark for node in cluster.nodes for mark in (node.process, node.server)]
         yield Running(engine, cluster)
     finally:
         cluster.stop()
-    assert not [one for one in processes if psutil.pid_exists(one.pid)]
+    assert not [one for one in marks if processes.find(one)]
     assert {path.suffix for path in folder.rglob("*") if path.is_file()} == {".log"}
 
 
@@ -132,9 +135,9 @@ def written_since(cluster, before, least):
 
 
 @contextmanager
-def client_of(engine, url):
+def client_of(engine, url, write_quorum=1):
     """A client for as long as the block lasts."""
-    client = Client(engine, url)
+    client = Client(engine, url, write_quorum)
     try:
         yield client
     finally:
@@ -168,7 +171,6 @@ def test_write_whose_answer_is_lost_is_unknown_and_tried_once(engine, cluster):
     before = cluster.written()
     with client_of(engine, url) as client:
         assert "committed" in client.ask("write", "key", "first")
-        proxy.loses_next = True
         found = client.ask("write", "key", "lost")
     proxy.close()
     assert found.get("definite") is False, found
@@ -176,34 +178,80 @@ def test_write_whose_answer_is_lost_is_unknown_and_tried_once(engine, cluster):
     assert written_since(cluster, before, 2) == 2
 
 
+@contextmanager
+def frozen(cluster, count):
+    """So many followers do not answer for as long as the block lasts."""
+    followers = [node for node in cluster.nodes if node.url != cluster.leader_url][:count]
+    try:
+        for node in followers:
+            faults.begin("pause", cluster, node)
+        yield
+    finally:
+        for node in followers:
+            faults.end("pause", cluster, node)
+
+
+def write_beside_frozen(engine, cluster, k, count):
+    """The outcome of a write, and how many writes the leader has let go without their quorum."""
+    before = cluster.unconfirmed() or 0
+    with client_of(engine, cluster.leader_url, k) as client:
+        assert "committed" in client.ask("write", "key", "1")
+        with frozen(cluster, count):
+            found = client.ask("write", "key", "2")
+    return found, (cluster.unconfirmed() or 0) - before
+
+
 def test_write_without_enough_followers_is_no_success(engine, cluster):
     """It is under-acknowledged where the engine tells, else unknown; never committed or undone."""
-    followers = [node for node in cluster.nodes if node.url != cluster.leader_url]
-    before = cluster.unconfirmed() or 0
-    with client_of(engine, cluster.leader_url) as client:
-        assert "committed" in client.ask("write", "key", "1")
-        try:
-            for node in followers:
-                faults.begin("pause", cluster, node)
-            found = client.ask("write", "key", "2")
-        finally:
-            for node in followers:
-                faults.end("pause", cluster, node)
-    if engine.name == "mariadb":  # it falls back in silence, and only counts
-        assert "committed" in found
-        assert (cluster.unconfirmed() or 0) - before == 1
+    found, unconfirmed = write_beside_frozen(engine, cluster, 1, FOLLOWERS)
+    if engine.name in {"mariadb", "mysql"}:  # they fall back in silence, and only count
+        assert ("committed" in found, unconfirmed) == (True, 1)
         return
     assert cluster.unconfirmed() is None
     assert found.get("definite") is False, found
-    if engine.name in {"valkey", "redis", "postgres"}:
+    if engine.axis == "k":
         assert found["error"] == "under_acknowledged"
 
 
+@pytest.mark.engines("mysql", "mongodb")
+@pytest.mark.parametrize("k", range(FOLLOWERS + 1))
+def test_one_frozen_follower_holds_up_only_the_largest_k(engine, cluster, k):
+    cluster.set_quorum(k)
+    found, unconfirmed = write_beside_frozen(engine, cluster, k, 1)
+    if engine.name == "mysql":
+        assert ("committed" in found, unconfirmed) == (True, k == FOLLOWERS)
+    else:
+        assert found.get("error") == ("under_acknowledged" if k == FOLLOWERS else None)
+        assert cluster.contents(cluster.leader_url)["key"] == "2"
+
+
+@pytest.mark.engines("mariadb", "mysql", "mongodb")
+def test_reads_go_to_the_followers_that_the_leader_names(engine, cluster):
+    with client_of(engine, cluster.leader_url) as client:
+        assert "committed" in client.ask("write", "key", "read")
+        assert cluster.compare().status == "match"
+        urls = client.ask("followers")["value"]
+        assert sorted(urls) == sorted(cluster.follower_urls)
+        assert [client.ask("read", "key", False, url) for url in urls] == [{"value": "read"}] * 2
+        gone = urls[0].replace(f":{urlsplit(urls[0]).port}", f":{free_ports(1)[0]}")
+        assert client.ask("read", "key", False, gone)["error"] == "unreachable"
+
+
+@pytest.mark.engines("patroni")
+def test_attached_to_patroni_k_stays_as_patroni_has_set_it(cluster):
+    """It promotes by what it has written into the setting."""
+    order = ClusterOrder(place="attached", attach_url=cluster.leader_url, secret=SECRET)
+    attached = make_cluster("postgres", order)
+    assert attached.quorum() == (1, FOLLOWERS, True)
+    assert "stays at k=1: Patroni" in attached.warning()
+    assert not attached.setting()
+
+
 class CuttingProxy:
-    """Passes bytes on until it is told to lose the next answer, and its connection with it."""
+    """Passes bytes on, but loses the answer to a request with "lost", and its connection."""
 
     def __init__(self, port):
-        self.loses_next = False
+        self._doomed = set()
         self._target = port
         self._server = socket.create_server(("127.0.0.1", 0))
         self.port = int(self._server.getsockname()[1])
@@ -220,8 +268,10 @@ class CuttingProxy:
     def _pass_on(self, source, sink, is_answer):
         with suppress(OSError):
             while data := source.recv(65_536):
-                if is_answer and self.loses_next:
+                if is_answer and source in self._doomed:
                     break
+                if not is_answer and (b"lost" in data or b64encode(b"lost") in data):
+                    self._doomed.add(sink)
                 sink.sendall(data)
         for each in (source, sink):
             with suppress(OSError):

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orchestration.engines.nats import key_of
 from orchestration.load.drivers import etcd, nats
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
 
@@ -107,7 +108,7 @@ def test_outcomes_of_nats_come_in_the_order_of_the_questions(asked, cuts, random
 def test_every_key_has_a_subject_of_its_own(key):
     """Spaces, dots and wildcards mean something in subjects."""
     subject = nats.subject_of(key)
-    assert nats.key_of(subject) == key
+    assert key_of(subject) == key
     assert not set(subject.removeprefix("quorumeter.")) & set(" .*>")
 
 

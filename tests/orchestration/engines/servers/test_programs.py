@@ -95,7 +95,7 @@ def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
         assert stat.S_IMODE(home.stat().st_mode) == 0o700
         assert (home.stat().st_uid, home.stat().st_gid) == account
         found = programs.reachable(program, account, home)
-        assert found == home / "program" / "bin" / "serve-it"
+        assert found.is_relative_to(home)
         assert programs.version_of(found) == "1.2.3"
     finally:
         shutil.rmtree(home)

@@ -1,9 +1,12 @@
 """Links with delays: bytes arrive late enough, in order, and at another leader when told to."""
+# ruff: noqa: FBT003 - commands are lists of JSON values
 
 import socket
+import subprocess
+import sys
 import threading
 import time
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
@@ -86,3 +89,61 @@ def test_a_relay_that_has_ended_is_named(tmp_path):
         processes.stop([processes.mark(relay.process.pid)])
         with pytest.raises(ClusterError, match="relay of the link delays has ended"):
             relay.chunks()
+
+
+# Calls the port that each line names, and prints the ms until the answer, or that none came.
+MEMBER = """
+import socket, sys, time
+for line in sys.stdin:
+    try:
+        with socket.create_connection(("127.0.0.1", int(line))) as to:
+            to.sendall(b"1"), to.recv(1)
+            began_s = time.perf_counter()
+            to.sendall(b"2")
+            print(1_000 * (time.perf_counter() - began_s) if to.recv(1) else -1, flush=True)
+    except OSError:
+        print(-1, flush=True)
+"""
+
+
+@contextmanager
+def members(folder):
+    """Three members behind a relay, of which 0 leads, and a function that has one call another."""
+    with ExitStack() as stack:
+        relay, port = stack.enter_context(links(folder)), stack.enter_context(leader(b""))
+        ports = {one: relay.tell("address", one, port)[0] for one in (0, 1, 2, None)}
+        callers = {}
+        for one in (0, 1, 2, "client"):
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+            started = subprocess.Popen([sys.executable, "-c", MEMBER], **pipes)
+            callers[one] = stack.enter_context(started)
+            if one != "client":
+                relay.tell("member", one, started.pid, None)
+
+        def call(caller, called):
+            """Return the ms of a round trip, and by how many chunks each link's count grew."""
+            before = relay.chunks()
+            callers[caller].stdin.write(b"%d\n" % ports[called])
+            took_ms = float(callers[caller].stdout.readline())
+            return took_ms, [now - then for now, then in zip(relay.chunks(), before, strict=True)]
+
+        yield relay, call
+
+
+def test_what_goes_to_a_follower_is_delayed_by_its_link_whoever_has_connected(tmp_path):
+    with members(tmp_path) as (relay, call):
+        for ends, chunks in {(0, 2): [0, 2], (2, 0): [0, 2], (1, 0): [2, 0]}.items():
+            took_ms, grown = call(*ends)
+            assert (took_ms >= DELAY_MS[0], grown) == (True, chunks)
+        assert call("client", 1)[1] == call(1, None)[1] == [0, 0]
+        relay.tell("lead", 2)
+        assert call(2, 0)[1] == [0, 2], "the old leader has the link of the new one"
+
+
+def test_a_member_that_is_cut_off_neither_calls_nor_is_called(tmp_path):
+    with members(tmp_path) as (relay, call):
+        relay.tell("cut", 1, True)
+        pairs = [(1, 0), (0, 1), (1, None), (2, 0), (0, None)]
+        assert [call(*ends)[0] >= 0 for ends in pairs] == [False, False, False, True, True]
+        relay.tell("cut", 1, False)
+        assert call(1, 0)[0] >= 0

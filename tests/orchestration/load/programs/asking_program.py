@@ -2,7 +2,7 @@
 
 Arguments: the client's name, the leader's URL, k, and for how many ms a write may wait. The
 password is in ``CLUSTER_TOKEN``. Each line of standard input is an operation, such as
-["write", "key", "value"]; each line of the output is its outcome.
+["write", "key", "value"], or ["followers"]; each line of the output is its outcome.
 """
 # ruff: noqa: E402 - libraries look for gevent when they are imported
 
@@ -21,9 +21,9 @@ from orchestration.load.sockets import open_client
 OPERATIONS = {"write": Write, "read": Read, "delete": Delete}
 
 
-def outcome_of(ask: Any, name: str, *words: str) -> object:
+def outcome_of(client: Any, name: str, *words: str) -> object:
     try:
-        found = ask(OPERATIONS[name](*words))
+        found = client.followers() if name == "followers" else client.ask(OPERATIONS[name](*words))
     except DriverError as error:
         return {"error": error.code, "definite": error.definite, "detail": error.detail}
     return {"committed": found.acks} if isinstance(found, Committed) else {"value": found}
@@ -36,7 +36,7 @@ def main(engine: str, url: str, write_quorum: str, wait_ms: str) -> None:
     client = open_client(engine, url, os.environ.get("CLUSTER_TOKEN"))
     client.prepare(int(write_quorum))
     for line in sys.stdin:
-        sys.stdout.write(json.dumps(outcome_of(client.ask, *json.loads(line))) + "\n")
+        sys.stdout.write(json.dumps(outcome_of(client, *json.loads(line))) + "\n")
         sys.stdout.flush()
     client.close()
 

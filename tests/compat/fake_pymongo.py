@@ -1,16 +1,10 @@
-"""The example of docs/engines.md, an engine of somebody else, against a fake of its library."""
+"""As much of PyMongo as the engine in ``7f12491/engines/mongodb.py`` uses."""
 
-from __future__ import annotations
-
-import importlib
 import sys
 from types import ModuleType, SimpleNamespace
 from typing import ClassVar
 
 import pytest
-
-from orchestration.engines.cluster import ClusterOrder
-from orchestration.load.drivers.base import Committed, Delete, Read, UnderAcknowledgedError, Write
 
 MEMBERS = ("PRIMARY", "SECONDARY", "SECONDARY")
 
@@ -80,8 +74,8 @@ class MongoClient:
 
 
 @pytest.fixture
-def mongodb(monkeypatch, tmp_path):
-    """The example's module, with the fake library."""
+def pymongo(monkeypatch, tmp_path):
+    """Has imports find the fake."""
     errors = ModuleType("pymongo.errors")
     errors.__dict__.update(PyMongoError=PyMongoError, WTimeoutError=WTimeoutError)
     fake = ModuleType("pymongo")
@@ -89,33 +83,4 @@ def mongodb(monkeypatch, tmp_path):
     monkeypatch.setitem(sys.modules, "pymongo", fake)
     monkeypatch.setitem(sys.modules, "pymongo.errors", errors)
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
-    monkeypatch.setattr(Collection, "reachable", len(MEMBERS))
     Collection.data.clear()
-    monkeypatch.delitem(sys.modules, "tests.orchestration.engines.mongodb", raising=False)
-    return importlib.import_module("tests.orchestration.engines.mongodb")
-
-
-def test_a_deployment_is_used_and_left_as_it_was(mongodb):
-    """With nothing but what `AttachedServers` asks of an engine."""
-    url = "mongodb://somewhere:27017"
-    cluster = mongodb.make_cluster(ClusterOrder(place="attached", attach_url=url))
-    assert cluster.quorum().followers == 2
-    cluster.start()
-    client = mongodb.CLIENT(url)
-    client.prepare(2)
-    assert client.ask(Write("a", "1")) == Committed(None, None)
-    assert client.ask(Read("a")) == "1"
-    assert cluster.contents(url) == {"a": "1"}
-    assert client.ask(Delete("b")) == Committed(None, None)
-    cluster.stop()
-    assert not cluster.has_place()
-
-
-def test_a_write_that_too_few_members_have_is_under_acknowledged(mongodb, monkeypatch):
-    """It stands on the primary, and is no success."""
-    client = mongodb.CLIENT("mongodb://somewhere")
-    client.prepare(1)
-    monkeypatch.setattr(Collection, "reachable", 1)
-    with pytest.raises(UnderAcknowledgedError):
-        client.ask(Write("a", "1"))
-    assert client.ask(Read("a")) == "1"

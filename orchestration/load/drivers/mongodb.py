@@ -1,0 +1,120 @@
+"""The client of MongoDB, with PyMongo, which has its own pool of connections.
+
+Each write says how many members must have it (``w``), the primary among them: k followers are
+w = k + 1. The URL says the rest, as for any client: ``?journal=true``, or ``?w=majority``.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+import pymongo
+from pymongo.errors import NotPrimaryError, PyMongoError, ServerSelectionTimeoutError, WTimeoutError
+
+from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
+from orchestration.load.drivers.base import (
+    CONNECTIONS,
+    Committed,
+    Delete,
+    Driver,
+    DriverError,
+    Read,
+    UnderAcknowledgedError,
+    Write,
+    parse_target,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+DATABASE = "quorumeter"
+# After this long the primary says that too few members have a write. The write stands.
+WAIT_TIMEOUT_MS = 5_000
+CONNECT_TIMEOUT_MS = 5_000
+# The member was no primary when the write began. With other codes it may have been one.
+NOT_WRITABLE_PRIMARY = 10_107
+
+
+class MongoDriver(Driver):
+    """One member, at a URL like mongodb://user@host:27017."""
+
+    def __init__(self, target: str, token: str | None = None) -> None:
+        parts, _ = parse_target(target, ("mongodb",), "mongodb://user@host:27017")
+        self._target = target
+        try:
+            self._client: pymongo.MongoClient[Any] = pymongo.MongoClient(
+                target,
+                password=token if parts.username else None,
+                connect=False,
+                directConnection=True,
+                retryWrites=False,
+                retryReads=False,
+                minPoolSize=CONNECTIONS,
+                serverSelectionTimeoutMS=CONNECT_TIMEOUT_MS,
+                socketTimeoutMS=CLIENT_TIMEOUT_S * 1_000,
+            )
+        except PyMongoError as error:
+            raise ValueError(f"{target}: {error}") from error
+        self._keys = self._client[DATABASE].kv
+
+    def prepare(self, write_quorum: int | None) -> None:
+        """Has each write from now on wait for so many secondaries; refuses a secondary."""
+        if not self._command("hello")["isWritablePrimary"]:
+            raise ValueError(f"{self._target} is a secondary; give the primary's with --host")
+        concern = self._client.write_concern.document | {"wtimeout": WAIT_TIMEOUT_MS}
+        if write_quorum is not None and concern.get("w") != "majority":
+            concern["w"] = write_quorum + 1
+        self._keys = self._keys.with_options(write_concern=pymongo.WriteConcern(**concern))
+
+    def ask(self, operation: Any) -> Any:
+        with _outcomes():
+            match operation:
+                case Read():
+                    found = self._keys.find_one({"_id": operation.key})
+                    return found and found["value"]
+                case Write():
+                    new = {"$set": {"value": operation.value}}
+                    self._keys.update_one({"_id": operation.key}, new, upsert=True)
+                case Delete():
+                    self._keys.delete_one({"_id": operation.key})
+        return Committed(None, None)
+
+    def followers(self) -> list[str]:
+        """The members that serve reads; one behind a relay has its own address in a tag."""
+        me, parts = self._command("hello")["me"], urlsplit(self._target)
+        login = f"{parts.username}@" if parts.username else ""
+        return [
+            parts._replace(netloc=login + one["tags"].get(DATABASE, one["host"])).geturl()
+            for one in self._command("replSetGetConfig")["config"]["members"]
+            if one["host"] != me and not one["arbiterOnly"] and not one["hidden"]
+        ]
+
+    def close(self) -> None:
+        self._client.close()
+
+    def _command(self, name: str) -> dict[str, Any]:
+        with _outcomes():
+            return dict(self._client.admin.command(name))
+
+
+@contextmanager
+def _outcomes() -> Iterator[None]:
+    """Turns the library's errors into a DriverError."""
+    try:
+        yield
+    except WTimeoutError as error:
+        raise UnderAcknowledgedError from error
+    except ServerSelectionTimeoutError as error:
+        raise DriverError("unreachable", definite=True, detail=str(error)) from error
+    except NotPrimaryError as error:
+        is_refused = dict(error.details).get("code") == NOT_WRITABLE_PRIMARY
+        raise DriverError("not_primary", definite=is_refused, detail=str(error)) from error
+    except PyMongoError as error:
+        code = getattr(error, "code", None)
+        name = f"mongodb_{code}" if code else "connection_lost"
+        raise DriverError(name, definite=False, detail=str(error)) from error
+
+
+CLIENT = MongoDriver
