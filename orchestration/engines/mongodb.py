@@ -39,6 +39,7 @@ ANSWER_TIMEOUT_MS = 5_000
 DATABASE, COLLECTION = "quorumeter", "kv"
 # Our own writes wait for no secondary; by default they would for a majority.
 ALONE = {"writeConcern": {"w": 1}}
+UNAUTHORIZED = 13
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
 
@@ -46,6 +47,7 @@ class MongoServers(Cluster):
     """Commands for local and attached MongoDB."""
 
     secret: str
+    connect_timeout_ms: ClassVar[int] = ANSWER_TIMEOUT_MS
 
     def __init__(self, order: ClusterOrder) -> None:
         super().__init__(MONGODB, order)  # type: ignore[call-arg]  # calls a subclass's other base
@@ -105,14 +107,14 @@ class MongoServers(Cluster):
                 )
             yield self._clients[url]
         except pymongo.errors.OperationFailure as problem:
+            if problem.code == UNAUTHORIZED:  # a login while the member started can be lost
+                self._clients.pop(url).close()
             reason = (problem.details or {}).get("errmsg", problem)
             raise ClusterError(f"{url} refuses: {reason}") from problem
         except pymongo.errors.PyMongoError as problem:
             # The rest is the library's whole view of the deployment.
             reason = str(problem).partition(" (configured")[0].partition(", Timeout:")[0]
             raise ClusterError(f"{url} does not answer: {reason}") from problem
-
-    connect_timeout_ms: ClassVar[int] = ANSWER_TIMEOUT_MS
 
 
 def _applied_ms(member: Mapping[str, Any]) -> int | None:

@@ -469,7 +469,7 @@ _STORIES = (
         title="MySQL waits for its replica until a timeout, and then for none, in silence.",
         promise="After rpl_semi_sync_source_timeout the source reverts to asynchronous "
         "replication.",
-        source="https://dev.mysql.com/doc/refman/8.4/en/replication-semisync.html",
+        source="https://dev.mysql.com/doc/mysql-replication-excerpt/8.0/en/replication-semisync.html",
         engine="mysql",
         play=partial(silent_fallback, engine="mysql"),
         instead="Watch Rpl_semi_sync_source_no_tx, and raise the timeout.",

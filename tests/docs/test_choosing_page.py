@@ -1,7 +1,5 @@
 """docs/choosing.md: its tables are what the tool has."""
 
-import re
-
 from orchestration.engines.faults import FAULTS, injectable
 from orchestration.engines.registry import ENGINES, KV, POSTGRES
 from orchestration.experiments.advise.results import FURTHER_LOSSES, LOSS_EVENTS, OUTAGE
@@ -30,19 +28,14 @@ def test_settings_are_those_that_the_advice_names():
 
 
 def test_table_of_faults_has_every_fault_and_engine():
-    """A yes for those of which another node can lead; links are cut where they can have delays."""
+    """A cell says yes, no, or the engine that has the fault."""
     rows = table_after(PAGE, "Faults")
     assert [row[0] for row in rows] == [f"`{fault}`" for fault in FAULTS]
-    head = next(line for line in PAGE.read_text("utf-8").splitlines() if "| fault |" in line)
-    columns = [re.findall(r"`(\w+)`", cell) for cell in head.strip("|").split("|")]
-    assert {name for names in columns for name in names} == {*ENGINES}
-    for row in rows:
-        for names, cell in zip(columns, row, strict=True):
-            for engine in map(ENGINES.__getitem__, names):
-                ack, has_relays = [*engine.acks][-1], engine.delay_ms is not None
-                there = injectable(engine, ack, has_relays=has_relays) if engine.promotes else []
-                is_there = row[0].strip("`") in there
-                assert cell.startswith("yes" if is_there else "no"), (engine.name, row[0])
+    for fault, _, own, others, _ in rows:
+        for engine in ENGINES.values():
+            cell = own if engine.is_own else others
+            is_there = fault.strip("`") in injectable(engine, [*engine.acks][-1], has_relays=True)
+            assert (cell.startswith("yes") or cell == f"`{engine.name}`") == is_there, fault
     attached = {row[0]: row[-1] for row in rows if row[-1] != "no"}
     assert attached == {"`isolate`": "yes, of `kv`, with `--allow-faults`"}
 

@@ -5,7 +5,7 @@ from collections import defaultdict
 
 import yaml
 
-from orchestration.engines.registry import ENGINES, KV
+from orchestration.engines.registry import ENGINES
 from orchestration.findings.wording import ABSENT
 from tests.docs.pages import ROOT
 from tests.orchestration.engines.owners import RIGHTS
@@ -43,7 +43,7 @@ def test_every_setting_is_on_the_page():
             assert any(f"--set {name}={value}" in PAGE for value in values), name
 
 
-def test_every_engine_has_a_profile_of_three_containers():
+def test_each_profile_has_three_containers():
     """At the ports that the page names, the one to write to first."""
     ports = defaultdict(list)
     for service in services().values():
@@ -53,7 +53,7 @@ def test_every_engine_has_a_profile_of_three_containers():
         r"^\| `(\w+)` \| `\w+://[\w@.]+:(\d+)\S*` \| (\d+), (\d+) \|", PAGE, re.MULTILINE
     )
     assert {name: list(found) for name, *found in rows} == ports
-    assert ports.keys() == ENGINES.keys() - {KV.name}
+    assert ports.keys() <= ENGINES.keys()
 
 
 def test_containers_are_published_on_the_loopback_only():

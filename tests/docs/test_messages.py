@@ -26,8 +26,8 @@ SOURCES = [
 ]
 # Stands for what a message puts in: a node's name, a number, an address.
 FILLED_IN = "7"
-# Of valkey-cli, etcdctl and mariadbd.
-OTHERS = {"--endpoints", "--execute", "--init-command", "--pattern", "--prefix", "--scan"}
+# Of valkey-cli, etcdctl, mariadb and nats.
+OTHERS = {"--endpoints", "--init-command", "--pattern", "--prefix", "--replicas", "--scan"}
 
 
 def texts_of(source):

@@ -36,6 +36,7 @@ from orchestration.system.network import HOST, free_ports
 # Another program may take a free port before the server does; then all servers start again.
 START_ATTEMPTS = 3
 PORT_TAKEN = "already in use"
+START_TIMEOUT_S = 90.0
 REAP_TIMEOUT_S = 1.0
 # In place of the leader's port, this cuts a link: no server listens at port 0.
 NOWHERE = 0
@@ -318,7 +319,9 @@ class LocalServers(Cluster):
 
         reason = ""
         try:
-            wait_until(lambda: bool(ended()) or self.is_ready(), "not all replicas follow")
+            wait_until(
+                lambda: bool(ended()) or self.is_ready(), "not all replicas follow", START_TIMEOUT_S
+            )
         except ClusterError as problem:
             reason = str(problem)
         if names := ended():

@@ -114,6 +114,8 @@ class Members:
                     _end(each)
 
     def _connect(self, member: int | None, target: int, near: socket.socket) -> None:
+        if member in self._cut_off:  # before the look, since callers try again and again
+            raise ConnectionRefusedError
         caller = self._caller(near.getpeername()[1])
         there, back = (
             partial(self._delay_ms, *ends) for ends in ((caller, member), (member, caller))
@@ -134,19 +136,27 @@ class Members:
 
     def _caller(self, port: int) -> int | None:
         """The member that has connected from this port; None if it is another program."""
-        found: list[tuple[int, float, int, psutil.Process]] = []
-        for member, (pid, pid_file) in [*self.processes.items()]:
-            with suppress(psutil.Error):
-                for one in processes.family(psutil.Process(pid), pid_file):
-                    with suppress(psutil.Error):
-                        found.append((one.pid != pid, -one.create_time(), member, one))
-        # Each look takes milliseconds, and a server may have a process for each client. Most
-        # callers are a member's own process, or one that was just started.
-        for *_, member, one in sorted(found, key=lambda each: each[:2]):
-            with suppress(psutil.Error):
-                if any(each.laddr.port == port for each in one.net_connections("tcp4")):
-                    return member
+        with suppress(psutil.Error):
+            if (process := _process_at(port)) is not None:
+                line = {process.pid, *(one.pid for one in process.parents())}
+                for member, (pid, pid_file) in [*self.processes.items()]:
+                    server = processes.server_of(pid_file)
+                    if pid in line or (server is not None and server.pid in line):
+                        return member
         return None
+
+
+def _process_at(port: int) -> psutil.Process | None:
+    """The process that has connected from this port; takes some 30 ms."""
+    with suppress(psutil.AccessDenied):
+        found = (one.pid for one in psutil.net_connections("tcp4") if one.laddr[1:] == (port,))
+        return next(map(psutil.Process, filter(None, found)), None)
+    # On macOS only root gets that list. On Linux each of these looks would take as long.
+    for process in psutil.process_iter():
+        with suppress(psutil.Error):
+            if any(one.laddr.port == port for one in process.net_connections("tcp4")):
+                return process
+    return None
 
 
 def _listen(port: int, connect: Callable[[socket.socket], None]) -> int:

@@ -6,6 +6,7 @@ w = k + 1. The URL says the rest, as for any client: ``?journal=true``, or ``?w=
 
 from __future__ import annotations
 
+import threading
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -33,6 +34,7 @@ DATABASE = "quorumeter"
 # After this long the primary says that too few members have a write. The write stands.
 WAIT_TIMEOUT_MS = 5_000
 CONNECT_TIMEOUT_MS = 5_000
+CLOSE_TIMEOUT_S = 0.05
 # The member was no primary when the write began. With other codes it may have been one.
 NOT_WRITABLE_PRIMARY = 10_107
 
@@ -92,7 +94,10 @@ class MongoDriver(Driver):
         ]
 
     def close(self) -> None:
-        self._client.close()
+        """Does not wait for a member that is gone: the library would, to end its sessions there."""
+        closing = threading.Thread(target=self._client.close, daemon=True)
+        closing.start()
+        closing.join(CLOSE_TIMEOUT_S)
 
     def _command(self, name: str) -> dict[str, Any]:
         with _outcomes():

@@ -1,5 +1,6 @@
 """What ``--engine`` and ``--in`` stand for, and what each engine has to have."""
 
+from dataclasses import replace
 from importlib import import_module
 
 import pytest
@@ -9,6 +10,7 @@ from orchestration.engines.registry import ENGINES, KV
 from orchestration.errors import UsageError
 from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import DEFAULT_ENGINE
+from orchestration.spec.request import SweepRequest, to_scenario
 from orchestration.spec.scenario import Scenario
 from tests.orchestration.experiments.test_sweep import SCENARIO
 
@@ -73,3 +75,11 @@ def test_run_of_an_unknown_engine_claims_nothing():
     assert registry.keeps_acknowledged("local")
     assert not registry.keeps_acknowledged("valkey")
     assert not registry.keeps_acknowledged("of next year")
+
+
+@pytest.mark.parametrize(("followers", "k"), [(1, 1), (2, 1), (3, 2), (4, 2)])
+def test_a_majority_is_the_one_k_of_a_sweep(followers, k):
+    request = SweepRequest(engine="mongodb", acks=("majority",))
+    assert to_scenario(request, followers=followers, fresh_seed=1).quorums == (k,)
+    with pytest.raises(UsageError, match=f"a majority is the leader and k={k}"):
+        to_scenario(replace(request, quorums="0"), followers=followers, fresh_seed=1)

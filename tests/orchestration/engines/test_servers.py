@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
+import httpx
 import pytest
 
 from orchestration.engines import faults
@@ -67,7 +68,10 @@ def running(request, tmp_path_factory):
     )
     cluster = make_cluster(engine.name, order)
     try:
-        cluster.start()
+        with pytest.MonkeyPatch.context() as patch:  # as in the shell of an operator
+            patch.setenv("PATRONI_NAME", "db1")
+            patch.setenv("ETCD_NAME", "db1")
+            cluster.start()
         marks = [mark for node in cluster.nodes for mark in (node.process, node.server)]
         yield Running(engine, cluster)
     finally:
@@ -235,6 +239,16 @@ def test_reads_go_to_the_followers_that_the_leader_names(engine, cluster):
         assert [client.ask("read", "key", False, url) for url in urls] == [{"value": "read"}] * 2
         gone = urls[0].replace(f":{urlsplit(urls[0]).port}", f":{free_ports(1)[0]}")
         assert client.ask("read", "key", False, gone)["error"] == "unreachable"
+
+
+@pytest.mark.engines("patroni")
+def test_other_users_cannot_configure_patroni(cluster):
+    """Its settings name commands, which it would run."""
+    config = json.loads((cluster.home / "member1.yml").read_text())
+    with httpx.Client(trust_env=False) as client:
+        patched = client.patch(f"http://{config['restapi']['listen']}/config", json={"ttl": 20})
+        put = client.post(f"http://{config['etcd3']['hosts'][0]}/v3/kv/put", json={"key": "YQ=="})
+    assert (patched.status_code, "user name is empty" in put.text) == (401, True)
 
 
 @pytest.mark.engines("patroni")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 import threading
 from dataclasses import replace
@@ -13,12 +14,14 @@ from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
 from orchestration.engines.cluster import Facts, Node, Quorum
-from orchestration.engines.registry import find
+from orchestration.engines.faults import FAULTS, MEANINGS
+from orchestration.engines.registry import ENGINES, ETCD, find
 from orchestration.errors import ExitCode, UsageError
 from orchestration.experiments.chaos import results as chaos_results
 from orchestration.experiments.chaos.campaign import Campaign, Clients, Stage, Writes
 from orchestration.experiments.chaos.plan import (
     MOST_KILLS,
+    ROUND_S,
     Attached,
     ChaosPlan,
     ChaosRequest,
@@ -27,7 +30,7 @@ from orchestration.experiments.chaos.plan import (
     make_attached_plan,
     make_plan,
 )
-from orchestration.experiments.chaos.report import conclude, document, files
+from orchestration.experiments.chaos.report import TITLES, conclude, document, files
 from orchestration.experiments.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
 from orchestration.histories.operation import Kind, Operation, Outcome
 from orchestration.load.contract.clients import ClientsPlan
@@ -124,15 +127,21 @@ def test_many_faults_are_spread_over_several_clusters(kills):
 @pytest.mark.parametrize(
     ("request_", "hint"),
     [
-        (ChaosRequest(engine="nats"), "only kv, valkey, redis, postgres, etcd, mariadb"),
+        (ChaosRequest(engine="fixed"), "only kv, valkey, redis, postgres, etcd, nats, mariadb"),
+        (ChaosRequest(engine="mysql", promoter="patroni"), "patroni is for postgres"),
+        (ChaosRequest(engine="patroni", settings=("synchronous_mode=no",)), "quorum or on or"),
+        (ChaosRequest(engine="postgres", faults="crash-server"), "pause, zone.$"),
+        (ChaosRequest(engine="mongodb", followers=1), "2 at least to elect"),
+        (ChaosRequest(engine="mongodb", followers=2, further=1), "at most 0"),
+        (ChaosRequest(engine="mongodb", ack="majority", quorums="1"), "the leader and k=3"),
         (ChaosRequest(engine="etcd", quorums="1"), "a majority of etcd's members acknowledges"),
         (ChaosRequest(engine="etcd", followers=3), "an even number of followers"),
-        (ChaosRequest(engine="etcd", links=same_links(1, (0.0, 5.0))), "etcd injects none"),
-        (ChaosRequest(engine="etcd", faults="isolate"), "there are crash, pause.$"),
+        (ChaosRequest(engine="plain", links=same_links(1, (0.0, 5.0))), "plain injects none"),
+        (ChaosRequest(engine="plain", faults="isolate"), "there are crash, pause.$"),
         (ChaosRequest(engine="mariadb", quorums="0-2"), "waits for 1 follower at most"),
         (ChaosRequest(faults="crash,flood"), "crash, isolate, pause"),
         (ChaosRequest(followers=0), "chaos needs at least one"),
-        (ChaosRequest(engine="etcd", lagging=1), "members of etcd cannot be cut off"),
+        (ChaosRequest(engine="plain", lagging=1), "members of plain cannot be cut off"),
         (ChaosRequest(faults="wipe"), "with --ack fsync also wipe"),
         (ChaosRequest(followers=3, quorums="2", lagging=2), "at most 1 may be cut off"),
         (ChaosRequest(quorums="3", further=1, lagging=2), "at most 1 may be cut off"),
@@ -149,8 +158,10 @@ def test_many_faults_are_spread_over_several_clusters(kills):
         (ChaosRequest(faults="zone", links=parse_links("a=1,a=2", "--delay")), "at most 1"),
     ],
 )
-def test_what_is_not_possible_is_refused_before_anything_starts(request_, hint):
-    """With what is possible."""
+def test_what_is_not_possible_is_refused_before_anything_starts(request_, hint, monkeypatch):
+    """With what is possible. Engines of users may lack delays, or a way to replace the leader."""
+    monkeypatch.setitem(ENGINES, "plain", dataclasses.replace(ETCD, name="plain", delay_ms=None))
+    monkeypatch.setitem(ENGINES, "fixed", dataclasses.replace(ETCD, name="fixed", promotes=()))
     with pytest.raises(UsageError, match=hint):
         make_plan(request_, fresh_seed=1)
 
@@ -261,7 +272,7 @@ def test_aims_that_were_not_met_leave_the_verdict_unknown(late_ms, verdict):
 def test_members_that_choose_their_leader_have_one_write_quorum(followers, k):
     """A majority, less the leader; and who leads next is up to them."""
     plan = make_plan(ChaosRequest(engine="etcd", followers=followers), fresh_seed=1)
-    assert (plan.quorums, plan.rule, plan.faults) == ((k,), "own", ("crash",))
+    assert (plan.quorums, plan.rule, plan.faults) == ((k,), "own", ("crash", "isolate"))
 
 
 def test_only_those_that_are_promoted_have_to_be_noticed_first():
@@ -370,6 +381,23 @@ def test_rate_before_a_fault_is_that_of_the_time_with_load(whole_since_ms):
     writes = Writes([write(end_ms - 5, end_ms) for end_ms in ends_ms])
     found = writes.measure(lost_leader(1), whole_since_ms * MS)
     assert found.writes_per_s == pytest.approx(500, rel=0.01)
+
+
+@pytest.mark.parametrize(("end_ms", "late"), [(1_040, 0), (1_060, 1)])
+def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms, late):
+    found = Writes([write(990, end_ms)]).measure(lost_leader(1, lost=["once-a"]))
+    run = run_of([found], cluster())
+    notes = " ".join(document(run, summarise(run)).notes)
+    assert (found.lost_late, "an old leader acknowledged 1 of" in notes) == (late, bool(late))
+
+
+def test_promoter_is_the_engine_that_has_it():
+    plan = make_plan(ChaosRequest(engine="postgres", promoter="patroni"), fresh_seed=1)
+    assert (plan.engine, plan.rule) == ("patroni", "own")
+
+
+def test_each_fault_has_its_words_and_its_time():
+    assert [*TITLES] == [*MEANINGS] == [*ROUND_S] == [*FAULTS]
 
 
 def test_writes_around_a_fault_count_where_they_were_acknowledged():

@@ -125,7 +125,7 @@ def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
     assert every["mariadb"].quorums == "0-1"
     assert every["postgres"].quorums == "0-2"
     assert every["postgres"].links == same_links(1, (0.0, 5.0))
-    assert every["etcd"].links is None
+    assert every["etcd"].links == every["postgres"].links
     assert replace(every["kv"], engine=None).seed == 1
 
 

@@ -48,6 +48,22 @@ def test_a_stranger_with_a_known_pid_is_left_alone():
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the kernel notes the time once")
+def test_a_pid_file_names_only_a_server_that_works_in_its_folder(tmp_path):
+    """After a crash another process may have that pid."""
+    child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
+    try:
+        for text, found in (
+            (f"{child.pid}\nmore", child.pid),
+            (str(os.getpid()), None),
+            ("", None),
+        ):
+            (tmp_path / "pid").write_text(text)
+            assert getattr(processes.server_of(tmp_path / "pid"), "pid", None) == found
+    finally:
+        child.kill()
+        child.wait()
+
+
 def test_a_process_is_known_after_the_clock_was_set(tmp_path, monkeypatch):
     """Psutil reckons creation times from the clock: a step of it must not orphan anything."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")

@@ -54,6 +54,7 @@ def test_another_program_of_the_same_name_is_passed_over(tmp_path, monkeypatch):
     right = make_program(tmp_path / "right" / "serve-it")
     monkeypatch.setenv("PATH", f"{other.parent}{os.pathsep}{right.parent}")
     assert programs.find_program(wanted) == right
+    assert programs.find_program(Program("serve-it", unless="another")) == right
 
 
 @pytest.mark.parametrize(("version", "why_not"), [("6.2.6", "7.0 or newer"), ("10.0", "")])
@@ -74,6 +75,9 @@ def test_what_is_nowhere_is_told_with_all_ways_to_get_it():
     """The system's package, and conda-forge's."""
     wanted = Program("serve-it", package="its-package", conda="its-name")
     with pytest.raises(ClusterError, match=r"its-package or conda install -c conda-forge its-name"):
+        programs.find_program(wanted)
+    wanted = Program("serve-it", pypi="it[all]", oldest="5.0", licence="SSPL")
+    with pytest.raises(ClusterError, match=r"by pip install 'it.all.' .5.0 or newer; licence SSPL"):
         programs.find_program(wanted)
 
 
