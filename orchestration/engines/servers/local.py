@@ -376,10 +376,10 @@ class ElectingServers(LocalServers):
         return False
 
     def promote(self, rule: str) -> str:
-        """Wait until the members have chosen another leader."""
+        """Wait until the members have chosen a leader: another, or one whose server is new."""
         if rule not in self.engine.promotes:
             return super().promote(rule)
-        others = [*self.follower_urls]
+        others = [one.url for one in self._nodes if one.url != self.leader_url or not one.server]
         wait_until(lambda: self.has_leader(others), "no other member leads", ELECTION_TIMEOUT_S)
         return self.leader_url
 

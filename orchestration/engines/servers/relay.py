@@ -55,6 +55,8 @@ CHUNK_BYTES = 64 * 1024
 # How many chunks may wait on one connection; then the sender has to wait, too.
 MAX_CHUNKS = 1_024
 FULL_POLL_S = 0.001
+# A connection is refused after this long, since some callers try again without a pause.
+REFUSAL_S = 0.1
 
 
 class Link:
@@ -87,8 +89,9 @@ class Link:
         return float(from_ms + (share - from_share) / (to_share - from_share) * (to_ms - from_ms))
 
     def _connect(self, near: socket.socket) -> None:
-        ack = (lambda: self.ack_ms) if self.ack_ms else None
-        self._open += [near, _join(near, self._target, ack, self.draw_ms)]
+        far = socket.create_connection((HOST, self._target))
+        self._open += [near, far]
+        _join(near, far, (lambda: self.ack_ms) if self.ack_ms else None, self.draw_ms)
 
 
 class Members:
@@ -114,17 +117,20 @@ class Members:
                     _end(each)
 
     def _connect(self, member: int | None, target: int, near: socket.socket) -> None:
-        if member in self._cut_off:  # before the look, since callers try again and again
+        # Both refusals come before the look for the caller, which takes long.
+        if member in self._cut_off:
             raise ConnectionRefusedError
-        caller = self._caller(near.getpeername()[1])
-        there, back = (
-            partial(self._delay_ms, *ends) for ends in ((caller, member), (member, caller))
-        )
+        port = near.getpeername()[1]
+        far = socket.create_connection((HOST, target))
+        caller = self._caller(port)
         with self._lock:
-            if {caller, member} & self._cut_off:
+            if (ends := {caller, member}) & self._cut_off:
+                far.close()
                 raise ConnectionRefusedError
-            self._open = {each: ends for each, ends in self._open.items() if each.fileno() >= 0}
-            self._open |= dict.fromkeys((near, _join(near, target, there, back)), {caller, member})  # noqa: RUF024 - never changed
+            self._open = {each: of for each, of in self._open.items() if each.fileno() >= 0}
+            self._open |= {near: ends, far: ends}
+        delay_ms = self._delay_ms
+        _join(near, far, partial(delay_ms, caller, member), partial(delay_ms, member, caller))
 
     def _delay_ms(self, sender: int | None, receiver: int | None) -> float:
         if sender is None or receiver is None or sender == receiver:
@@ -169,20 +175,18 @@ def _listen(port: int, connect: Callable[[socket.socket], None]) -> int:
             try:
                 connect(near)
             except OSError:
-                near.close()  # the caller tries again
+                threading.Timer(REFUSAL_S, near.close).start()
 
     _start(accept)
     return int(server.getsockname()[1])
 
 
-def _join(near: socket.socket, target: int, there: Delay | None, back: Delay) -> socket.socket:
-    """Connect to a port, and pass data on in both directions; returns the new socket."""
-    far = socket.create_connection((HOST, target))
+def _join(near: socket.socket, far: socket.socket, there: Delay | None, back: Delay) -> None:
+    """Pass data on in both directions."""
     for each in (near, far):
         each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     _start(partial(_hold_back, near, far, there) if there else partial(_pass_on, near, far))
     _start(partial(_hold_back, far, near, back))
-    return far
 
 
 def _hold_back(source: socket.socket, sink: socket.socket, delay_ms: Delay) -> None:
