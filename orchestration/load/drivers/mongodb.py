@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import threading
 from contextlib import contextmanager
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
@@ -30,6 +31,8 @@ from orchestration.load.drivers.base import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from pymongo.collection import Collection
+
 DATABASE = "quorumeter"
 # After this long the primary says that too few members have a write. The write stands.
 WAIT_TIMEOUT_MS = 5_000
@@ -44,22 +47,25 @@ class MongoDriver(Driver):
 
     def __init__(self, target: str, token: str | None = None) -> None:
         parts, _ = parse_target(target, ("mongodb",), "mongodb://user@host:27017")
-        self._target = target
-        try:
-            self._client: pymongo.MongoClient[Any] = pymongo.MongoClient(
-                target,
-                password=token if parts.username else None,
-                connect=False,
-                directConnection=True,
-                retryWrites=False,
-                retryReads=False,
-                minPoolSize=CONNECTIONS,
-                serverSelectionTimeoutMS=CONNECT_TIMEOUT_MS,
-                socketTimeoutMS=CLIENT_TIMEOUT_S * 1_000,
-            )
-        except PyMongoError as error:
-            raise ValueError(f"{target}: {error}") from error
-        self._keys = self._client[DATABASE].kv
+        self._target, self._password = target, token if parts.username else None
+
+    @cached_property
+    def _client(self) -> pymongo.MongoClient[Any]:
+        """Made at its first use: it needs the password, and a target is checked without one."""
+        return pymongo.MongoClient(
+            self._target,
+            password=self._password,
+            directConnection=True,
+            retryWrites=False,
+            retryReads=False,
+            minPoolSize=CONNECTIONS,
+            serverSelectionTimeoutMS=CONNECT_TIMEOUT_MS,
+            socketTimeoutMS=CLIENT_TIMEOUT_S * 1_000,
+        )
+
+    @cached_property
+    def _keys(self) -> Collection[Any]:
+        return self._client[DATABASE].kv
 
     def prepare(self, write_quorum: int | None) -> None:
         """Has each write from now on wait for so many secondaries; refuses a secondary."""
@@ -95,6 +101,8 @@ class MongoDriver(Driver):
 
     def close(self) -> None:
         """Does not wait for a member that is gone: the library would, to end its sessions there."""
+        if "_client" not in vars(self):
+            return
         closing = threading.Thread(target=self._client.close, daemon=True)
         closing.start()
         closing.join(CLOSE_TIMEOUT_S)

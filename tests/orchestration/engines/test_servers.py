@@ -24,6 +24,7 @@ from orchestration.engines import faults
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import ENGINES, KV
 from orchestration.engines.servers.programs import availability
+from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
 
@@ -165,6 +166,13 @@ def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
     assert not {"välue 0", "välue 4"} & values
     writes = 6 if engine.name == "nats" else 7  # JetStream does not number what is removed
     assert written_since(cluster, before, writes) == writes
+
+
+def test_target_can_be_checked_without_the_password(engine, cluster):
+    """Locust does that when it reads its options."""
+    with pytest.raises(ValueError, match="give one like"):
+        client_class(engine.client or engine.name)("ftp://host")
+    assert client_class(engine.client or engine.name)(cluster.leader_url)
 
 
 def test_write_whose_answer_is_lost_is_unknown_and_tried_once(engine, cluster):
