@@ -98,7 +98,8 @@ class EnginesOrder:
             request = replace(request, followers=None, quorums=None, sizes=sizes)
         elif request.quorums is None:
             request = replace(request, quorums=f"0-{engine.quorums(followers)[-1]}")
-        if engine.delay_ms is None:
+        # A link for each follower does not fit clusters of several sizes.
+        if engine.delay_ms is None or (engine.axis == "size" and len(request.links or ()) > 1):
             return replace(request, links=None, delay_model=None)
         return replace(request, links=request.links or same_links(1, (0.0, 0.0)))
 

@@ -448,6 +448,11 @@ def _axis(
         sizes = limits.parse_sizes("1,3,5" if request.sizes is None else request.sizes, "--size")
         if engine.largest_size and sizes[-1] > engine.largest_size:
             raise UsageError(f"--size: {engine.name} has {engine.largest_size} members at most.")
+        if (links := len(request.links or ())) > 1 and tuple(sizes) != (links + 1,):
+            raise UsageError(
+                f"--delay names {links} followers, which fits only --size {links + 1}: give that, "
+                "or one delay for all."
+            )
         return sizes[-1] - 1, tuple(size // 2 for size in sizes)
     if request.sizes is not None:
         raise UsageError(f"--size: the write quorum of {engine.name} can be chosen; give --k.")

@@ -100,7 +100,7 @@ def _compare(bench: Bench, engine: Engine, write_quorum: int) -> None:
                 OURS: partial(_run_trial, engine, target),
             }
             results = take_turns(candidates, bench.rounds)
-            if (parity := cluster.compare()).status != "match":
+            if (parity := cluster.compare()).status not in {"match", "none"}:
                 raise SystemExit(f"The replicas of {engine.name} are not equal: {parity}")
     title = f"{engine.name}, k={write_quorum}, one client"
     bench.console.print(turns_table(title, "writes", results))

@@ -245,7 +245,7 @@ def _quorums(request: ChaosRequest, engine: Engine) -> tuple[int, tuple[int, ...
     if request.followers == 0:
         raise UsageError("Without a follower no other node can lead: chaos needs at least one.")
     if engine.axis == "size":
-        followers = DEFAULT_SIZE - 1 if request.followers is None else request.followers
+        followers = followers_of(request.links, request.followers, DEFAULT_SIZE - 1)
         if request.quorums is not None or followers % 2:
             raise UsageError(
                 f"--k and --followers: a majority of {engine.name}'s members acknowledges; leave "

@@ -8,8 +8,10 @@ import pytest
 from orchestration.engines import registry
 from orchestration.engines.registry import ENGINES, KV
 from orchestration.errors import UsageError
+from orchestration.experiments.chaos.plan import ChaosRequest, make_plan
 from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import DEFAULT_ENGINE
+from orchestration.spec.links import parse_links
 from orchestration.spec.request import SweepRequest, to_scenario
 from orchestration.spec.scenario import Scenario
 from tests.orchestration.experiments.test_sweep import SCENARIO
@@ -83,3 +85,11 @@ def test_a_majority_is_the_one_k_of_a_sweep(followers, k):
     assert to_scenario(request, followers=followers, fresh_seed=1).quorums == (k,)
     with pytest.raises(UsageError, match=f"a majority is the leader and k={k}"):
         to_scenario(replace(request, quorums="0"), followers=followers, fresh_seed=1)
+
+
+def test_links_that_differ_fit_one_size():
+    request = SweepRequest(engine="etcd", links=parse_links("1:2,3:4", "--delay"))
+    with pytest.raises(UsageError, match="fits only --size 3"):
+        to_scenario(request, followers=2, fresh_seed=1)
+    assert len(to_scenario(replace(request, sizes="3"), followers=2, fresh_seed=1).links) == 2
+    assert make_plan(ChaosRequest(engine="etcd", links=request.links), fresh_seed=1).followers == 2
