@@ -177,7 +177,7 @@ class MongoCluster(MongoServers, ElectingServers):
             self.spawn([self.program, *words, "--nounixsocket", "--quiet"], url)
 
     def is_ready(self) -> bool:
-        """Whether the primary reaches all others, and they have applied a write of its term."""
+        """Whether the primary knows all others as secondaries, and they have applied a write of its term."""
         if not self._is_set_up and not self._set_up():
             return False
         found = {node.url: self._status(node.url) for node in self.nodes}
@@ -187,7 +187,8 @@ class MongoCluster(MongoServers, ElectingServers):
         self.lead(leaders[0])
         primary = found.pop(self.leader_url)
         wanted = SECONDARY, primary["term"]
-        return all(one["health"] for one in primary["members"]) and all(
+        known = sum(one["state"] == SECONDARY for one in primary["members"])
+        return known == len(found) and all(
             (one["myState"], one["optimes"]["appliedOpTime"]["t"]) == wanted
             for one in found.values()
         )

@@ -67,7 +67,9 @@ def _candidates(wanted: Program) -> Iterator[Path]:
 
 def version_of(program: Path) -> str:
     """A program's version as numbers; empty if it does not print one."""
-    found = (_VERSION.search(_output(program, option)) for option in ("--version", "-v"))
+    # Some print their path first, which may have numbers, too.
+    said = (_output(program, option) for option in ("--version", "-v"))
+    found = (_VERSION.search(re.sub(r"^\S*/", "", text.replace(str(program), ""))) for text in said)
     return next((one.group() for one in found if one), "")
 
 

@@ -35,6 +35,13 @@ def test_the_newest_of_several_versions_is_taken(tmp_path):
     assert programs.version_of(paths[1]) == "1.2.3"
 
 
+def test_a_number_in_the_path_is_no_version(tmp_path):
+    """MySQL prints its own path before its version."""
+    program = tmp_path / "3.11" / "serve-it"
+    make_program(program).write_text("#!/bin/sh\necho $0 Ver 9.6.0\n", encoding="ascii")
+    assert programs.version_of(program) == "9.6.0"
+
+
 def test_the_path_comes_first(tmp_path, monkeypatch):
     """A user says with it which server to measure."""
     chosen = make_program(tmp_path / "chosen" / "serve-it")
