@@ -177,7 +177,7 @@ class MongoCluster(MongoServers, ElectingServers):
             self.spawn([self.program, *words, "--nounixsocket", "--quiet"], url)
 
     def is_ready(self) -> bool:
-        """Whether the primary knows all others as secondaries, and they have applied a write of its term."""
+        """Whether the primary sees all others follow, and they have applied a write of its term."""
         if not self._is_set_up and not self._set_up():
             return False
         found = {node.url: self._status(node.url) for node in self.nodes}

@@ -305,7 +305,7 @@ def rolled_back(scene: Scene) -> Observation:
         folder = scene.run.path / "data" / "servers"
         files = {
             path.relative_to(folder): bson.decode_all(path.read_bytes())
-            for path in folder.glob("*/rollback/*/*.bson")
+            for path in folder.glob("*/rollback/*-*/*.bson")  # by the UUID of a collection
         }
     return Observation(
         done.acknowledged and not any(left) and bool(files),

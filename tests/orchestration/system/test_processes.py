@@ -64,6 +64,7 @@ def test_a_pid_file_names_only_a_server_that_works_in_its_folder(tmp_path):
         child.wait()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the kernel notes the time once")
 def test_a_process_is_known_after_the_clock_was_set(tmp_path, monkeypatch):
     """Psutil reckons creation times from the clock: a step of it must not orphan anything."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
