@@ -125,6 +125,7 @@ def test_other_engines_keep_what_a_follower_has_acknowledged(tool, tmp_path, nam
 def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     """At k=0 the loss is counted, and is the exit code; nobody has to look into it."""
     options = ("--k", "0", "--faults", "isolate", "--ack", "fsync", *SHORT)
+    options += ("--faults", "zone", "--delay", "0:500", "--kills", "4")  # one fault may lose none
     done = tool.run("chaos", *options, "--out", tmp_path)
     assert done.returncode == 1, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]

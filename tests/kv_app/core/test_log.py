@@ -331,14 +331,13 @@ def test_log_of_a_replica_holds_the_newest_entries_within_its_limits(steps, capa
         if name == "trim":
             log.trim(argument)
             left = log.above(0)
-            for entry in [one for seq, one in model.items() if log.get(seq) is None]:
+            for entry in [one for seq, one in sorted(model.items()) if log.get(seq) is None]:
                 del model[entry.seq]
                 assert entry.seq <= min(argument, log.last_dropped_seq)
-                # It did not fit beside those that are newer, which are all still there.
-                newer = [one for one in left if one.seq > entry.seq]
-                assert len(newer) == len(left)
-                too_large = size_of([entry, *left]) > max_bytes
-                assert len(left) + 1 > capacity or too_large
+                # It did not fit beside the newer ones, even if some of these are dropped next.
+                assert all(seq > entry.seq for seq in model)
+                too_large = size_of([entry, *model.values()]) > max_bytes
+                assert len(model) + 1 > capacity or too_large
             assert (len(left) <= capacity and size_of(left) <= max_bytes) or (
                 log.last_dropped_seq >= argument
             )
