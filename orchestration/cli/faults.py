@@ -26,7 +26,7 @@ from orchestration.spec.request import DEFAULT_OUT
 @click.option(
     "--promoter",
     type=click.Choice([name for name, engine in ENGINES.items() if engine.agent_of]),
-    help="Program that notices a lost leader and promotes another node (this command does).",
+    help="Program that notices a lost leader and promotes another node; without one, chaos does.",
 )
 @options.settings
 @options.followers

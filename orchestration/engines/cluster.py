@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
-from typing import Generic, Literal, NamedTuple, Protocol, Self, TypeVar, get_args
+from typing import Any, Generic, Literal, NamedTuple, Protocol, Self, TypeVar, get_args
 
 import msgspec
 import psutil
@@ -375,6 +375,13 @@ def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 3
         if time.monotonic() > deadline_s:
             raise ClusterError(f"After {timeout_s:g} s {problem}{reason}.")
         time.sleep(POLL_S)
+
+
+def close_all(connections: dict[str, Any]) -> None:
+    """Close and forget the connections of a client library."""
+    while connections:
+        with suppress(Exception):  # pymysql raises an error if one is closed already
+            connections.popitem()[1].close()
 
 
 def wait_until_settled(

@@ -151,7 +151,9 @@ def note_fault(nodes: Iterable[Node]) -> None:
         if node.process is None:
             found.urls[node.node_id] = node.url
         else:
-            found.nodes += dict.fromkeys((node.process, node.server or node.process))
+            found.nodes.append(node.process)
+            if node.pid_file is not None and (server := node.server):
+                found.nodes.append(server)
     replace_file(_path(), msgspec.json.encode(found))
 
 

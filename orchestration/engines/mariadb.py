@@ -18,6 +18,7 @@ from orchestration.engines.cluster import (
     Positions,
     Quorum,
     Written,
+    close_all,
     wait_until,
 )
 from orchestration.engines.registry import MARIADB, MYSQL, Engine
@@ -179,12 +180,6 @@ def number_of(position: str, domain: int = 0) -> int:
     """A domain's last transaction: 42 for domain 0 in "0-1-42,1-1-7"."""
     parts = [one.split("-") for one in position.split(",") if one]
     return next((int(number) for found, _, number in parts if int(found) == domain), 0)
-
-
-def close_all(connections: dict[str, pymysql.Connection[Any]]) -> None:
-    while connections:
-        with suppress(Exception):  # pymysql raises an error if it is closed already
-            connections.popitem()[1].close()
 
 
 # --------------------------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from orchestration.engines.cluster import (
     Positions,
     Quorum,
     Written,
+    close_all,
     wait_until,
 )
 from orchestration.engines.registry import MONGODB
@@ -122,11 +123,6 @@ def _applied_ms(member: Mapping[str, Any]) -> int | None:
         return None
     at: datetime = member["lastAppliedWallTime"]
     return round(1_000 * at.replace(tzinfo=UTC).timestamp())
-
-
-def close_all(clients: dict[str, MongoClient[Any]]) -> None:
-    while clients:
-        clients.popitem()[1].close()
 
 
 # --------------------------------------------------------------------------------------------------

@@ -83,7 +83,7 @@ class NatsCluster(ElectingServers):
         return self._has_leader()
 
     def leads(self, url: str) -> bool:
-        """Only the leader answers, and none does during an election: so the wait is short."""
+        """Ask with a short timeout: during an election no server answers."""
         (answer,) = _ask_all(url, [(f"{API}.STREAM.INFO.{STREAM}", b"")], ELECTION_POLL_S)
         names = {node.url: node.node_id for node in self.nodes}
         return bool((json.loads(answer).get("cluster") or {}).get("leader") == names[url])
@@ -122,7 +122,7 @@ class NatsCluster(ElectingServers):
     def contents(self, url: str) -> Mapping[str, str]:
         """All keys with their last messages.
 
-        For a follower, any server that takes its replica for up to date may answer.
+        The leader answers for itself. A request to a follower may be answered by another replica.
         """
         subjects: list[str] = []
         while True:  # an answer has at most 100,000 subjects

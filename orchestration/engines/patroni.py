@@ -14,7 +14,7 @@ import httpx
 import psutil
 
 from orchestration.engines import etcd
-from orchestration.engines.cluster import wait_until
+from orchestration.engines.cluster import close_all, wait_until
 from orchestration.engines.postgres import (
     CREATE,
     PARAMETERS,
@@ -24,7 +24,6 @@ from orchestration.engines.postgres import (
     USER,
     PostgresCluster,
     PostgresServers,
-    close_all,
     quorum_of,
 )
 from orchestration.engines.registry import ETCD, PATRONI, POSTGRES
@@ -88,7 +87,7 @@ class PatroniCluster(PostgresServers, ElectingServers):
             )
         url = f"http://{HOST}:{port}"
         wait_until(lambda: self._call("GET", f"{url}/health")["health"] == "true", "etcd is not up")
-        # Who may write there can have Patroni run any command: so other users may not.
+        # A password keeps other users out: settings in etcd can make Patroni run any command.
         self._call("POST", f"{url}/v3/auth/user/add", {"name": "root", "password": self.secret})
         self._call("POST", f"{url}/v3/auth/user/grant", {"user": "root", "role": "root"})
         self._call("POST", f"{url}/v3/auth/enable", {})
@@ -127,7 +126,7 @@ class PatroniCluster(PostgresServers, ElectingServers):
                 "remove_data_directory_on_diverged_timelines": True,
             },
             "tags": {"sync_priority": self.order.followers + 1 - index},
-            # Else a frozen Patroni that may open /dev/watchdog has this machine reset.
+            # With access to /dev/watchdog, a frozen Patroni would reboot this machine.
             "watchdog": {"mode": "off"},
         }
 

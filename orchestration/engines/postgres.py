@@ -16,6 +16,7 @@ from orchestration.engines.cluster import (
     Positions,
     Quorum,
     Written,
+    close_all,
     wait_until,
 )
 from orchestration.engines.registry import POSTGRES, Engine
@@ -166,11 +167,6 @@ class PostgresServers(Cluster):
 def _quoted(text: str) -> str:
     """A text as an SQL literal: ALTER SYSTEM takes no parameters."""
     return "'" + text.replace("'", "''") + "'"
-
-
-def close_all(connections: dict[str, psycopg.Connection[Any]]) -> None:
-    while connections:
-        connections.popitem()[1].close()
 
 
 # --------------------------------------------------------------------------------------------------

@@ -468,7 +468,7 @@ MONGODB: Final = Engine(
     needs_disk=True,
     settings={
         "electionTimeoutMillis": {
-            "10000": "the members elect another primary after 10 s without one, as they come",
+            "10000": "the members elect another primary after 10 s without one, the default",
             "1000": "they do so after 1 s",
         }
     },
