@@ -13,6 +13,7 @@ import threading
 import time
 from base64 import b64encode
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
@@ -20,7 +21,7 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 
-from orchestration.engines import faults
+from orchestration.engines import faults, mongodb
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import ENGINES, KV
 from orchestration.engines.servers.programs import availability
@@ -247,6 +248,35 @@ def test_reads_go_to_the_followers_that_the_leader_names(engine, cluster):
         assert [client.ask("read", "key", False, url) for url in urls] == [{"value": "read"}] * 2
         gone = urls[0].replace(f":{urlsplit(urls[0]).port}", f":{free_ports(1)[0]}")
         assert client.ask("read", "key", False, gone)["error"] == "unreachable"
+
+
+@pytest.mark.engines("mongodb")
+@pytest.mark.parametrize(
+    ("ack", "concern"),
+    [
+        ("memory", {"w": 3, "j": False}),
+        ("fsync", {"w": 3, "j": True}),
+        ("majority", {"w": "majority"}),
+    ],
+)
+def test_write_concern_follows_from_the_url_and_k(cluster, ack, concern):
+    url = cluster.leader_url.replace(mongodb.OPTIONS["memory"], mongodb.OPTIONS[ack])
+    driver = client_class("mongodb")(url, SECRET)
+    try:
+        driver.prepare(2)
+        assert driver._keys.write_concern.document == concern | {"wtimeout": 5_000}
+    finally:
+        driver._client.close()
+
+
+@pytest.mark.engines("patroni")
+def test_strict_mode_waits_for_one_certain_standby(cluster, monkeypatch):
+    order = replace(cluster.order, settings={"synchronous_mode": "strict"})
+    monkeypatch.setattr(cluster, "order", order)
+    cluster.set_quorum(1)
+    assert cluster._api("GET", "config")["synchronous_mode_strict"] is True
+    ((names,),) = cluster._ask(cluster.leader_url, "SHOW synchronous_standby_names")
+    assert names in {"member2", "member3"}
 
 
 @pytest.mark.engines("patroni")

@@ -140,6 +140,15 @@ def test_what_goes_to_a_follower_is_delayed_by_its_link_whoever_has_connected(tm
         assert call(2, 0)[1] == [0, 2], "the old leader has the link of the new one"
 
 
+def test_a_cut_ends_the_connections_that_are_open(tmp_path):
+    with links(tmp_path) as relay, leader(b"1") as port:
+        (at,) = relay.tell("address", 1, port)
+        with socket.create_connection(("127.0.0.1", at), timeout=10) as caller:
+            assert caller.recv(1) == b"1"
+            relay.tell("cut", 1, True)
+            assert caller.recv(1) == b""
+
+
 def test_a_member_that_is_cut_off_neither_calls_nor_is_called(tmp_path):
     with members(tmp_path) as (relay, call):
         relay.tell("cut", 1, True)
