@@ -125,7 +125,6 @@ def test_other_engines_keep_what_a_follower_has_acknowledged(tool, tmp_path, nam
 def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     """At k=0 the loss is counted, and is the exit code; nobody has to look into it."""
     options = ("--k", "0", "--faults", "isolate", "--ack", "fsync", *SHORT)
-    options += ("--faults", "zone", "--delay", "0:500", "--kills", "4")  # one fault may lose none
     done = tool.run("chaos", *options, "--out", tmp_path)
     assert done.returncode == 1, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]
@@ -171,6 +170,7 @@ def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch
 def test_data_of_nodes_that_lost_what_they_had_promised_are_kept(tool, tmp_path):
     """Where no loss is to be expected; here one is provoked by who leads next."""
     options = ("--k", "1", "--rule", "most-received", "--ack", "fsync", *SHORT)
+    options += ("--faults", "zone", "--delay", "0:500", "--kills", "4")  # one fault may lose none
     done = tool.run("chaos", *options, "--out", tmp_path)
     assert done.returncode == 1, done.stderr
     run = run_folder(tmp_path)
