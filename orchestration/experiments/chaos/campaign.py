@@ -24,6 +24,7 @@ from orchestration.errors import ClusterError
 from orchestration.experiments.chaos.plan import CLIENTS, further_losses
 from orchestration.experiments.chaos.results import (
     HISTORIES,
+    SHOWN_AFTER_S,
     SHOWN_S,
     STEP_S,
     Contradiction,
@@ -425,7 +426,9 @@ class Writes:
 
         A fault counts until the next one: if all are followed within 4 s, later steps are empty.
         """
-        edges = np.round(np.arange(*SHOWN_S, STEP_S) * NS_PER_S).astype(np.int64)
+        led_s = max(one.led_ns - one.began_ns for one in rounds if one.fault == fault) / NS_PER_S
+        until_s = max(SHOWN_S[1], led_s + SHOWN_AFTER_S)
+        edges = np.round(np.arange(SHOWN_S[0], until_s, STEP_S) * NS_PER_S).astype(np.int64)
         last_ns = int(self.acked_ns[-1]) if self.acked_ns.size else 0
         ends_ns = [one.began_ns for one in rounds[1:]] + [last_ns]
         return [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import statistics
 from dataclasses import asdict, replace
 from functools import partial
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.faults import MEANINGS
@@ -355,7 +356,7 @@ def _led_s(run: ChaosRun, fault: str) -> float:
 
 def _mean_line(lines: Sequence[Sequence[float | None]]) -> list[Point]:
     """Return the mean over clusters for each step around a fault."""
-    steps = ([one for one in step if one is not None] for step in zip(*lines, strict=True))
+    steps = ([one for one in step if one is not None] for step in zip_longest(*lines))
     return [
         (round(SHOWN_S[0] + STEP_S * (index + 0.5), 2), statistics.fmean(known) if known else None)
         for index, known in enumerate(steps)

@@ -35,8 +35,10 @@ PARTS_FILE = "parts.jsonl"
 HISTORIES = "histories"
 # An aimed fault counts if it came within this time after the acknowledgment of a write.
 MOST_AIM_MS = 5.0
-# Writes are shown from 1 s before a fault to 5 s after it, in steps of 0.1 s.
+# Writes are shown from 1 s before a fault to 5 s after it, in steps of 0.1 s. After a slow
+# failover they are shown for 3 s from when another node led.
 SHOWN_S = (-1.0, 5.0)
+SHOWN_AFTER_S = 3.0
 STEP_S = 0.1
 
 

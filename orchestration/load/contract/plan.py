@@ -158,7 +158,7 @@ class LoadPlan(LoadSettings):
     seed: int = _setting(
         1,
         "--load-seed",
-        "Random seed for arrivals, keys and values",
+        "Random seed for arrivals and keys, and with --trial for values",
         _SELDOM,
         low=0,
         high=2**63 - 1,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import math
+import secrets
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.load.contract.plan import MIN_VALUE_BYTES, NS_PER_S
@@ -183,9 +184,10 @@ def value_maker(plan: LoadPlan, stream: int) -> Callable[[], str]:
     """A function that returns the next value: ASCII, of the plan's sizes, and unique.
 
     Values differ between streams, and between trials that differ in seed or name. With one seed the
-    sizes are the same, in the same order.
+    sizes are the same, in the same order. A load without a name never repeats its values: MySQL and
+    MongoDB skip a write that changes nothing, so a second start would measure no replication.
     """
-    random = plan.random(f"values of {plan.trial}", stream)
+    random = plan.random(f"values of {plan.trial or secrets.token_hex(8)}", stream)
     fingerprint = f"{random.getrandbits(40):010x}"
     counter = itertools.count()
     smallest, largest = plan.value_bytes

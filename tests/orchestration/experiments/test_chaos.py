@@ -407,6 +407,17 @@ def test_writes_around_a_fault_count_where_they_were_acknowledged():
     assert writes.response_ms(rounds, "crash")["p50"][9:13] == [20, None, None, 1_250]
 
 
+def test_chart_of_faults_shows_the_end_of_a_long_outage():
+    slow = lost_leader(1, led_ns=23_000_000_000)
+    writes = Writes([write(at_ms - 10, at_ms) for at_ms in range(23_050, 30_000, 100)])
+    lines = writes.timeline([slow], "crash"), [0.0] * 59
+    parts = [cluster(part=part, timeline={"crash": line}) for part, line in enumerate(lines)]
+    run = run_of([slow], *parts)
+    (chart,) = document(run, summarise(run)).charts
+    at_s, rate = chart.draw().axes[0].lines[0].get_xydata()[-1]
+    assert (at_s > 23, rate) == (True, 10)
+
+
 def test_chart_of_faults_ends_with_its_data():
     run = run_of([lost_leader()], cluster(timeline={"crash": [100.0] * 20 + [None] * 39}))
     (chart,) = document(run, summarise(run)).charts

@@ -93,6 +93,14 @@ def test_trials_of_a_block_write_the_same_keys_and_sizes_but_never_the_same_valu
     assert keys[0] == keys[1]
 
 
+def test_a_load_that_is_started_again_writes_new_values():
+    """MySQL and MongoDB skip a write that changes nothing, and wait for no replica then."""
+    plan = LoadPlan()
+    assert value_maker(plan, 0)() != value_maker(plan, 0)()
+    trial = LoadPlan(trial="k1")
+    assert value_maker(trial, 0)() == value_maker(trial, 0)()
+
+
 @pytest.mark.parametrize(("read_share", "reads"), [(0.0, 0), (1.0, 1_000)])
 def test_reads_at_the_ends_of_the_range(read_share, reads):
     """A share of 0 never reads and a share of 1 always does."""
