@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -24,6 +25,7 @@ from orchestration.engines.postgres import (
     USER,
     PostgresCluster,
     PostgresServers,
+    free_shared_memory,
     quorum_of,
 )
 from orchestration.engines.registry import ETCD, PATRONI, POSTGRES
@@ -41,7 +43,6 @@ from orchestration.system.network import HOST, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
 
     from orchestration.engines.cluster import Cluster, ClusterOrder, Facts
 
@@ -58,6 +59,7 @@ class PatroniCluster(PostgresServers, ElectingServers):
     kind = PATRONI
     refuses_root = True
     unset = ("PATRONI", "ETCD_")
+    _server = Path()
     _etcd: processes.Child | None = None
 
     def launch(self, ports: Sequence[int]) -> None:
@@ -135,6 +137,10 @@ class PatroniCluster(PostgresServers, ElectingServers):
 
     def rejoin(self, index: int) -> None:
         self.spawn(self._commands[index], self.nodes[index].url, index, **self._variables)
+
+    def remove(self, folder: Path) -> None:
+        free_shared_memory(self, self._server, folder)
+        super().remove(folder)
 
     def leads(self, url: str) -> bool:
         return not self._ask(url, "SELECT pg_is_in_recovery()")[0][0]

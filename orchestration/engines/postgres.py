@@ -232,7 +232,7 @@ class PostgresCluster(PostgresServers, LocalServers):
         url, leader = self.nodes[index].url, urlsplit(self.leader_url)
         self._forget(url)
         folder = self.home / str(index)
-        shutil.rmtree(folder, ignore_errors=True)  # a copy that failed has left none
+        self.remove(folder)
         self.run(
             self._program("pg_basebackup"),
             *(f"--pgdata={folder}", f"--host={HOST}", f"--port={leader.port}"),
@@ -243,6 +243,10 @@ class PostgresCluster(PostgresServers, LocalServers):
         self._set_leader(index, self.link_to_leader(index, leader.port or 0))
         give(folder, self.account)
         self.spawn(self._command(index, urlsplit(url).port or 0), url, index=index, **self._login)
+
+    def remove(self, folder: Path) -> None:
+        free_shared_memory(self, self.program, folder)
+        super().remove(folder)
 
     def is_ready(self) -> bool:
         """Whether all standbys stream from the primary and have the table."""
@@ -323,6 +327,18 @@ class PostgresCluster(PostgresServers, LocalServers):
         connection = f"host={HOST} port={port} user={USER} application_name={_standby_name(index)}"
         path = self.home / str(index) / "postgresql.auto.conf"
         path.write_text(f"primary_conninfo = '{connection}'\n", encoding="ascii")
+
+
+def free_shared_memory(servers: LocalServers, program: Path, folder: Path) -> None:
+    """Free the shared memory that killed servers of a folder have left; else it stays until a boot.
+
+    The next start on their data frees it. As a standby for a single user, that start ends at once.
+    """
+    for pid_file in [*folder.glob("postmaster.pid"), *folder.glob("*/postmaster.pid")]:
+        with suppress(ClusterError, OSError):
+            pid_file.unlink()
+            pid_file.with_name("standby.signal").touch()
+            servers.run(program, "--single", "-D", pid_file.parent, "postgres")
 
 
 def _standby_name(index: int) -> str:

@@ -101,6 +101,10 @@ class LocalServers(Cluster):
         del index
         return None
 
+    def remove(self, folder: Path) -> None:
+        """Remove the data of servers that have ended."""
+        shutil.rmtree(folder, ignore_errors=True)
+
     # --- helpers for these methods --------------------------------------------------------------
 
     def spawn(
@@ -236,7 +240,7 @@ class LocalServers(Cluster):
             self._links.stop()
             self._links = None
         if self.home != Path():
-            shutil.rmtree(self.home, ignore_errors=True)
+            self.remove(self.home)
             self.home = Path()
         if left:
             pids = ", ".join(str(one.pid) for one in left)

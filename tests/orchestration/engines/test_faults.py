@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import psutil
 import pytest
 
 from orchestration.engines import faults
@@ -50,6 +51,12 @@ def wait_whole(cluster):
         time.sleep(0.02)
 
 
+def shared_memory_of(node):
+    """The files in /dev/shm that a node's server uses."""
+    maps = psutil.Process(node.server.pid).memory_maps()
+    return [Path(one.path) for one in maps if one.path.startswith("/dev/shm/PostgreSQL")]
+
+
 @pytest.mark.parametrize("engine", promoting())
 def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path):
     """With k=1 and a promotion that asks enough replicas, one fault after the other."""
@@ -63,7 +70,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
         settings={"electionTimeoutMillis": "1000"},
         secret=SECRET if engine.has_password else "",
     )
-    cluster = make_cluster(engine.name, order)
+    cluster, shared = make_cluster(engine.name, order), []
     try:
         cluster.start()
         cluster.set_quorum(1)
@@ -72,6 +79,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
             with client_of(engine, cluster.leader_url) as client:
                 assert "committed" in client.ask("write", f"key {number}", fault)
             old = next(node for node in cluster.nodes if node.url == cluster.leader_url)
+            shared += shared_memory_of(old)
             faults.begin(fault, cluster, old)
             assert cluster.promote(engine.promotes[0]) == cluster.leader_url
             assert cluster.leader_url != old.url or fault == "crash-server"  # it may win again
@@ -81,8 +89,11 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path)
             assert cluster.contents(cluster.leader_url)[f"key {number}"] == fault
             assert cluster.quorum().k == 1
         assert cluster.compare().status == "match"
+        shared += shared_memory_of(cluster.nodes[0])
+        faults.begin("crash", cluster, cluster.nodes[0])
     finally:
         cluster.stop()
+    assert not [path for path in shared if path.exists()]
 
 
 def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
