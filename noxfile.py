@@ -111,7 +111,7 @@ def install(session: nox.Session, extra: str) -> None:
     )
     if stamp.is_file() and stamp.read_text() == wanted:
         return
-    session.log(f"Builds {folder.relative_to(ROOT)} from {lock.name}, once: under a minute.")
+    session.log(f"Builds {folder.relative_to(ROOT)} from {lock.name}, once: a minute or two.")
     stamp.unlink(missing_ok=True)
     # If uv is installed, it builds an environment in seconds instead of half a minute.
     if uv := shutil.which("uv"):

@@ -158,7 +158,7 @@ def predict(
 ) -> int:
     """Say what each write quorum will cost and lose, from the links alone; nothing is started.
 
-    Each follower's zone may stand before its link. The leader stands in the first zone named.
+    If each node has a zone to itself, name no zones: a lost zone is then a lost leader.
     """
     from orchestration.experiments import predict as command
     from orchestration.spec.scenario_file import read_scenario

@@ -123,8 +123,9 @@ delay = click.option(
     "--delay",
     "links",
     type=DELAY,
-    help="Link delays in ms (0:100): a range, or a file with what ping printed; one for all "
-    "followers, or one for each, such as 0.3:0.6,1:2,70:90.",
+    help="Round trips to the followers in ms (0:100): a range, or a file with what ping printed; "
+    "one for all, or one for each. Name zones if a follower shares the leader's, which comes "
+    "first: a=0.3:0.6,b=1:2.",
 )
 delay_model = click.option(
     "--delay-model",

@@ -168,6 +168,8 @@ def document(
         *(Column(what, [_lost(one.lost[what]) for one in found]) for what in found[0].lost),
         Column("minutes a year", [fixed(one.blocked_minutes, 1) for one in found]),
     ]
+    alone = " If no follower shares the leader's zone, the first one named, name no zones."
+    alone *= any(what.startswith(ZONE) for what in found[0].lost)
     return Document(
         name="predict",
         sentence=sentence(found),
@@ -180,7 +182,7 @@ def document(
                     "cut off from all others, clients too. (Of a process that crashes, all that it "
                     "has sent arrives.) Minutes a year: without writes, since fewer than k "
                     f"followers are up, if each is down {outages:g} times a year for "
-                    f"{format_duration(outage_s)}."
+                    f"{format_duration(outage_s)}.{alone}"
                 ),
             ),
         ],

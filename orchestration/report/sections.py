@@ -170,7 +170,7 @@ def cell_columns(cells: Sequence[Cell]) -> list[Column]:
         words(
             "stamp",
             [cell.stamp for cell in cells],
-            plain=all(cell.stamp == "ok" for cell in cells),
+            plain=all(cell.stamp == "ok" and cell.is_quotable for cell in cells),
             tones=STAMP_TONES,
         ),
         *(_response(cells, name) for name in RESPONSE),
@@ -258,10 +258,7 @@ def cell_caption(cells: Sequence[Cell], shown: Sequence[Column]) -> str:
     return " ".join(parts)
 
 
-BASE_IS_SMALL = (
-    "costs over this cell are valid all the same, since the load generator and the machine added "
-    "at most a fifth of them to it."
-)
+BASE_IS_SMALL = "the differences from it are still valid: its error is at most a fifth of each."
 
 
 def cell_notes(cells: Sequence[Cell]) -> list[str]:

@@ -109,6 +109,8 @@ def _newest(root: Path) -> Runs:
     folders: dict[str, str] = {}
     for manifest in sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name):
         run_dir = manifest.parent
+        if (run_dir.parent / manifest.name).exists():
+            continue  # a part of the shipped example, measured elsewhere
         if run_dir.parent.name == folder.CHAOS:
             losses.append(summarise(chaos_results.read(run_dir)))
             folders[losses[-1].run] = _typed(run_dir)

@@ -396,7 +396,10 @@ def _cost(one: Option) -> str:
 
 def _without_zone(places: Sequence[Leader]) -> str:
     if not places[0].name:
-        return "Not known: the runs name no zones, as `--delay a=0.3:0.6,b=1:2` does."
+        return (
+            "The same as for a lost leader, if no follower stands in that zone. If one does, "
+            "measure with zones: in `--delay a=0.3:0.6,b=1:2` the leader stands in a."
+        )
     if not all(each.keeps_zone for each in places):
         return f"Follows from k and the zones: {CAN_BE_LOST}"
     unless = ", unless all of those are down" * any(each.names for each in places)

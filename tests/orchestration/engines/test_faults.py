@@ -54,7 +54,7 @@ def wait_whole(cluster):
 def shared_memory_of(node):
     """The files in /dev/shm that a node's server uses."""
     maps = psutil.Process(node.server.pid).memory_maps()
-    return [Path(one.path) for one in maps if one.path.startswith("/dev/shm/PostgreSQL")]
+    return [Path(one.path) for one in maps if "shm/PostgreSQL." in one.path]
 
 
 @pytest.mark.parametrize("engine", promoting())

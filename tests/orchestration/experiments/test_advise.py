@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import re
+import shutil
 import tempfile
 from dataclasses import replace
 from functools import cache
@@ -424,6 +425,14 @@ def test_newest_search_is_joined_unasked(tmp_path, capsys):
     assert [one["k"] for one in options if one["sustained"]] == [1]
 
 
+def test_shipped_example_is_not_joined_with_runs_of_the_user(tmp_path, capsys):
+    shutil.copytree(Path(__file__).parents[3] / "reports" / "example", tmp_path / "example")
+    write_run(tmp_path / "writes" / "1", sweep(range(4)), followers=4)
+    write_losses(tmp_path / "chaos" / "1", followers=4)
+    run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+    assert not any(one["sustained"] for one in json.loads(capsys.readouterr().out)["options"])
+
+
 def test_a_loss_is_told_for_each_kind_of_fault():
     """A leader that is cut off goes on acknowledging, and costs a thousand times as much."""
     rounds = [lost_leader(number, k=0, lost=["once-a"] * 6) for number in range(3)]
@@ -519,11 +528,11 @@ def test_a_larger_k_is_chosen_only_where_it_helps(zones, engine, k):
 
 
 def test_memo_claims_no_more_than_was_seen_or_follows():
-    """Without zones nothing is known of them; k=1 keeps nothing if a follower is lost as well."""
+    """Without zones it says when they matter; k=1 keeps nothing if a follower is lost as well."""
     setting, terms = memo_of(advice())
     assert setting == "WRITE_QUORUM=1"
     assert terms["If the leader is lost"].startswith("Seen in runs with faults: none of 60 lost")
-    assert terms["If its zone is lost"].startswith("Not known")
+    assert terms["If its zone is lost"].startswith("The same as for a lost leader, if no follower")
     assert "can be lost" in terms["If the leader and a follower are lost"]
     assert "your links decide" in memo_of(advice("p50<5ms"))[1]["If the leader is lost"]
     _, terms = memo_of(advice("further_losses>=1"))

@@ -96,7 +96,7 @@ def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
     summary = summarise(run)
     (why, compared) = document(run, summary).notes
     assert why.startswith("k=0: machine-bound, so no valid response time")
-    assert compared.startswith("k=0: costs over this cell are valid all the same")
+    assert compared.startswith("k=0: the differences from it are still valid")
     assert summary.sentence.startswith("k=3 costs +")
     assert not summary.cells[0].is_quotable
     assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 3, 4, 5]
