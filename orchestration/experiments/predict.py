@@ -168,7 +168,10 @@ def document(
         *(Column(what, [_lost(one.lost[what]) for one in found]) for what in found[0].lost),
         Column("minutes a year", [fixed(one.blocked_minutes, 1) for one in found]),
     ]
-    alone = " If no follower shares the leader's zone, the first one named, name no zones."
+    alone = (
+        " If no follower shares the leader's zone, the first one named, name no zones. PostgreSQL "
+        "can also leave the zone at k=1, by a name: FIRST 1 (other_zone, same_zone)."
+    )
     alone *= any(what.startswith(ZONE) for what in found[0].lost)
     return Document(
         name="predict",

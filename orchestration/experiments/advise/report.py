@@ -74,7 +74,10 @@ def document(advice: Advice, footnote: str) -> Document:
     options = advice.options
     settings = "\n".join(setting(one, advice) for one in advice.chosen_options)
     if settings.startswith("#"):
-        text += " To survive the loss of its zone, too, the setting depends on the leader:"
+        text += (
+            f" To survive the loss of its zone, too, writes wait for another zone{_price(advice)}. "
+            "That setting depends on the leader:"
+        )
     return Document(
         name="advice",
         sentence=text,
@@ -293,12 +296,15 @@ class Leader(NamedTuple):
         k: how many followers.
         names: which ones, in order; empty if any k will do.
         keeps_zone: whether one of them stands in another zone.
+        costs_as: the k of any followers that takes about as long. To wait for one elsewhere by its
+            name takes as long as to wait for all nearer ones and for it.
     """
 
     name: str
     k: int
     names: str = ""
     keeps_zone: bool = False
+    costs_as: int = 0
 
 
 def leaders(one: Option, advice: Advice) -> list[Leader]:
@@ -316,8 +322,24 @@ def leaders(one: Option, advice: Advice) -> list[Leader]:
         k = max(one.k, leaving_zone(one.engine, zones, name)) if one.k else 0
         names = ", ".join([*far, *near]) if has_names and far and 0 < k <= len(near) else ""
         place = f"{name} (zone {zone})" if zone else name
-        found.append(Leader(place, k, names, bool(far and (names or k > len(near)))))
-    return found or [Leader("", one.k)]
+        costs_as = min(k + len(near), one.followers) if names else k
+        found.append(Leader(place, k, names, bool(far and (names or k > len(near))), costs_as))
+    return found or [Leader("", one.k, costs_as=one.k)]
+
+
+def _priced_as(one: Option, advice: Advice) -> Option | None:
+    """Return the option whose measured price is that of the setting, while the leader leads."""
+    at = one.engine, leaders(one, advice)[0].costs_as
+    return next((each for each in advice.options if (each.engine, each.k) == at), None)
+
+
+def _price(advice: Advice) -> str:
+    """Return ", for about +6.39 ms" if the first setting costs more than its k."""
+    one = advice.chosen_options[0]
+    like = _priced_as(one, advice)
+    if like is None or like.added_ms is None:
+        return ", at a price that was not measured"
+    return f", for about {ms(like.added_ms, sign=True)}" * (like.k != one.k)
 
 
 def setting(one: Option, advice: Advice) -> str:
@@ -340,25 +362,26 @@ def _line(one: Option, advice: Advice, leader: Leader) -> str:
     values |= settings_of(engine, advice.settings.get(one.engine, ()))
     if leader.names:
         values["synchronous_standbys"] = "FIRST"
+    nodes = [f"follower{number}" for number in range(1, one.followers + 1)]
+    # With the leader among them, the line fits each node: no server is its own standby.
+    names = leader.names or ", ".join(nodes + ["leader"] * bool(leader.name))
     return engine.manual.setting.format(
-        k=leader.k, w=leader.k + 1, members=2 * leader.k + 1, names=leader.names or "...", **values
+        k=leader.k, w=leader.k + 1, members=2 * leader.k + 1, names=names, **values
     )
 
 
 def memo(one: Option, advice: Advice) -> Terms:
     """Return what k costs, keeps and asks of its operators, and where each statement comes from."""
     manual, places = find(one.engine).manual, leaders(one, advice)
-    at = (one.engine, places[0].k)
-    cost = next(
-        (_cost(each) for each in advice.options if (each.engine, each.k) == at), "Not known."
-    )
+    cost = _cost(like) if (like := _priced_as(one, advice)) else "Not known."
+    if like and places[0].names:
+        cost = f"About as much as k={like.k}, which also waits for another zone. {cost}"
     before = Leader("", one.price.cost_ms.against if one.price and one.price.cost_ms else 0)
     spare = one.followers - max(each.k for each in places)
     goes_on = f"Writes go on with {spare} of {one.followers} down. " * (spare > 0)
     stopped = f" With another node promoted at once, writes stopped for: {_outage(one)} (median)."
-    later = " Waiting for certain followers may take longer than for the fastest."
     terms = {
-        "What it costs": cost + later * any(each.names for each in places),
+        "What it costs": cost,
         "If the leader is lost": f"Seen in runs with faults: {_survived(one) or 'nothing'}"
         f"{f'; {AT_K0}' * (not one.k)}.",
         "If its zone is lost": _without_zone(places) + _lost_zones(one),
@@ -381,6 +404,9 @@ def memo(one: Option, advice: Advice) -> Terms:
 def _cost(one: Option) -> str:
     cost = one.price.cost_ms if one.price else None
     known = {name: cost.estimate(name) for name in ("p50", "p99")} if cost else {}
+    unclear = ""
+    if (p99 := known.get("p99")) and p99.interval and p99.interval[0] < 0:
+        known["p99"], unclear = None, " At p99 the trials differ too much to tell."
     texts = [
         f"{with_interval(found, decimals_for([found.value]))} ms at {name}"
         for name, found in known.items()
@@ -390,7 +416,7 @@ def _cost(one: Option) -> str:
         return "Not known." if one.added_ms is None else "Nothing: no smaller k was measured."
     return (
         f"With k={one.k} a write takes longer than with k={cost.against}, by {' and '.join(texts)} "
-        "(measured; ±: half the 95% interval)."
+        f"(measured; ±: half the 95% interval).{unclear}"
     )
 
 

@@ -114,6 +114,10 @@ def _print_leader(before: Attached) -> None:
         )
 
 
+def _duration(plan: ChaosPlan) -> str:
+    return f"About {max(1, round(plan.expected_s / 60))} min in all."
+
+
 def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
     """Print what would be done and how long it takes; start nothing."""
     if is_json:
@@ -126,7 +130,7 @@ def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
         f"{', '.join(map(str, plan.quorums))} the leader is lost {plan.kills} times "
         f"({', '.join(plan.faults)}) {moment}, and another node leads by the rule "
         f"{plan.rule!r}. Link delays are {plan.delay_ms[0]:g} to {plan.delay_ms[1]:g} ms.\n"
-        f"About {plan.expected_s / 60:.0f} min in all.",
+        f"{_duration(plan)}",
         soft_wrap=True,
     )
     return 0
@@ -218,6 +222,7 @@ def lose_leaders(
     _write(run, manifest)
     done = len([*run.node_logs.glob("k*-*")])
     progress = make_progress(make_console(stderr=True), is_quiet=is_quiet)
+    progress.say(_duration(plan))
     try:
         with processes.no_child_left(), progress.running(plan.kills * len(plan.quorums)):
             for part, (k, kills) in enumerate(plan.clusters(), done):

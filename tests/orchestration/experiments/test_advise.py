@@ -488,13 +488,30 @@ def test_memo_names_the_followers_elsewhere_for_each_node_that_may_lead():
         "# while follower1 (zone a) leads",
         "synchronous_standby_names = 'FIRST 1 (follower2, follower3, leader)'",
         "# while follower2 (zone b) leads",
-        "synchronous_standby_names = 'ANY 1 (...)'",
+        "synchronous_standby_names = 'ANY 1 (follower1, follower2, follower3, leader)'",
         "# while follower3 (zone c) leads",
-        "synchronous_standby_names = 'ANY 1 (...)'",
+        "synchronous_standby_names = 'ANY 1 (follower1, follower2, follower3, leader)'",
         "synchronous_commit = on",
     ]
     assert "on a follower elsewhere" in terms["If its zone is lost"]
-    assert "may take longer" in terms["What it costs"]
+
+
+def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
+    """Not that of k=1, at which the leader's neighbour answers."""
+    found = placed("abc")
+    assert "With k=2 a write takes" in memo_of(found)[1]["What it costs"]
+    assert f"for about +{found.options[2].added_ms:.1f} ms" in document(found, "").sentence
+    unmeasured = structs.replace(found, options=found.options[:2])
+    assert memo_of(unmeasured)[1]["What it costs"] == "Not known."
+    assert "at a price that was not measured" in document(unmeasured, "").sentence
+
+
+def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
+    trials = sweep(range(2))
+    trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
+    run = read_run(write_run(tmp_path, trials))
+    cost = memo_of(advise([run], [losses(60)], Conditions(**KNOWN)))[1]["What it costs"]
+    assert ("ms at p99" in cost, "At p99 the trials differ" in cost) == (False, True)
 
 
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
@@ -551,7 +568,7 @@ def test_without_a_decision_there_is_no_setting():
 def test_certain_standbys_stay_certain_in_the_advice():
     """They were measured, not the fastest ones."""
     setting, terms = memo_of(placed(["", "", ""], settings=["synchronous_standbys=FIRST"]))
-    assert setting.startswith("synchronous_standby_names = 'FIRST 1 (...)'")
+    assert "= 'FIRST 1 (follower1, follower2, follower3)'" in setting
     assert "faults with synchronous_standbys=FIRST" in terms["Not tried"]
 
 

@@ -18,7 +18,7 @@ from orchestration.engines.faults import FAULTS, MEANINGS
 from orchestration.engines.registry import ENGINES, ETCD, find
 from orchestration.errors import ExitCode, UsageError
 from orchestration.experiments.chaos import results as chaos_results
-from orchestration.experiments.chaos.campaign import Campaign, Clients, Stage, Writes
+from orchestration.experiments.chaos.campaign import Campaign, Clients, Stage, Writes, _order
 from orchestration.experiments.chaos.plan import (
     MOST_KILLS,
     ROUND_S,
@@ -394,6 +394,14 @@ def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms,
 def test_promoter_is_the_engine_that_has_it():
     plan = make_plan(ChaosRequest(engine="postgres", promoter="patroni"), fresh_seed=1)
     assert (plan.engine, plan.rule) == ("patroni", "own")
+
+
+def test_settings_of_an_engine_reach_its_clusters(tmp_path):
+    request = ChaosRequest(engine="patroni", settings=("synchronous_mode=on",))
+    stage = Stage(
+        make_plan(request, fresh_seed=1), RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard()
+    )
+    assert _order(stage, tmp_path, "").settings == {"synchronous_mode": "on"}
 
 
 def test_each_fault_has_its_words_and_its_time():
