@@ -529,6 +529,7 @@ class GreenletClient(Client):
         self._open: set[Exchange] = set()
         # The worker that became idle last gets the next request: its stack may still be in caches.
         self._idle: list[SimpleQueue[Exchange]] = []
+        self._is_closed = False
 
     def unfinished(self) -> list[Exchange]:
         return [*self._open]
@@ -543,6 +544,7 @@ class GreenletClient(Client):
         return [Write(key, value) for key, value in values.items()]
 
     def close(self) -> None:
+        self._is_closed = True
         gevent.killall(self._workers)
         for driver in (self._driver, *self._followers.values()):
             driver.close()
@@ -561,7 +563,7 @@ class GreenletClient(Client):
         self._others.run()
 
     def _work(self, tasks: SimpleQueue[Exchange]) -> None:
-        while True:
+        while not self._is_closed:  # a library can swallow the kill, as seen with PyMongo
             exchange = tasks.get()
             operation = exchange.begin()
             while operation is not None:

@@ -30,6 +30,10 @@ def outcome_of(case):
     return outcome
 
 
+def test_client_closes_though_its_library_swallows_the_kill():
+    assert outcome_of("swallowed_kill") == {"unfinished": 1}
+
+
 def test_a_stall_of_the_generator_shows_in_response_but_not_in_service():
     """Requests that were due while the generator stood still are late, not slow."""
     samples = outcome_of("generator_stall")["samples"]

@@ -171,6 +171,23 @@ def failures() -> dict[str, Any]:
     return open_loop(call, rate_per_s=100, duration_s=0.05)
 
 
+def swallowed_kill() -> dict[str, Any]:
+    """The client is closed during a request, and the library turns that into an error."""
+
+    def call() -> None:
+        try:
+            Event().wait()
+        finally:
+            raise DriverError("connection_lost", definite=False)
+
+    client = GreenletClient(Engine(call))
+    client.send(Exchange(write(), now_ns()))
+    unfinished = len(client.unfinished())
+    with gevent.Timeout(10):
+        client.close()
+    return {"unfinished": unfinished}
+
+
 def sleeps() -> dict[str, Any]:
     """How early a client wakes, and whether others ran while it slept."""
     client = GreenletClient(Engine(lambda: None))
