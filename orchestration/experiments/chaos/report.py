@@ -404,6 +404,9 @@ _FAULTS: dict[str, Fault] = {"violated": "failure", "unknown": "error"}
 
 def conclude(summary: ChaosSummary, **_: bool) -> tuple[ExitCode, str]:
     code = OF_VERDICT[summary.verdict]
+    for one in summary.goods:  # the sentence has only the lost writes
+        if one.why and one.verdict == summary.verdict and not one.lost:
+            return code, f"{summary.sentence} But at k={one.k}: {one.why[0]}."
     return code, "" if code is ExitCode.OK else summary.sentence
 
 

@@ -392,7 +392,12 @@ def sentence(goods: Sequence[QuorumOutcome], lost_nodes: str) -> str:
     safe = [one for one in goods if not one.lost and one.faults]
     clauses = []
     if losing:
-        ks = ", ".join(f"k={one.k} (in {one.losing} of {one.faults} faults)" for one in losing)
+        ks = ", ".join(
+            f"k={one.k} (in {one.losing} of {one.faults} faults)"
+            if one.losing
+            else f"k={one.k} (they were missing at the end)"
+            for one in losing
+        )
         clauses.append(f"losing {lost_nodes} cost acknowledged writes at {ks}")
     if safe:
         numbers = {one.faults for one in safe}

@@ -333,9 +333,16 @@ def test_broken_promise_is_a_violation(rounds, part, why):
     summary = summarise(run)
     assert summary.verdict == "violated"
     assert why in summary.goods[0].why[0]
-    assert conclude(summary)[0] is ExitCode.VIOLATED
+    code, reason = conclude(summary)
+    assert code is ExitCode.VIOLATED
+    assert (why if not summary.goods[0].lost else "cost acknowledged writes at k=1") in reason
     assert b"<failure" in files(run, summary)["junit.xml"]
     assert why in document(run, summary).notes[0]
+
+
+def test_loss_that_no_fault_showed_is_not_told_as_none_of_them():
+    run = run_of([lost_leader()], cluster(lost_unseen=["once-a-7"]))
+    assert "at k=1 (they were missing at the end)" in summarise(run).sentence
 
 
 def test_run_that_lacks_a_write_quorum_is_not_valid():
