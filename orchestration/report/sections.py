@@ -46,7 +46,7 @@ VERDICTS: Mapping[str, tuple[str, Tone]] = {
 }
 
 
-def measured(verdict: str, status: str) -> Judgement:
+def measured(verdict: str, status: str, stamps: Sequence[str] = ()) -> Judgement:
     """Return "valid", or for example "valid, but incomplete (interrupted)".
 
     Objectives do not matter here: a valid measurement can show that an objective was missed.
@@ -55,6 +55,8 @@ def measured(verdict: str, status: str) -> Judgement:
     if status != "complete":
         text += f"{', but' if verdict == 'valid' else ','} incomplete ({status})"
         tone = "doubtful"
+    elif verdict == "valid" and (gaps := sum(stamp != "ok" for stamp in stamps)):
+        text, tone = f"valid, but no response times in {gaps} of {len(stamps)} rows", "doubtful"
     return Judgement("Measurement", text, tone)
 
 

@@ -57,7 +57,8 @@ QUICK: Final = (
 
 
 def document(run: Run, summary: Summary) -> Document:
-    judgements = [sections.measured(summary.verdict, summary.status)]
+    stamps = [cell.stamp for cell in summary.cells]
+    judgements = [sections.measured(summary.verdict, summary.status, stamps)]
     if summary.result is not None:
         text, tone = result_line(summary.thresholds), sections.TONES[summary.result]
         judgements.insert(0, Judgement("Result", text, tone))

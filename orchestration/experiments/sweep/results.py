@@ -286,7 +286,7 @@ def why_not_good(summary: Summary) -> str:
 # The share of the machine's highest rate that leaves cores idle. It is low, since a single request
 # needs more processor time than one of many.
 QUIET_SHARE: Final = 0.1
-LEAST_RATE: Final = 100.0
+LEAST_RATE: Final = 30.0  # three MongoDB members keep two cores busy at 100/s
 TRIALS: Final = 5
 # A trial's p99 needs this many writes.
 WRITES: Final = 1_000

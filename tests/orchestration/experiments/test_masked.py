@@ -98,6 +98,7 @@ def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
     assert why.startswith("k=0: machine-bound, so no valid response time")
     assert compared.startswith("k=0: the differences from it are still valid")
     assert summary.sentence.startswith("k=3 costs +")
+    assert "no response times in 1 of 6 rows" in document(run, summary).judgements[0].text
     assert not summary.cells[0].is_quotable
     assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 3, 4, 5]
     tail = [cell.cost_ms.p99 for cell in summary.cells if cell.cost_ms]
@@ -168,6 +169,13 @@ def test_next_rate_follows_from_processor_time(make_run, quota, rate):
     machine = {"cores": 2, "cpu_quota": quota}
     command = summarise(make_run(lab(machine=used), machine=machine)).next_command
     assert f" --rate {rate} " in command
+
+
+def test_next_rate_leaves_cores_idle_beside_a_costly_engine(make_run):
+    """At 7 ms of processor time a write, 100/s would keep the machine busy again."""
+    used = {"store_cpu_us": 6_000.0, "generator_cpu_us": 1_000.0}
+    command = summarise(make_run(lab(machine=used), machine={"cores": 2})).next_command
+    assert " --rate 30 --duration 34 " in command
 
 
 def test_one_trial_beside_a_busy_machine_is_told_as_the_table_has_it(make_run):

@@ -24,6 +24,6 @@ block 1, http://follower4:8000, error: no detail was recorded.</failure>
     <testcase classname="quorumeter.writes.is_pinned=True, workload=ycsb.thresholds" name="p50 &lt; 0.5ms at k=1" time="0.000">
       <failure type="breached" message="breached: 0.648 ±0.114 ms at k=1">k=1: breached, 0.648 ±0.114 ms</failure>
     </testcase>
-    <system-out>The machine hides what k=4 costs: theory predicts no difference between k=1 and k=4, and a write took 0.677 ms more than theory, as 1,000 clients kept it busy. On idle cores, this would show it: quorumeter sweep --engine compose --k 1,4 --delay 0:0 --rate 100 --duration 10 --trials 5</system-out>
+    <system-out>The machine hides what k=4 costs: theory predicts no difference between k=1 and k=4, and a write took 0.677 ms more than theory, as 1,000 clients kept it busy. On idle cores, this would show it: quorumeter sweep --engine compose --k 1,4 --delay 0:0 --rate 30 --duration 34 --trials 5</system-out>
   </testsuite>
 </testsuites>

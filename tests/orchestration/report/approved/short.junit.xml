@@ -13,6 +13,6 @@
     </properties>
     <testcase classname="quorumeter.writes.cells" name="k=1" time="30.000" />
     <testcase classname="quorumeter.writes.cells" name="k=3" time="30.000" />
-    <system-out>The machine hides what k=3 costs: theory predicts 33.3 ms between k=1 and k=3, and a write took 694 ms more than theory. On idle cores, this would show it: quorumeter sweep --followers 5 --k 1,3 --delay 0:100 --ack fsync --rate 100 --duration 10 --trials 5</system-out>
+    <system-out>The machine hides what k=3 costs: theory predicts 33.3 ms between k=1 and k=3, and a write took 694 ms more than theory. On idle cores, this would show it: quorumeter sweep --followers 5 --k 1,3 --delay 0:100 --ack fsync --rate 30 --duration 34 --trials 5</system-out>
   </testsuite>
 </testsuites>
