@@ -62,6 +62,7 @@ class Manual:
     Attributes:
         setting: the line that sets k; {names} are the followers that count, and the engine's other
             settings can stand in it, too.
+        names: what operators have to put in place of these, as a sentence.
         at_k0: the same for k=0.
         by_ack: the lines beside it, by when nodes acknowledge.
         change: how a running cluster takes another k, as a sentence.
@@ -70,6 +71,7 @@ class Manual:
     """
 
     setting: str = "k = {k}"
+    names: str = ""
     at_k0: str = "k = 0"
     by_ack: Mapping[str, str] = field(default_factory=dict)
     change: str = ""
@@ -298,6 +300,8 @@ POSTGRES: Final = Engine(
     promotes=("quorum", "most-received", "most-applied"),
     manual=Manual(
         setting="synchronous_standby_names = '{synchronous_standbys} {k} ({names})'",
+        names="Replace each name by the `application_name` of a standby of yours, as "
+        "`pg_stat_replication` shows it. With names that no standby has, commits wait forever.",
         at_k0="synchronous_standby_names = ''",
         by_ack={
             "memory": "synchronous_commit = remote_write",

@@ -158,7 +158,7 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
     yield f"```\n{document.next_command}\n```" if document.next_command else ""
     if document.judgements:
         texts = "".join(f"{name}: **{text}**. " for name, text, _ in document.judgements)
-        yield f"{texts}The run `{document.name}`."
+        yield f"{texts}The run `{document.name}`." if "/" in document.name else texts.rstrip()
     yield from (f"**{escaped(line)}**" for line in document.warnings)
     yield escaped(document.missing or "")
     for block in document.blocks:

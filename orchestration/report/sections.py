@@ -243,7 +243,7 @@ def cell_caption(cells: Sequence[Cell], shown: Sequence[Column]) -> str:
     if any(" to " in text for column in shown for text in column.texts if column.is_number):
         parts.append("In brackets: an interval that would reach below 0.")
     if any(column.heading == "theory" for column in shown):
-        parts.append("Theory: the mean that link delays alone would give; residual: mean - theory.")
+        parts.append("Theory: the mean that link delays alone give; residual: what the store adds.")
     if any(column.heading == "p99 uncorrected" for column in shown):
         parts.append("Uncorrected: about what clients that wait for answers would have measured.")
     if all(cell.stamp == "ok" for cell in cells):

@@ -39,12 +39,14 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from orchestration.analysis.stats import Estimate
     from orchestration.experiments.advise.results import Advice, Option
     from orchestration.report.document import Tone
 
 
 # Losses may be up to this share of faults: 0 of 60 (at most 4.9%) is good, 0 of 10 (26%) is not.
 SURE_SHARE = 0.05
+SURE_FAULTS = 60
 TONES: dict[str, Tone] = {MET: "good", MISSED: "bad", UNKNOWN: "doubtful"}
 # Each explains the columns that have its key in their heading.
 CAPTIONS = {
@@ -55,11 +57,12 @@ CAPTIONS = {
     "(95% confidence).",
     "writes/s at": "Writes/s: the highest rate that met the objective, with clients and all nodes "
     f"on one machine. ≥: a lower bound, the store was not the limit. {ABSENT}: not known.",
+    "each time": "Writes lost each time: the median and the most, by kind of fault.",
     "outage": "Outage: median time without an acknowledged write, if another node is promoted at "
-    "once.",
+    "once. If k is all followers, the lost node has to come back, too.",
     "can fail": "Can fail: how many followers can fail before writes stop.",
     "can be lost": "Can be lost: how many nodes besides the leader can be lost before acknowledged "
-    "writes are; in brackets, before a promotion needs --force.",
+    "writes are; in brackets, before no node can be promoted safely.",
 }
 CAN_BE_LOST = "acknowledged writes can be lost, since no other node need have them."
 ASSUMPTIONS = (
@@ -186,7 +189,10 @@ def _added(one: Option, name: str, decimals: int) -> str:
         return "not measured"
     if one.price.cost_ms is None:
         return fixed(one.added_ms, decimals, sign=True)
-    return with_interval(one.price.cost_ms.estimate(name), decimals, sign=True)
+    found = one.price.cost_ms.estimate(name)
+    if name == "p99" and _is_unresolved(found):
+        return "not resolved"
+    return with_interval(found, decimals, sign=True)
 
 
 def _losses_a_year(advice: Advice) -> list[Column]:
@@ -380,10 +386,11 @@ def memo(one: Option, advice: Advice) -> Terms:
     spare = one.followers - max(each.k for each in places)
     goes_on = f"Writes go on with {spare} of {one.followers} down. " * (spare > 0)
     stopped = f" With another node promoted at once, writes stopped for: {_outage(one)} (median)."
+    has_names = one.k and "{names}" in manual.setting
     terms = {
+        **({"Before you paste it": manual.names} if has_names else {}),
         "What it costs": cost,
-        "If the leader is lost": f"Seen in runs with faults: {_survived(one) or 'nothing'}"
-        f"{f'; {AT_K0}' * (not one.k)}.",
+        "If the leader is lost": _without_leader(one),
         "If its zone is lost": _without_zone(places) + _lost_zones(one),
         "If the leader and a follower are lost": f"Follows from k={one.k}: "
         + ("another follower has each acknowledged write." if one.k > 1 else CAN_BE_LOST),
@@ -401,11 +408,25 @@ def memo(one: Option, advice: Advice) -> Terms:
     return Terms(heading=one.engine * advice.has_several_engines, terms=terms, leads=True)
 
 
+def _without_leader(one: Option) -> str:
+    seen = f"Seen in runs with faults: {_survived(one) or 'nothing'}"
+    if not one.k:
+        return f"{seen}; {AT_K0}."
+    is_few = one.goods and not one.goods.losing and one.goods.faults < SURE_FAULTS
+    more = f" More faults lower that bound: `--kills {SURE_FAULTS}`." if is_few else ""
+    return f"{seen}.{more} Follows from k={one.k}: a follower has each acknowledged write."
+
+
+def _is_unresolved(found: Estimate | None) -> bool:
+    """Whether chance explains a cost: waiting for more followers makes no write quicker."""
+    return bool(found and found.interval and found.interval[0] < 0)
+
+
 def _cost(one: Option) -> str:
     cost = one.price.cost_ms if one.price else None
     known = {name: cost.estimate(name) for name in ("p50", "p99")} if cost else {}
     unclear = ""
-    if (p99 := known.get("p99")) and p99.interval and p99.interval[0] < 0:
+    if _is_unresolved(known.get("p99")):
         known["p99"], unclear = None, " At p99 the trials differ too much to tell."
     texts = [
         f"{with_interval(found, decimals_for([found.value]))} ms at {name}"
@@ -423,8 +444,8 @@ def _cost(one: Option) -> str:
 def _without_zone(places: Sequence[Leader]) -> str:
     if not places[0].name:
         return (
-            "The same as for a lost leader, if no follower stands in that zone. If one does, "
-            "measure with zones: in `--delay a=0.3:0.6,b=1:2` the leader stands in a."
+            "With each node in a zone of its own, that is a lost leader. If a follower shares the "
+            "leader's zone, name the zones: in `--delay a=0.3:0.6,b=1:2` the leader stands in a."
         )
     if not all(each.keeps_zone for each in places):
         return f"Follows from k and the zones: {CAN_BE_LOST}"
@@ -449,7 +470,7 @@ def _not_tried(one: Option, advice: Advice, places: Sequence[Leader]) -> list[st
     settings = ["FIRST" for each in places if each.names] or advice.settings.get(one.engine, [])
     return [
         "Power cuts",
-        *([] if _lost_zones(one) else ["the loss of several nodes for one reason, such as a zone"]),
+        *([] if _lost_zones(one) else ["the loss of several nodes for one reason"]),
         *([f"faults at k={format_quorums(ks)}"] if ks else []),
         *([f"faults with {settings[0]}"] if settings else []),
     ]

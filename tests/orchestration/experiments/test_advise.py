@@ -494,6 +494,7 @@ def test_memo_names_the_followers_elsewhere_for_each_node_that_may_lead():
         "synchronous_commit = on",
     ]
     assert "on a follower elsewhere" in terms["If its zone is lost"]
+    assert "`application_name`" in terms["Before you paste it"]
 
 
 def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
@@ -510,7 +511,11 @@ def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
     run = read_run(write_run(tmp_path, trials))
-    cost = memo_of(advise([run], [losses(60)], Conditions(**KNOWN)))[1]["What it costs"]
+    found = advise([run], [losses(10)], Conditions(**KNOWN))
+    (table, *_) = document(found, "").tables
+    assert next(one for one in table.columns if "p99" in one.heading).texts[1] == "not resolved"
+    assert "`--kills 60`" in memo_of(found)[1]["If the leader is lost"]
+    cost = memo_of(found)[1]["What it costs"]
     assert ("ms at p99" in cost, "At p99 the trials differ" in cost) == (False, True)
 
 
@@ -549,7 +554,7 @@ def test_memo_claims_no_more_than_was_seen_or_follows():
     setting, terms = memo_of(advice())
     assert setting == "WRITE_QUORUM=1"
     assert terms["If the leader is lost"].startswith("Seen in runs with faults: none of 60 lost")
-    assert terms["If its zone is lost"].startswith("The same as for a lost leader, if no follower")
+    assert terms["If its zone is lost"].startswith("With each node in a zone of its own")
     assert "can be lost" in terms["If the leader and a follower are lost"]
     assert "your links decide" in memo_of(advice("p50<5ms"))[1]["If the leader is lost"]
     _, terms = memo_of(advice("further_losses>=1"))
