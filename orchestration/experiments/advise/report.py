@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from orchestration.engines.registry import find, settings_of
+from orchestration.engines.registry import OWN_RULE, find, settings_of
 from orchestration.experiments.advise.results import (
     AT_K0,
     LOSS_EVENTS,
@@ -58,8 +58,8 @@ CAPTIONS = {
     "writes/s at": "Writes/s: the highest rate that met the objective, with clients and all nodes "
     f"on one machine. ≥: a lower bound, the store was not the limit. {ABSENT}: not known.",
     "each time": "Writes lost each time: the median and the most, by kind of fault.",
-    "outage": "Outage: median time without an acknowledged write, if another node is promoted at "
-    "once. If k is all followers, the lost node has to come back, too.",
+    "outage": "Outage: median time without an acknowledged write, if another node is elected, or "
+    "promoted at once. If k is all followers, the lost node has to come back, too.",
     "can fail": "Can fail: how many followers can fail before writes stop.",
     "can be lost": "Can be lost: how many nodes besides the leader can be lost before acknowledged "
     "writes are; in brackets, before no node can be promoted safely.",
@@ -371,8 +371,9 @@ def _line(one: Option, advice: Advice, leader: Leader) -> str:
     nodes = [f"follower{number}" for number in range(1, one.followers + 1)]
     # With the leader among them, the line fits each node: no server is its own standby.
     names = leader.names or ", ".join(nodes + ["leader"] * bool(leader.name))
+    w = '"majority"' if one.price and one.price.ack == "majority" else leader.k + 1
     return engine.manual.setting.format(
-        k=leader.k, w=leader.k + 1, members=2 * leader.k + 1, names=names, **values
+        k=leader.k, w=w, members=2 * leader.k + 1, names=names, **values
     )
 
 
@@ -385,7 +386,9 @@ def memo(one: Option, advice: Advice) -> Terms:
     before = Leader("", one.price.cost_ms.against if one.price and one.price.cost_ms else 0)
     spare = one.followers - max(each.k for each in places)
     goes_on = f"Writes go on with {spare} of {one.followers} down. " * (spare > 0)
-    stopped = f" With another node promoted at once, writes stopped for: {_outage(one)} (median)."
+    is_elected = OWN_RULE in find(one.engine).promotes
+    how = "In the runs" if is_elected else "With another node promoted at once"
+    stopped = f" {how}, writes stopped for: {_outage(one)} (median)."
     has_names = one.k and "{names}" in manual.setting
     terms = {
         **({"Before you paste it": manual.names} if has_names else {}),
@@ -467,7 +470,10 @@ def _lost_zones(one: Option) -> str:
 def _not_tried(one: Option, advice: Advice, places: Sequence[Leader]) -> list[str]:
     """Return what no run has tried, as clauses."""
     ks = [each.k for each in advice.options if each.engine == one.engine and not each.goods]
-    settings = ["FIRST" for each in places if each.names] or advice.settings.get(one.engine, [])
+    tried = advice.fault_settings.get(one.engine, ())
+    settings = ["FIRST" for each in places if each.names] or [
+        each for each in advice.settings.get(one.engine, []) if each not in tried
+    ]
     return [
         "Power cuts",
         *([] if _lost_zones(one) else ["the loss of several nodes for one reason"]),

@@ -151,6 +151,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     chosen: dict[str, int]
     zones: dict[str, dict[str, str]] = {}
     settings: dict[str, list[str]] = {}
+    fault_settings: dict[str, tuple[str, ...]] = {}
     commands: list[str] = []
 
     @property
@@ -235,6 +236,7 @@ def advise(
         chosen=chosen,
         zones=zones,
         settings={name_of(run): run.manifest.scenario.get("settings", []) for run in sweeps},
+        fault_settings={one.engine: one.settings for one in losses},
         commands=list(dict.fromkeys(shlex.join(one) for one in commands if one)),
     )
 
@@ -340,6 +342,12 @@ def _warnings(
         "losses may be lower."
         for one in losses
         if (special := special_of(one))
+    ]
+    found += [
+        f"{one.engine}: k={goods.k} lost no acknowledged write, but {goods.why[0]}."
+        for one in losses
+        for goods in one.goods
+        if _has_only_old_reads(goods)
     ]
     for run in timed:
         name, wanted, measured = name_of(run), acks[name_of(run)], acks_of(run)
@@ -472,13 +480,19 @@ def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:
         return MISSED, "lost leaders took acknowledged writes with them"
     if k == 0:
         return UNKNOWN, f"no write was lost here, but {AT_K0}"
-    answer = {"valid": MET, "violated": MISSED}.get(goods.verdict, UNKNOWN)
+    verdict, why = ("valid", []) if _has_only_old_reads(goods) else (goods.verdict, goods.why)
+    answer = {"valid": MET, "violated": MISSED}.get(verdict, UNKNOWN)
     if answer == MET and (missing := _faults_needed(LARGEST_SHARE, 1.0) - goods.faults) > 0:
         return UNKNOWN, (
             f"no write was lost with {goods.faults:,} leaders, which are too few to be sure; "
             f"`quorumeter chaos --resume {one.folder} --kills {missing}` adds enough"
         )
-    return answer, "; ".join(goods.why)
+    return answer, "; ".join(why)
+
+
+def _has_only_old_reads(goods: QuorumOutcome) -> bool:
+    """Whether nothing was wrong but reads, of which the store does not promise the newest value."""
+    return goods.history == "violated" and goods.model != "linearizable" and len(goods.why) == 1
 
 
 def _judge(one: Requirement, option: Option, conditions: Conditions) -> tuple[str, str]:

@@ -235,6 +235,7 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     delay_ms: tuple[float, float]
     seed: int
     most_taken: int = 0
+    settings: tuple[str, ...] = ()
     goods: list[QuorumOutcome]
     command: list[str] = []
 
@@ -273,6 +274,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         delay_ms=plan.delay_ms,
         seed=plan.seed,
         most_taken=plan.most_taken,
+        settings=plan.settings,
         goods=goods,
         command=manifest.command,
     )

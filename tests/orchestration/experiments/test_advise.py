@@ -192,6 +192,16 @@ def test_losses_that_no_fault_explains_are_no_small_risk():
     assert advise([measured()], [summarise(lost)], Conditions(**demand)).chosen == {}
 
 
+@pytest.mark.parametrize(("model", "chosen"), [("session", {"kv": 1}), ("linearizable", {})])
+def test_old_read_is_a_warning_where_the_store_does_not_rule_it_out(model, chosen):
+    """As MongoDB's just after an election: its writes are all there."""
+    part = cluster(model=model, verdict="violated", reason="process 3 read 1 after 2")
+    run = run_of([lost_leader(number) for number in range(60)], part)
+    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert found.chosen == chosen
+    assert any("process 3 read 1" in one for one in found.warnings) == bool(chosen)
+
+
 def test_clusters_of_another_size_are_told_apart():
     """K of three is more than k of five."""
     run = run_of([lost_leader()])
@@ -457,17 +467,17 @@ def test_a_violation_of_k_0_alone_is_no_bad_news():
     assert losses(10).verdict == "violated"
 
 
-def placed(zones, engine="postgres", settings=()):
+def placed(zones, engine="postgres", settings=(), ack="fsync"):
     """Advice on an engine whose followers stand in these zones, the nearest first."""
     links = tuple(
         Link(((0.0, float(at)), (1.0, 2.0 * at)), zone=zone) for at, zone in enumerate(zones, 1)
     )
     run, followers = measured(len(zones)), len(zones)
     manifest = structs.replace(
-        run.manifest, engine=engine, ack="fsync", scenario={"settings": [*settings]}
+        run.manifest, engine=engine, ack=ack, scenario={"settings": [*settings]}
     )
     rows = [structs.replace(row, links=links) for row in run.rows]
-    tried = losses(60, engine=engine, ack="fsync", followers=followers)
+    tried = losses(60, engine=engine, ack=ack, followers=followers)
     tried = structs.replace(tried, command=["quorumeter", "chaos", "--kills", "60"])
     return advise([Run(manifest, rows)], [tried], Conditions(**KNOWN))
 
@@ -505,6 +515,16 @@ def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
     unmeasured = structs.replace(found, options=found.options[:2])
     assert memo_of(unmeasured)[1]["What it costs"] == "Not known."
     assert "at a price that was not measured" in document(unmeasured, "").sentence
+
+
+def test_memo_has_the_write_concern_and_the_settings_that_were_tried():
+    """`w: 2` is the same k as `majority`, but takes twice as long."""
+    found = placed("bcd", "mongodb", ["electionTimeoutMillis=1000"], ack="majority")
+    setting, terms = memo_of(found)
+    assert setting == 'w: "majority"'
+    assert "faults with electionTimeoutMillis" in terms["Not tried"]
+    found.fault_settings["mongodb"] = ("electionTimeoutMillis=1000",)
+    assert "faults with" not in memo_of(found)[1]["Not tried"]
 
 
 def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
