@@ -12,7 +12,6 @@ from rich.measure import Measurement
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from orchestration.report import charts as report_charts
 from orchestration.report.document import Chart, Curves, Table, Terms
 
 if TYPE_CHECKING:
@@ -40,6 +39,9 @@ def pages(document: Document) -> dict[str, bytes]:
 
 def charts(document: Document) -> dict[str, bytes]:
     """Return each chart as PNG and as SVG, by file name."""
+    # Not at the top: the list of runs draws none, and numpy takes a quarter of a second.
+    from orchestration.report import charts as report_charts  # noqa: PLC0415
+
     files = {}
     for chart in document.charts:
         figure = chart.draw()
