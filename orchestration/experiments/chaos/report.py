@@ -55,8 +55,8 @@ TONES: dict[str, Tone] = {"valid": "good", "violated": "bad", "unknown": "doubtf
 CAPTIONS = {
     "lost with the leader": "Lost with the leader: faults after which an acknowledged write was "
     "gone; in brackets, how high their true share could be (95% confidence).",
-    "a zone (forecast)": "A zone: mean of the writes that were lost with one; in brackets, what "
-    "links and rate had let expect.",
+    "a zone (forecast)": "A zone: mean of the writes that were lost with one; in brackets, the "
+    "forecast from links and rate.",
     "outage": "Outage: median time without an acknowledged write.",
     "promoted": "Another node is promoted as soon as what the leader had sent has arrived: add the "
     "time until you notice a failure.",
