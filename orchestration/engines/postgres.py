@@ -332,7 +332,7 @@ class PostgresCluster(PostgresServers, LocalServers):
 def free_shared_memory(servers: LocalServers, program: Path, folder: Path) -> None:
     """Free the shared memory that killed servers of a folder have left; else it stays until a boot.
 
-    The next start on their data frees it. As a standby for a single user, that start ends at once.
+    A new start on their data frees it. A standby in single-user mode exits right after that.
     """
     for pid_file in [*folder.glob("postmaster.pid"), *folder.glob("*/postmaster.pid")]:
         with suppress(ClusterError, OSError):

@@ -491,7 +491,7 @@ def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:
 
 
 def _has_only_old_reads(goods: QuorumOutcome) -> bool:
-    """Whether nothing was wrong but reads, of which the store does not promise the newest value."""
+    """Whether stale reads are the only fault, on a store that promises no linearizable reads."""
     return goods.history == "violated" and goods.model != "linearizable" and len(goods.why) == 1
 
 

@@ -527,6 +527,11 @@ def test_memo_has_the_write_concern_and_the_settings_that_were_tried():
     assert "faults with" not in memo_of(found)[1]["Not tried"]
 
 
+def test_advice_knows_the_settings_of_the_run_with_faults():
+    found = advise([measured()], [losses(60, settings=("a=b",))], Conditions(**KNOWN))
+    assert found.fault_settings == {"kv": ("a=b",)}
+
+
 def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
