@@ -60,10 +60,21 @@ def delays(of: TrialRow | Scenario) -> str:
     return f"link delays {low:g} to {high:g} ms, {kind if of.links else 'uniform'}{model}"
 
 
-def injection(manifest: Manifest) -> str:
-    """Return where the link delays are injected, as a clause."""
-    between = {"local": " between processes of one machine", "compose": " between containers"}
-    return f"Link delays are injected{between.get(manifest.engine, ' by the leader')}"
+def network(run: Run) -> str:
+    """Return the sentences on where the delays between the nodes came from."""
+    manifest = run.manifest
+    has_delays = any(row.delay_ms and max(row.delay_ms) for row in run.rows)
+    if is_attached(manifest):
+        added = ", plus the link delays that the leader injected" if has_delays else ""
+        return f"The results include the cluster's own network as it was during this run{added}."
+    if not has_delays:
+        return "No link delays were injected, so the results do not include a real network."
+    injector = "The leader" if known(manifest.engine) is KV else "A TCP relay"
+    ends = "containers" if manifest.engine == "compose" else "processes on one machine"
+    return (
+        f"{injector} injected the link delays between {ends}. The results show the effect of the "
+        "quorum, not of a real network, where delays are correlated and have long tails."
+    )
 
 
 def is_attached(manifest: Manifest) -> bool:

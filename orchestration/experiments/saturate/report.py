@@ -375,7 +375,7 @@ def limits(run: Run) -> Prose:
         "Compactions, leaks and full disks take longer to show than a trial lasts. If a backlog "
         "grows by a few requests a second, a trial may end before it misses the objective. "
         f"{wording.cores(run.manifest)} So the result depends on the hardware, too. "
-        f"{wording.injection(run.manifest)}: they are not a real network's."
+        f"{wording.network(run)}"
     )
     return Prose(heading="What this does not measure", paragraphs=[text])
 

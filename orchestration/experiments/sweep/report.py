@@ -11,6 +11,7 @@ import numpy as np
 
 from orchestration.analysis.links import leaders_zone, nearest_first
 from orchestration.analysis.wait import standard_errors, tail_of
+from orchestration.engines.registry import KV, known
 from orchestration.errors import UsageError
 from orchestration.experiments.kind import Kind
 from orchestration.experiments.sweep import results
@@ -130,7 +131,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
             "losses of nodes a write survives, and how many followers may be down before writes "
             "stop; this run tested neither.",
         ),
-        method(run),
+        method(run, cells),
         limits(run),
         sections.settings(run),
         sections.every_trial(run),
@@ -141,7 +142,8 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 # How the figures of a sweep were measured, and what they do not show.
 
 
-def method(run: Run) -> Terms:
+def method(run: Run, cells: Sequence[Cell]) -> Terms:
+    has_theory = any(cell.theory_ms for cell in cells)
     terms: dict[str, Words] = {
         "Response time, the headline": (
             "From the moment at which a write was due in the schedule to its answer. So a "
@@ -168,11 +170,26 @@ def method(run: Run) -> Terms:
             "A figure is the mean of its values in all trials. Its 95% interval is over trials, "
             "never over requests, which depend on one another. One trial alone has no interval."
         ),
-        "Theory": _theory(run.rows[0].delay_model if run.rows else ""),
+        **({"Theory": _theory(run.rows[0].delay_model)} if has_theory else {}),
         "Stamps": _stamps(),
-        "Parity": "After each trial all replicas were compared with the leader, key by key.",
+        "Parity": _comparison(run),
     }
     return Terms(heading="How it was measured", terms=terms)
+
+
+def _comparison(run: Run) -> str:
+    """Return how the replicas were compared with the leader."""
+    manifest = run.manifest
+    if run.rows and not any(row.parity.replicas for row in run.rows):
+        return "No replica was compared with the leader."
+    if not wording.is_attached(manifest) or known(manifest.engine) is KV:
+        return "After each trial all replicas were compared with the leader, key by key."
+    if manifest.attach.get("reached_urls"):
+        return "After each trial the named replicas were compared with the leader, key by key."
+    return (
+        "After each trial the replicas were checked to have reached the leader's log position. To "
+        "compare their contents, name them with --follower."
+    )
 
 
 def _closed_loop(rows: Sequence[TrialRow]) -> dict[str, Words]:
@@ -220,9 +237,7 @@ def _stamps() -> Words:
 
 def limits(run: Run) -> Prose:
     text = (
-        f"{wording.injection(run.manifest)}: they show the effect of a quorum, not of a real "
-        "network, where delays are correlated and have long tails. "
-        f"{wording.cores(run.manifest)} No node was stopped during this run."
+        f"{wording.network(run)} {wording.cores(run.manifest)} No node was stopped during this run."
     )
     return Prose(heading="What this does not measure", paragraphs=[text])
 
