@@ -10,6 +10,7 @@ import hashlib
 import os
 import shutil
 import signal
+import subprocess
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -27,7 +28,8 @@ TERMINATE_TIMEOUT_S = 60.0
 
 # Tests of real processes wait and compute in turns, so three at a time keep two cores busy. With
 # more, nodes would wait for a core longer than some tests allow.
-TEST_WORKERS = 3
+IN_PARALLEL = ("--numprocesses=3", "--dist=worksteal")
+NO_TESTS_COLLECTED = 5  # an exit code of pytest
 
 # Modules that decide without I/O: tests have to cover every branch.
 PURE_MODULES = (
@@ -162,13 +164,19 @@ def program(folder: Path, name: str) -> str:
     return shutil.which(name, path=str(programs_of(folder))) or name
 
 
-def run(session: nox.Session, *command: str) -> None:
+def program_of(session: nox.Session, name: str) -> str:
+    """The full path of a program in the session's environment."""
+    return program(Path(session.env["VIRTUAL_ENV"] or ""), name)
+
+
+def run(session: nox.Session, *command: str, success_codes: tuple[int, ...] = (0,)) -> None:
     """Runs a command of the session's environment, with time to clean up after Ctrl-C."""
     name, *arguments = command
     session.run(
-        program(Path(session.env["VIRTUAL_ENV"] or ""), name),
+        program_of(session, name),
         *arguments,
         external=True,
+        success_codes=success_codes,
         interrupt_timeout=INTERRUPT_TIMEOUT_S,
         terminate_timeout=TERMINATE_TIMEOUT_S,
     )
@@ -220,15 +228,46 @@ def web(session: nox.Session) -> None:
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """Run the test suite, or the part that arguments for pytest choose."""
+    """Run the default test suite, which needs only Python; or the tests given as arguments."""
+    install(session, "tests")
+    if not session.posargs:
+        run(session, "pytest", "--suite=default", *IN_PARALLEL)
+        return
+    probe = collect(session, *session.posargs, "--suite=servers")
+    if "ModuleNotFoundError" in probe.stdout:  # such as Playwright, for tests/browser
+        install(session, "dev")
+        probe = collect(session, *session.posargs, "--suite=servers")
+    if probe.returncode == 0 and not {"-h", "--help", "--version"} & set(session.posargs):
+        install(session, "dev")  # it has Patroni
+        install_servers(session)
+    run(session, "pytest", *session.posargs)
+
+
+def collect(session: nox.Session, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Asks pytest which tests its arguments select; the exit code is 0 if there are any."""
+    return subprocess.run(  # noqa: S603 - the session's own pytest
+        [program_of(session, "pytest"), "--collect-only", "--quiet", *arguments],
+        env=os.environ | {name: value or "" for name, value in session.env.items()},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        check=False,
+    )
+
+
+@nox.session
+def tests_full(session: nox.Session) -> None:
+    """Run all tests, including those on database servers; fail if a server is missing."""
     install(session, "dev")
     install_servers(session)
-    if session.posargs:
-        run(session, "pytest", *session.posargs)
-        return
-    workers = (f"--numprocesses={TEST_WORKERS}", "--dist=worksteal")
-    run(session, "pytest", *workers, "-m", "not alone")
-    run(session, "pytest", "-m", "alone")
+    run(session, "python", "-m", "tests.check_servers")
+    # Arguments may select tests of only one of the two groups, but not of neither.
+    if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
+        session.error("The arguments select no test.")
+    codes = (0, NO_TESTS_COLLECTED)
+    run(session, "pytest", *IN_PARALLEL, "-m", "not alone", *session.posargs, success_codes=codes)
+    run(session, "pytest", "-m", "alone", *session.posargs, success_codes=codes)
 
 
 @nox.session
@@ -337,7 +376,8 @@ def coverage(session: nox.Session) -> None:
 def lock(session: nox.Session) -> None:
     """Resolve requirements/*.txt anew from pyproject.toml."""
     session.install("uv")
-    for name, extras in (("node", ()), ("bench", ("bench", "engines")), ("dev", ("dev",))):
+    locks = {"node": (), "bench": ("bench", "engines"), "tests": ("tests",), "dev": ("dev",)}
+    for name, extras in locks.items():
         session.run(
             "uv",
             "pip",

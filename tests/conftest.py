@@ -2,13 +2,22 @@
 
 import os
 import signal
+import sys
 from tempfile import TemporaryDirectory
 
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
-# How long an example takes says more about the machine, and who else uses it, than about the code.
-settings.register_profile("no deadline", deadline=None)
-settings.load_profile("no deadline")
+pytest_plugins = ["tests.suites"]
+
+# Time limits would make the result depend on the load of the machine. Every run tries the same
+# examples, unless --hypothesis-seed chooses others.
+settings.register_profile(
+    "repeatable",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize=not any(word.startswith("--hypothesis-seed") for word in sys.argv),
+)
+settings.load_profile("repeatable")
 
 # No test may end or change the cluster that a user has kept: `quorumeter down` is among the tests.
 _state = TemporaryDirectory(prefix="quorumeter-tests-", ignore_cleanup_errors=True)

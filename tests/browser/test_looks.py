@@ -1,4 +1,4 @@
-"""How a page looks in a browser: what is measured of its layout, where there is a Chromium."""
+"""How a page looks in a browser: what is measured of its layout."""
 
 from __future__ import annotations
 
@@ -30,8 +30,6 @@ MEASURE = """
 </script>
 """
 
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium here")
-
 
 @pytest.fixture(scope="module")
 def page(tmp_path_factory):
@@ -53,7 +51,8 @@ def page(tmp_path_factory):
 
 def measured(page, *options):
     """What a browser with these options finds on the page."""
-    command = [str(CHROMIUM), "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
+    assert CHROMIUM, "These tests need chromium on the PATH."
+    command = [CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     profile = f"--user-data-dir={page.parent / 'profile'}"
     done = subprocess.run(
         [*command, profile, *options, page.as_uri()],

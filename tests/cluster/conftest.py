@@ -5,6 +5,19 @@ import contextlib
 import pytest
 
 from tests.cluster.nodes import build_cluster
+from tests.cluster.tool import Tool
+
+
+@pytest.fixture
+def tool(tmp_path):
+    """The `quorumeter` command with its own state folder. It must leave no process running."""
+    tool = Tool(tmp_path)
+    yield tool
+    try:
+        tool.assert_nothing_left()
+    finally:
+        for process in tool.processes():
+            process.kill()
 
 
 @pytest.fixture

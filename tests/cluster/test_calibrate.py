@@ -6,13 +6,12 @@ import signal
 import pytest
 
 from tests.cluster.nodes import wait_until
-from tests.cluster.tool import Tool
 
 
 @pytest.mark.alone
-def test_stopped_calibration_leaves_the_floor_of_its_runs(tmp_path):
+def test_stopped_calibration_leaves_the_floor_of_its_runs(tool, tmp_path):
     """Ctrl-C in the third run: two make a floor, no process is left, and compare finds it."""
-    tool, out = Tool(tmp_path), tmp_path / "out"
+    out = tmp_path / "out"
     runs = out / "calibration" / "writes"
     short = (
         "--trials",

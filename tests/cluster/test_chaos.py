@@ -15,11 +15,9 @@ import pytest
 
 from orchestration.engines import faults
 from orchestration.engines.cluster import ClusterOrder, make_cluster
-from orchestration.engines.registry import find
-from orchestration.engines.servers.programs import availability
 from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
-from tests.cluster.tool import Tool, run_folder
+from tests.cluster.tool import run_folder
 
 if TYPE_CHECKING:
     import httpx
@@ -39,12 +37,6 @@ class Kept(NamedTuple):
     def isolated(self):
         found = [self.client.get(f"{url}/admin/status").json() for url in self.urls]
         return [one["node_id"] for one in found if one["isolated"]]
-
-
-@pytest.fixture
-def tool(tmp_path):
-    """The command, with a home of its own."""
-    return Tool(tmp_path)
 
 
 def summary_of(out):
@@ -97,22 +89,16 @@ def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
 @pytest.mark.parametrize(
     ("name", "options", "model"),
     [
-        pytest.param(
-            name,
-            options,
-            model,
-            marks=pytest.mark.skipif(bool(why := availability(find(name)).why_not), reason=why),
-            id=name,
-        )
-        for name, options, model in (
-            # The second one to be cut off was promoted: does it wait for a replica, too?
-            ("mariadb", ("--k", "1", "--faults", "isolate"), "session"),
-            ("etcd", ("--faults", "crash,pause"), "linearizable"),
-        )
+        # The second one to be cut off was promoted: does it wait for a replica, too?
+        pytest.param("mariadb", ("--k", "1", "--faults", "isolate"), "session", id="mariadb"),
+        pytest.param("etcd", ("--faults", "crash,pause"), "linearizable", id="etcd"),
     ],
 )
-def test_other_engines_keep_what_a_follower_has_acknowledged(tool, tmp_path, name, options, model):
+def test_other_engines_keep_what_a_follower_has_acknowledged(
+    tool, tmp_path, require_server, name, options, model
+):
     """Whatever happens to their leaders, and whoever says which node leads next."""
+    require_server(name)
     done = tool.run("chaos", "--engine", name, *options, *SHORT, "--out", tmp_path)
     assert done.returncode == 0, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 import subprocess
 import sys
 import threading
@@ -27,7 +26,12 @@ from tests.cluster.tool import ROOT
 
 EXIT_STORAGE = 74
 STOP_LIMIT_S = 2.5
-needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="strace makes disks fail")
+
+
+@pytest.fixture
+def strace(require_program):
+    """Injects the disk errors."""
+    require_program("strace")
 
 
 @pytest.fixture
@@ -158,7 +162,7 @@ def check_holds(cluster, keys, node=None):
 # --- disks that fail --------------------------------------------------------------------------
 
 
-@needs_strace
+@pytest.mark.usefixtures("strace")
 @pytest.mark.parametrize(
     ("call", "error", "part"),
     [
@@ -182,7 +186,7 @@ def test_leader_whose_disk_fails_ends_with_a_sentence_and_comes_back_with_all_it
     assert cluster.put("later", "x").json()["epoch"] == 2
 
 
-@needs_strace
+@pytest.mark.usefixtures("strace")
 def test_follower_whose_disk_fails_ends_and_the_others_go_on_without_it(make_durable):
     """Its acknowledgments were true; when it is back, it holds them, and catches up."""
     cluster = make_durable(2, 1)

@@ -5,16 +5,8 @@ import signal
 from threading import Timer
 
 import httpx
-import pytest
 
 from tests.cluster.nodes import http_client, wait_until
-from tests.cluster.tool import Tool
-
-
-@pytest.fixture
-def tool(tmp_path):
-    """The command, with a home of its own."""
-    return Tool(tmp_path)
 
 
 def status_of(cluster, node):

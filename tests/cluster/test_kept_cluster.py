@@ -1,7 +1,6 @@
 """``up``, ``status``, ``parity`` and ``down``: a cluster that outlives the command."""
 
 import json
-import shutil
 import socket
 
 import httpx
@@ -9,21 +8,16 @@ import pytest
 
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until
-from tests.cluster.tool import Tool
 
 
 @pytest.fixture
-def tool(tmp_path):
-    """The command; a cluster that a test kept is ended."""
-    tool = Tool(tmp_path)
+def tool(tool):
+    """Also stops a background cluster that the test has left running."""
     yield tool
     tool.run("down")
-    left = tool.processes()
-    for process in left:
-        process.kill()
-    assert not left
 
 
+@pytest.mark.smoke
 def test_up_keeps_a_cluster_that_down_ends(tool):
     """up, status, a write, parity, down: each does what it says."""
     up = tool.run("up", "--followers", "2", "--k", "2", "--delay", "0:5", "--json")
@@ -188,9 +182,9 @@ def test_what_a_killed_web_has_left_is_ended_by_down(tool):
     tool.assert_nothing_left()
 
 
-@pytest.mark.skipif(shutil.which("setpriv") is None, reason="needs setpriv, of Linux")
-def test_a_web_that_is_killed_leaves_nothing(tool):
+def test_a_web_that_is_killed_leaves_nothing(tool, require_program):
     """Nodes and Locust end with it, though it could not end them."""
+    require_program("setpriv")
     with tool.started("web", "--followers", "1") as process:
         wait_until(lambda: tool.processes("locust"), "Locust runs", 40)
         process.kill()

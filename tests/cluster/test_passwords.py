@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from pathlib import Path
 
@@ -9,21 +10,15 @@ import pytest
 
 from orchestration.engines.cluster import ClusterOrder, make_cluster
 from orchestration.engines.postgres import PostgresCluster
-from orchestration.engines.registry import POSTGRES
-from orchestration.engines.servers.programs import availability
 from tests.cluster.tool import Tool
 
 SECRET = "hush-4711-hush"
 
-pytestmark = pytest.mark.skipif(
-    bool(why := availability(POSTGRES).why_not) or not Path("/proc/self/cmdline").exists(),
-    reason=why or "command lines of all processes are read from /proc",
-)
-
 
 @pytest.fixture(scope="module")
-def url(tmp_path_factory):
+def url(tmp_path_factory, require_server):
     """A deployment that asks for the password."""
+    require_server("postgres")
     folder = tmp_path_factory.mktemp("theirs")
     order = ClusterOrder(
         place="local",
@@ -74,6 +69,7 @@ COMMANDS = {
 }
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="command lines are read from /proc")
 @pytest.mark.parametrize("arguments", COMMANDS.values(), ids=COMMANDS)
 def test_password_is_nowhere_to_be_read(url, arguments, tmp_path):
     """Neither on any command line of the machine, nor in what is printed or written."""

@@ -2,17 +2,7 @@
 
 import json
 
-import pytest
-
-from tests.cluster.tool import Tool, rows_of, run_folder
-
-
-@pytest.fixture
-def tool(tmp_path):
-    """The command; whatever a test did, none of its processes is left."""
-    tool = Tool(tmp_path)
-    yield tool
-    tool.assert_nothing_left()
+from tests.cluster.tool import rows_of, run_folder
 
 
 def test_search_for_what_no_store_can_do_ends_at_the_lowest_rate(tool, tmp_path):

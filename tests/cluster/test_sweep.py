@@ -20,17 +20,6 @@ PIN = () if sys.platform == "darwin" else ("--pin",)
 SHORT = ("--trials", "1", "--warmup", "100ms", "--duration", "500ms")
 
 
-@pytest.fixture
-def tool(tmp_path):
-    """The command; whatever a test did, none of its processes may be left."""
-    tool = Tool(tmp_path)
-    yield tool
-    left = tool.processes()
-    for process in left:
-        process.kill()
-    assert not left
-
-
 def assert_no_external_reference(page):
     assert not re.search(r"""(?:src|href)\s*=\s*["']?(?:https?:)?//""", page)
 

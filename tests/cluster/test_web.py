@@ -8,8 +8,6 @@ from contextlib import contextmanager
 import httpx
 import pytest
 
-from orchestration.engines.registry import find
-from orchestration.engines.servers.programs import availability
 from tests.cluster.nodes import wait_until
 from tests.cluster.test_kept_cluster import served, tool
 
@@ -156,21 +154,16 @@ def test_cluster_that_forms_anew_has_a_leader_again(tool):
         web.until(lambda state: state["cards"][0]["leads"])
 
 
-def needs(engine):
-    if why_not := availability(find(engine)).why_not:
-        pytest.skip(why_not)
-
-
-def test_page_follows_an_election(tool):
-    needs("etcd")
+def test_page_follows_an_election(tool, require_server):
+    require_server("etcd")
     with playing(tool, "--engine", "etcd", "--size", "3") as web:
         (old,) = (card["name"] for card in web.shown()["cards"] if card["leads"])
         web.click("kill", old)
         web.until(lambda state: {card["name"] for card in state["cards"] if card["leads"]} - {old})
 
 
-def test_restarted_replica_of_mariadb_follows_while_another_is_down(tool):
-    needs("mariadb")
+def test_restarted_replica_of_mariadb_follows_while_another_is_down(tool, require_server):
+    require_server("mariadb")
     with playing(tool, "--engine", "mariadb", "--followers", "2") as web:
         web.click("kill", "follower1")
         web.click("kill", "follower2")
@@ -180,8 +173,8 @@ def test_restarted_replica_of_mariadb_follows_while_another_is_down(tool):
 
 
 @pytest.mark.parametrize("engine", ["postgres", "valkey"])
-def test_other_engine_takes_a_k_and_a_new_leader(tool, engine):
-    needs(engine)
+def test_other_engine_takes_a_k_and_a_new_leader(tool, require_server, engine):
+    require_server(engine)
     with playing(tool, "--engine", engine, "--followers", "2", "--delay", "20") as web:
         web.click("load", "50")
         web.click("k", "1", then="1 of 2")

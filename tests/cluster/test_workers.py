@@ -4,12 +4,11 @@ import json
 import signal
 
 from tests.cluster.nodes import wait_until
-from tests.cluster.tool import Tool
 
 
-def test_a_trial_that_lost_a_worker_names_it_and_ctrl_c_leaves_nothing(tmp_path):
+def test_a_trial_that_lost_a_worker_names_it_and_ctrl_c_leaves_nothing(tool, tmp_path):
     """The reason is in the trial's row; what is left of the workers ends with the sweep."""
-    tool, out = Tool(tmp_path), tmp_path / "out"
+    out = tmp_path / "out"
     arguments = ("--workers", "2", "--k", "0", "--followers", "1", "--delay", "0", "--trials", "1",
                  "--warmup", "0", "--duration", "30s", "--rate", "100", "--out", out)  # fmt: skip
     with tool.started("sweep", *arguments) as sweep:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
+from decimal import Decimal
 
 import pytest
 
@@ -14,6 +15,18 @@ from tests.docs.pages import ROOT, table_after
 PAGE = ROOT / "docs" / "settings.md"
 ROWS = {row[0].strip("`"): row for row in table_after(PAGE, "Variables")}
 FOLLOWERS = "http://127.0.0.1:8001,http://127.0.0.1:8002"
+RANGE = r"[\d,.]+ to [\d,.]+"
+TEXT_VARIABLES = {
+    "ADVERTISE_URL",
+    "ALLOWED_HOSTS",
+    "CLUSTER_TOKEN",
+    "DATA_DIR",
+    "FOLLOWER_URLS",
+    "HOST",
+    "LINK_DELAYS",
+    "NODE_ID",
+    "START_ID",
+}
 
 
 class Recording(dict[str, str]):
@@ -32,11 +45,6 @@ class Recording(dict[str, str]):
 def settings(**variables):
     """What a node reads from these variables alone, without what is random."""
     return dataclasses.replace(Settings.from_environment(variables), start_id="", delay_seed=0)
-
-
-def numbers(text):
-    """The numbers in a text, thousands separated or not."""
-    return [float(found.replace(",", "")) for found in re.findall(r"\d[\d,]*(?:\.\d+)?", text)]
 
 
 def test_every_variable_that_a_node_reads_has_a_row():
@@ -66,18 +74,31 @@ def test_defaults_that_follow_another_setting_do():
     assert settings(MAX_IN_FLIGHT="200000").log_entries == 200_000
 
 
-@pytest.mark.parametrize("name", ROWS)
-def test_bounds_are_those_that_a_refusal_names(name):
-    """A bad value is refused with the very bounds or choices that the row gives."""
-    bounds = ROWS[name][2]
-    try:
+NUMBER_RANGES = {name: row[2] for name, row in ROWS.items() if re.fullmatch(RANGE, row[2])}
+CHOICES = {name: row[2] for name, row in ROWS.items() if re.fullmatch(r"(`\w+`(, |$))+", row[2])}
+
+
+def test_every_variable_has_a_range_or_choices_unless_it_is_text():
+    assert ROWS.keys() - NUMBER_RANGES.keys() - CHOICES.keys() == TEXT_VARIABLES
+
+
+@pytest.mark.parametrize("name", NUMBER_RANGES)
+def test_documented_range_is_the_accepted_range(name):
+    low, high = NUMBER_RANGES[name].replace(",", "").split(" to ")
+    # Each of these settings is also limited by another one.
+    others = {"MAX_DELAY_MS": "3600000"} if name == "MIN_DELAY_MS" else {}
+    for accepted in (low, high):
+        settings(**others, **{name: accepted})
+    step = Decimal("0.0001") if "." in low else 1
+    for refused in (Decimal(low) - step, Decimal(high) + 1):
+        with pytest.raises(SettingsError, match=name):
+            settings(**others, **{name: str(refused)})
+
+
+@pytest.mark.parametrize("name", CHOICES)
+def test_documented_choices_are_those_that_the_error_lists(name):
+    choices = re.findall(r"`(\w+)`", CHOICES[name])
+    for choice in choices:
+        settings(**{name: choice})
+    with pytest.raises(SettingsError, match=f"one of {', '.join(choices)}\\.$"):
         settings(**{name: "no such value"})
-    except SettingsError as refusal:
-        _, limited, allowed = str(refusal).partition("number from ")
-        if limited:
-            assert numbers(bounds) == numbers(allowed.rstrip("."))
-        _, listed, choices = str(refusal).partition(" one of ")
-        if listed:
-            assert set(re.findall(r"\w+", choices)) == set(re.findall(r"`(\w+)`", bounds))
-    else:
-        assert name in {"NODE_ID", "START_ID", "HOST", "CLUSTER_TOKEN", "DATA_DIR"}

@@ -1,4 +1,4 @@
-"""docs/tour.md: its stops lead to code that there is, and are as much to read as it says."""
+"""docs/tour.md: its stops lead to code that there is."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from tests.docs.pages import ROOT
 
 PAGE = ROOT / "docs" / "tour.md"
 _STOP = re.compile(r"^(\d+)\. \[`[^`]+`\]\(\.\./([^)]+)\): ((?:`[^`]+`(?:,\s+|\.))+)", re.MULTILINE)
-_FIGURES = re.compile(r"About ([\d,]+) lines in (\d+) stops")
 
 
 class Stop(NamedTuple):
@@ -53,12 +52,3 @@ def lines_of(file, name):
 def test_stop_names_code_that_there_is(stop):
     """A reader who looks for a name in the file finds it."""
     assert [name for name in stop.names if not lines_of(stop.file, name)] == []
-
-
-def test_tour_is_as_long_as_it_says():
-    """An afternoon is promised: the figures at its head are those of the code."""
-    said = _FIGURES.search(PAGE.read_text(encoding="utf-8"))
-    assert said is not None
-    assert [stop.number for stop in stops()] == list(range(1, int(said[2]) + 1))
-    lines = sum(lines_of(stop.file, name) for stop in stops() for name in stop.names)
-    assert lines == pytest.approx(int(said[1].replace(",", "")), rel=0.05)

@@ -1,7 +1,6 @@
 """What the instrument is tried with: the store that knows the truth, and the judge."""
 
 import json
-import shutil
 import time
 from contextlib import closing
 from dataclasses import replace
@@ -182,9 +181,9 @@ def test_conditions_are_as_various_as_promised():
         assert each.answer_times_ns().mean() == pytest.approx(each.mean_ms * 1e6, rel=0.02)
 
 
-@pytest.mark.skipif(not any(map(shutil.which, COMPILERS)), reason="needs a C compiler")
-def test_store_notes_when_each_write_was_answered(tmp_path):
+def test_store_notes_when_each_write_was_answered(tmp_path, require_program):
     """By the request's own number, on this clock; never early, and not while it stalls."""
+    require_program(*COMPILERS)
     condition = replace(draw(7, 0), answers="uniform", mean_ms=5.0, stall=Stall(100.0, 60.0))
     next_value = value_maker(LoadPlan(value_bytes=(20_000, 20_000)), 17)
     measured_ns = []

@@ -4,17 +4,21 @@ import pytest
 
 from tests.campaigns.power.disk import Cut, Disk
 
-try:
-    from tests.campaigns.power.recorder import Recorder
-except (ImportError, OSError) as error:
-    pytest.skip(f"no FUSE here: {error}", allow_module_level=True)
+
+@pytest.fixture
+def make_recorder():
+    try:
+        from tests.campaigns.power.recorder import Recorder  # noqa: PLC0415 - it loads libfuse
+    except (ImportError, OSError) as error:
+        pytest.skip(f"needs FUSE: {error}")
+    return Recorder
 
 
-def test_recording_made_again_leaves_the_same_folder(tmp_path):
+def test_recording_made_again_leaves_the_same_folder(tmp_path, make_recorder):
     """Also one that began with files, and had some renamed, cut and removed."""
     (tmp_path / "start").mkdir()
     (tmp_path / "start" / "old").write_bytes(b"old")
-    recorder = Recorder(tmp_path / "trace", tmp_path / "start")
+    recorder = make_recorder(tmp_path / "trace", tmp_path / "start")
     recorder.mkdir("/store", 0o700)
     for name in ("a", "b", "c"):
         file = recorder.create(f"/store/{name}", 0o600)

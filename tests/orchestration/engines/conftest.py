@@ -8,6 +8,4 @@ def pytest_collection_modifyitems(items):
 
 def _fits(item):
     mark = item.get_closest_marker("engines")
-    return not mark or any(
-        getattr(one, "name", "") in mark.args for one in item.callspec.params.values()
-    )
+    return not mark or any(value in mark.args for value in item.callspec.params.values())

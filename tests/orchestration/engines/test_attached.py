@@ -26,7 +26,6 @@ from orchestration.engines.mysql import count_of
 from orchestration.engines.postgres import PostgresCluster, quorum_of
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import LocalServers
-from orchestration.engines.servers.programs import availability
 from orchestration.engines.valkey import ask
 from orchestration.errors import ClusterError
 from orchestration.experiments.session import resolve
@@ -68,18 +67,15 @@ def _own_state(tmp_path, monkeypatch):
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param(
-            engine,
-            marks=pytest.mark.skipif(bool(why := availability(engine).why_not), reason=why),
-            id=engine.name,
-        )
-        for engine in registry.ENGINES.values()
+        name
+        for name, engine in registry.ENGINES.items()
         if "attached" in engine.places and not engine.is_own
     ],
 )
-def theirs(request, tmp_path_factory):
+def theirs(request, tmp_path_factory, require_server):
     """A deployment with k = 0 if that can be chosen, of which only URL and password are known."""
-    engine, folder = request.param, tmp_path_factory.mktemp(request.param.name)
+    require_server(request.param)
+    engine, folder = registry.find(request.param), tmp_path_factory.mktemp(request.param)
     order = ClusterOrder(
         place="local",
         followers=FOLLOWERS,
@@ -437,8 +433,7 @@ def test_who_has_no_token_is_told_where_to_get_one(theirs, secret):
         dismiss(theirs, SECRET)
 
 
-@pytest.mark.skipif(bool(why := availability(registry.ETCD).why_not), reason=why)
-def test_etcd_without_its_gateway_is_told_how_to_open_it(tmp_path):
+def test_etcd_without_its_gateway_is_told_how_to_open_it(tmp_path, require_server):
     """As one is that was started from a config file."""
     url, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     config = {
@@ -450,7 +445,7 @@ def test_etcd_without_its_gateway_is_told_how_to_open_it(tmp_path):
         "initial-cluster": f"default={peer}",
     }
     (tmp_path / "etcd.yml").write_text(json.dumps(config))
-    command = [availability(registry.ETCD).program, "--config-file", tmp_path / "etcd.yml"]
+    command = [require_server("etcd"), "--config-file", tmp_path / "etcd.yml"]
     cluster = make_cluster("etcd", ClusterOrder(place="attached", attach_url=url))
 
     def is_told():

@@ -16,7 +16,6 @@ from orchestration.engines.cluster import ClusterOrder, Node, make_cluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.registry import ENGINES, KV, MARIADB, POSTGRES, VALKEY
 from orchestration.engines.servers.local import NOWHERE, wait_until
-from orchestration.engines.servers.programs import availability
 from orchestration.engines.valkey import ValkeyCluster
 from tests.orchestration.engines.test_servers import SECRET, client_of
 
@@ -30,17 +29,7 @@ FEW = {
 }
 
 
-def promoting():
-    """The engines of which another node can lead, as far as they can start here."""
-    return [
-        pytest.param(
-            engine,
-            marks=pytest.mark.skipif(bool(why := availability(engine).why_not), reason=why),
-            id=engine.name,
-        )
-        for engine in ENGINES.values()
-        if engine.promotes and engine is not KV
-    ]
+PROMOTING = [engine for engine in ENGINES.values() if engine.promotes and engine is not KV]
 
 
 def wait_whole(cluster):
@@ -57,9 +46,10 @@ def shared_memory_of(node):
     return [Path(one.path) for one in maps if "shm/PostgreSQL." in one.path]
 
 
-@pytest.mark.parametrize("engine", promoting())
-def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path):
+@pytest.mark.parametrize("engine", PROMOTING, ids=lambda engine: engine.name)
+def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path, require_server):
     """With k=1 and a promotion that asks enough replicas, one fault after the other."""
+    require_server(engine.name)
     order = ClusterOrder(
         place="local",
         followers=2,
@@ -138,22 +128,14 @@ def test_leader_that_changes_by_itself_is_found(tmp_path):
 
 @pytest.mark.parametrize(
     ("engine", "rule"),
-    [
-        pytest.param(
-            engine,
-            rule,
-            marks=pytest.mark.skipif(bool(why := availability(engine).why_not), reason=why),
-            id=f"{engine.name}-{rule}",
-        )
-        for engine, rule in (
-            (POSTGRES, "quorum"),
-            (MARIADB, "quorum"),
-            (MARIADB, "most-applied"),
-        )
-    ],
+    [(POSTGRES, "quorum"), (MARIADB, "quorum"), (MARIADB, "most-applied")],
+    ids=lambda value: getattr(value, "name", value),
 )
-def test_replicas_follow_one_that_was_promoted_while_writes_went_on(engine, rule, tmp_path):
+def test_replicas_follow_one_that_was_promoted_while_writes_went_on(
+    engine, rule, tmp_path, require_server
+):
     """What they received after the furthest was chosen would be too much for its history."""
+    require_server(engine.name)
     order = ClusterOrder(
         place="local",
         followers=3,
@@ -192,10 +174,11 @@ def test_replicas_follow_one_that_was_promoted_while_writes_went_on(engine, rule
         cluster.stop()
 
 
-def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(tmp_path):
+def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(
+    tmp_path, require_server
+):
     """The copy's own log has no transaction up to there, yet has to know that position."""
-    if why := availability(MARIADB).why_not:
-        pytest.skip(why)
+    require_server("mariadb")
     folders = {"log_dir": tmp_path / "nodes", "data_dir": tmp_path / "data"}
     order = ClusterOrder(
         place="local", followers=2, ack="memory", delay_ms=(1, 1), secret=SECRET, **folders

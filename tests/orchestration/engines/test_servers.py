@@ -24,7 +24,6 @@ import pytest
 from orchestration.engines import faults, mongodb
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import ENGINES, KV
-from orchestration.engines.servers.programs import availability
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -38,15 +37,7 @@ PROGRAM = Path(__file__).parents[1] / "load" / "programs" / "asking_program.py"
 WAIT_MS = 700
 ANSWER_TIMEOUT_S = 30.0
 FOLLOWERS = 2
-SERVERS = [
-    pytest.param(
-        engine,
-        marks=pytest.mark.skipif(bool(why := availability(engine).why_not), reason=why),
-        id=engine.name,
-    )
-    for engine in ENGINES.values()
-    if engine is not KV
-]
+SERVERS = [name for name in ENGINES if name != KV.name]
 
 
 class Running(NamedTuple):
@@ -57,9 +48,10 @@ class Running(NamedTuple):
 
 
 @pytest.fixture(scope="module", params=SERVERS)
-def running(request, tmp_path_factory):
+def running(request, tmp_path_factory, require_server):
     """A leader and two followers; they end at last, and leave nothing but their logs."""
-    engine, folder = request.param, tmp_path_factory.mktemp(request.param.name)
+    require_server(request.param)
+    engine, folder = ENGINES[request.param], tmp_path_factory.mktemp(request.param)
     order = ClusterOrder(
         place="local",
         followers=FOLLOWERS,

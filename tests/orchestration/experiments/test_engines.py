@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from importlib.util import find_spec
 from typing import Literal
 
 import pytest
@@ -13,7 +12,6 @@ from orchestration.analysis.links import same_links
 from orchestration.engines import registry, valkey
 from orchestration.engines.cluster import ClusterOrder, make_cluster
 from orchestration.engines.registry import Engine
-from orchestration.engines.servers.programs import availability
 from orchestration.errors import ClusterError, UsageError
 from orchestration.experiments import session
 from orchestration.experiments.session import OutputOptions
@@ -22,16 +20,6 @@ from orchestration.spec.request import SweepRequest
 from orchestration.system import processes
 from tests.orchestration.engines import fake
 from tests.orchestration.experiments.test_sweep import good_result
-
-needs_clients = pytest.mark.skipif(
-    find_spec("orchestration.load.drivers.base") is None,
-    reason="the load generator knows no client but that of kv",
-)
-
-
-needs_valkey = pytest.mark.skipif(
-    bool(availability(registry.VALKEY).why_not), reason="there is no valkey-server here"
-)
 
 
 @pytest.fixture(params=["k", "size"])
@@ -91,7 +79,6 @@ def test_engine_of_hundred_lines_is_swept(tmp_path, axis, monkeypatch):
     assert len(fake.DATA) == 10
 
 
-@needs_clients
 def test_engine_of_hundred_lines_takes_a_real_load(tmp_path, axis):
     """Locust finds the client by the name that the registry has, and writes through it."""
     chosen = {"quorums": "0,1", "followers": 1} if axis == "k" else {"sizes": "1,3"}
@@ -135,13 +122,13 @@ def test_more_members_than_there_can_be_are_refused(tmp_path):
         swept(tmp_path, engine="nats", sizes="3,7")
 
 
-@needs_valkey
-def test_valkey_is_swept(tmp_path, monkeypatch):
+def test_valkey_is_swept(tmp_path, monkeypatch, require_server):
     """A primary and its replicas are started, compared by contents, ended, and leave only logs."""
+    require_server("valkey")
 
     def write(url, k, key, value):
-        valkey.ask(url, "SET", key, value)
-        assert valkey.ask(url, "WAIT", str(k), "1000") >= k
+        _, replicas = valkey.ask_all(url, [("SET", key, value), ("WAIT", str(k), "4000")])
+        assert replicas >= k
 
     monkeypatch.setattr(session, "make_runner", write_by(write))
     code, manifest, rows = swept(tmp_path, engine="valkey", quorums="0-2", followers=2)
@@ -154,11 +141,9 @@ def test_valkey_is_swept(tmp_path, monkeypatch):
         valkey.ask(manifest["leader_url"], "PING")
 
 
-@pytest.mark.skipif(
-    bool(availability(registry.POSTGRES).why_not), reason="there is no PostgreSQL here"
-)
-def test_run_on_servers_with_a_password_is_resumed(tmp_path):
+def test_run_on_servers_with_a_password_is_resumed(tmp_path, require_server):
     """They get a new one each time, and so does the load generator."""
+    require_server("postgres")
     _, _, rows = swept(tmp_path, engine="postgres", quorums="0,1", followers=1)
     (folder,) = (tmp_path / "writes").iterdir()
     first, _ = (folder / "trials.jsonl").read_text().splitlines()
@@ -169,15 +154,16 @@ def test_run_on_servers_with_a_password_is_resumed(tmp_path):
     assert all(row["samples"] and not row["errors"] for row in again)
 
 
-@needs_valkey
-def test_valkey_promotes_who_holds_most(tmp_path):
+def test_valkey_promotes_who_holds_most(tmp_path, require_server):
     """The others follow it from then on; the old primary is missing."""
+    require_server("valkey")
     order = ClusterOrder(place="local", followers=2, log_dir=tmp_path)
     cluster = make_cluster("valkey", order)
     cluster.start()
     try:
-        assert valkey.ask(cluster.leader_url, "SET", "key", "value") == b"OK"
-        assert valkey.ask(cluster.leader_url, "WAIT", "2", "1000") >= 0
+        # WAIT covers only the writes of its own connection.
+        commands = [("SET", "key", "value"), ("WAIT", "2", "4000")]
+        assert valkey.ask_all(cluster.leader_url, commands) == [b"OK", 2]
         old = cluster.nodes[0]
         assert old.process is not None
         processes.stop([old.process])

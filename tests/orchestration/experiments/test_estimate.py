@@ -17,7 +17,6 @@ from orchestration.cli.main import run
 from orchestration.engines import faults
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import POSTGRES
-from orchestration.engines.servers.programs import availability
 from orchestration.experiments.estimate import results
 from orchestration.experiments.estimate.command import WatchedPostgres, document
 from orchestration.experiments.estimate.results import Waits, prices, waits
@@ -171,10 +170,9 @@ FOLLOWERS = 3
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
+def cluster(tmp_path_factory, require_server):
     """A primary with three standbys and k=0, which logs every statement."""
-    if why := availability(POSTGRES).why_not:
-        pytest.skip(why)
+    require_server("postgres")
     folder = tmp_path_factory.mktemp("estimate")
     order = ClusterOrder(
         place="local",

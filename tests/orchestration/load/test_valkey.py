@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import socket
 import subprocess
 import sys
@@ -27,7 +26,6 @@ from orchestration.load.drivers.base import (
 from orchestration.load.drivers.valkey import Command, ValkeyProtocol
 
 PROGRAM = Path(__file__).parent / "programs" / "valkey_program.py"
-SERVER = shutil.which("valkey-server") or shutil.which("redis-server")
 URL = "valkey://127.0.0.1:7000"
 # What ROLE answered on a primary with two replicas, and on one of these.
 PRIMARY = (
@@ -203,11 +201,11 @@ def test_no_read_passes_for_linearizable():
 
 
 @contextmanager
-def server(folder, *options):
+def server(program, folder, *options):
     """A server on a free port, for as long as the block lasts."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = str(probe.getsockname()[1])
-    command = [str(SERVER), "--port", port, "--bind", "127.0.0.1", "--save", "", *options]
+    command = [program, "--port", port, "--bind", "127.0.0.1", "--save", "", *options]
     with (folder / f"{port}.log").open("wb") as log:
         process = subprocess.Popen(command, cwd=folder, stdout=log)
     try:
@@ -225,12 +223,14 @@ def server(folder, *options):
         process.wait()
 
 
-@pytest.mark.skipif(SERVER is None, reason="needs valkey-server or redis-server")
-def test_real_servers_take_it_as_meant(tmp_path):
+def test_real_servers_take_it_as_meant(tmp_path, require_server):
     """Writes with one replica, reads from it, and a write once it is gone."""
+    program = require_server("valkey")
     with ExitStack() as stack:
-        port, _ = stack.enter_context(server(tmp_path, "--repl-diskless-sync-delay", "0"))
-        _, replica = stack.enter_context(server(tmp_path, "--replicaof", "127.0.0.1", port))
+        port, _ = stack.enter_context(server(program, tmp_path, "--repl-diskless-sync-delay", "0"))
+        _, replica = stack.enter_context(
+            server(program, tmp_path, "--replicaof", "127.0.0.1", port)
+        )
         done = subprocess.run(
             [sys.executable, str(PROGRAM), port, str(replica.pid)],
             capture_output=True,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import html
 import json
 import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -25,7 +24,6 @@ LIMIT_S = 60.0
 FORM = {"user_count": "1", "spawn_rate": "1", "rate": "20", "warmup": "0", "duration": "1"}
 WITH_LOGIN = Path(__file__).parent / "programs" / "with_login.py"
 MEASURED = f"{locustfile_path('writes')},{WITH_LOGIN.with_name('measured_form.py')}"
-CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 
 
 class Store(ThreadingHTTPServer):
@@ -225,10 +223,12 @@ def test_form_begins_with_what_decides(untouched):
     assert not store.heard
 
 
-@pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium here")
-def test_k_and_rate_stand_above_all_other_fields_and_none_is_folded(tmp_path, store):
+def test_k_and_rate_stand_above_all_other_fields_and_none_is_folded(
+    tmp_path, store, require_program
+):
     """In a browser: the page's looks rest on names that are Locust's own."""
-    command = [str(CHROMIUM), "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
+    chromium = require_program("chromium", "chromium-browser")
+    command = [chromium, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     command += [f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=20000"]
     with web_ui(tmp_path, store, locustfile=MEASURED) as url:
         page = subprocess.run(

@@ -94,10 +94,10 @@ def test_a_process_that_may_not_be_ended_is_told_of(tmp_path, monkeypatch):
     child.wait()
 
 
-@pytest.mark.skipif(not processes._ending_with_parent(), reason="setpriv is not here")
 @pytest.mark.parametrize("outlives", [False, True])
-def test_a_process_ends_with_a_parent_that_is_killed(tmp_path, *, outlives):
+def test_a_process_ends_with_a_parent_that_is_killed(tmp_path, require_program, *, outlives):
     """No clean-up runs in a killed tool; only what `up` keeps is to go on."""
+    require_program("setpriv")
     program = (
         "import os, sys, time; from pathlib import Path\n"
         "from orchestration.system import processes\n"

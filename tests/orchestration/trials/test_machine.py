@@ -188,9 +188,12 @@ def test_system_tells_of_a_process_what_it_knows_itself():
     before_ns = time.process_time_ns()
     ran_ns = machine._ran_ns(os.getpid())
     assert before_ns <= ran_ns <= time.process_time_ns()
-    waited_ns, turns = machine._turns(Path("/proc/self/schedstat"))
-    assert waited_ns >= 0
-    assert turns > 0
+    schedstat = Path("/proc/self/schedstat")
+    _, *before = map(int, schedstat.read_text().split())
+    waited_ns, turns = machine._turns(schedstat)
+    _, *after = map(int, schedstat.read_text().split())
+    assert before[0] <= waited_ns <= after[0]
+    assert 0 < before[1] <= turns <= after[1]
     in_use, _, every = machine._core_times()
     assert 0 < in_use <= every
 

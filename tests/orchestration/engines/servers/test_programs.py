@@ -15,9 +15,7 @@ from orchestration.engines.servers import programs
 from orchestration.engines.servers.programs import NOBODY, Account
 from orchestration.errors import ClusterError
 
-as_root = pytest.mark.skipif(
-    not hasattr(os, "geteuid") or os.geteuid() != 0, reason="only root can give files away"
-)
+as_root = pytest.mark.usefixtures("require_root")
 
 
 def make_program(path, version="1.2.3"):

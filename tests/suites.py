@@ -1,0 +1,100 @@
+"""A pytest plugin that divides the tests into the default suite and the extended suite.
+
+`nox -s tests` runs the default suite, which needs only Python. `nox -s tests_full` runs both. The
+fixtures that a test uses decide where it belongs; docs/testing.md has the rules.
+"""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parent
+# These folders test the campaigns and benchmarks, not the product.
+TOOLING = ("bench", "campaigns", "truth")
+MARKER_OF_FIXTURE = {
+    "require_server": "servers",
+    "require_program": "extended",
+    "require_root": "extended",
+    "tool": "extended",
+}
+
+
+def is_extended(item):
+    if item.get_closest_marker("servers") or item.get_closest_marker("alone"):
+        return True
+    return bool(item.get_closest_marker("extended")) and not item.get_closest_marker("smoke")
+
+
+SUITES = {
+    "default": lambda item: not is_extended(item),
+    "extended": is_extended,
+    "servers": lambda item: bool(item.get_closest_marker("servers")),
+}
+
+
+def pytest_addoption(parser):
+    parser.addoption(
+        "--suite",
+        action="append",
+        default=[],
+        choices=list(SUITES),
+        help="run only the tests of this suite; 'servers' are those that start database servers",
+    )
+    parser.addoption("--fail-on-skip", action="store_true", help="fail if any test is skipped")
+
+
+@pytest.hookimpl(tryfirst=True)  # before pytest evaluates -m
+def pytest_collection_modifyitems(config, items):
+    for item in items:
+        for fixture in MARKER_OF_FIXTURE.keys() & set(item.fixturenames):
+            item.add_marker(MARKER_OF_FIXTURE[fixture])
+        if any(item.path.is_relative_to(TESTS / folder) for folder in TOOLING):
+            item.add_marker("extended")
+    filters = [SUITES[name] for name in config.getoption("suite")]
+    selected, deselected = [], []
+    for item in items:
+        (selected if all(includes(item) for includes in filters) else deselected).append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = selected
+
+
+def pytest_sessionfinish(session):
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if session.config.getoption("fail_on_skip") and reporter and reporter.stats.get("skipped"):
+        session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
+
+
+@pytest.fixture(scope="session")
+def require_server():
+    """Returns the path of an engine's server, or skips the test if the engine is not installed."""
+    from orchestration.engines.registry import find  # noqa: PLC0415 - most runs start no server
+    from orchestration.engines.servers.programs import availability  # noqa: PLC0415 - as above
+
+    def require(engine_name):
+        server = availability(find(engine_name))
+        if server.why_not:
+            pytest.skip(server.why_not)
+        return server.program
+
+    return require
+
+
+@pytest.fixture(scope="session")
+def require_program():
+    """Returns the path of the first of these programs that is installed, or skips the test."""
+
+    def require(*names):
+        path = next(filter(None, map(shutil.which, names)), None)
+        if path is None:
+            pytest.skip(f"needs {' or '.join(names)}")
+        return path
+
+    return require
+
+
+@pytest.fixture
+def require_root():
+    if not hasattr(os, "geteuid") or os.geteuid() != 0:
+        pytest.skip("needs root")
