@@ -120,6 +120,7 @@ def install(session: nox.Session, extra: str) -> None:
         session.run(uv, "venv", "--clear", f"--python={sys.executable}", str(folder), external=True)
         # Explicit, since uv's variables may name another interpreter.
         pip = [uv, "pip", "install", f"--python={program(folder, 'python')}"]
+        pip.append("--compile-bytecode")  # as pip does; otherwise parallel processes all compile
     else:
         session.run(sys.executable, "-m", "venv", "--clear", str(folder), external=True)
         pip = [program(folder, "python"), "-m", "pip", "install", "--disable-pip-version-check"]
@@ -265,9 +266,9 @@ def tests_full(session: nox.Session) -> None:
     # Arguments may select tests of only one of the two groups, but not of neither.
     if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
         session.error("The arguments select no test.")
-    codes = (0, NO_TESTS_COLLECTED)
-    run(session, "pytest", *IN_PARALLEL, "-m", "not alone", *session.posargs, success_codes=codes)
-    run(session, "pytest", "-m", "alone", *session.posargs, success_codes=codes)
+    for group in ((*IN_PARALLEL, "-m", "not alone"), ("-m", "alone")):
+        arguments = ("--hypothesis-profile=thorough", *group, *session.posargs)
+        run(session, "pytest", *arguments, success_codes=(0, NO_TESTS_COLLECTED))
 
 
 @nox.session
@@ -366,7 +367,8 @@ def coverage(session: nox.Session) -> None:
     """Measure the branch coverage of code that runs in the tests' own process."""
     install(session, "dev")
     unit = ("tests/kv_app", "tests/orchestration")
-    run(session, "coverage", "run", "-m", "pytest", *(session.posargs or unit))
+    pytest = ("pytest", "--hypothesis-profile=thorough")
+    run(session, "coverage", "run", "-m", *pytest, *(session.posargs or unit))
     run(session, "coverage", "report")
     pure = ",".join(PURE_MODULES)
     run(session, "coverage", "report", f"--include={pure}", "--fail-under=100")

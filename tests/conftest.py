@@ -1,23 +1,28 @@
 """What holds for every test."""
 
+import gc
 import os
 import signal
 import sys
+from functools import cache
 from tempfile import TemporaryDirectory
 
+import pytest
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.suites"]
 
 # Time limits would make the result depend on the load of the machine. Every run tries the same
-# examples, unless --hypothesis-seed chooses others.
+# examples, unless --hypothesis-seed chooses others. tests_full and CI use the profile "thorough".
 settings.register_profile(
-    "repeatable",
+    "thorough",
+    max_examples=100,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
     derandomize=not any(word.startswith("--hypothesis-seed") for word in sys.argv),
 )
-settings.load_profile("repeatable")
+settings.register_profile("quick", settings.get_profile("thorough"), max_examples=25)
+settings.load_profile("quick")
 
 # No test may end or change the cluster that a user has kept: `quorumeter down` is among the tests.
 _state = TemporaryDirectory(prefix="quorumeter-tests-", ignore_cleanup_errors=True)
@@ -30,3 +35,38 @@ for name in ("SIGINT", "SIGHUP"):
     if signum is not None and signal.getsignal(signum) == signal.SIG_IGN:
         is_ctrl_c = signum == signal.SIGINT
         signal.signal(signum, signal.default_int_handler if is_ctrl_c else signal.SIG_DFL)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Keeps the garbage collector from walking through all modules and thousands of tests."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@cache
+def _blank_chart():
+    from matplotlib.figure import Figure  # noqa: PLC0415 - most tests need no matplotlib
+
+    from orchestration.report.charts import to_png, to_svg  # noqa: PLC0415 - as above
+
+    figure = Figure(figsize=(0.1, 0.1))
+    return {"png": to_png(figure), "svg": to_svg(figure)}
+
+
+@pytest.fixture
+def no_charts(monkeypatch):
+    """Reports get blank charts. Drawing takes most of a report's time, and has its own tests."""
+
+    def blank_charts(document):
+        return {
+            f"{chart.name}.{suffix}": content
+            for chart in document.charts
+            for suffix, content in _blank_chart().items()
+        }
+
+    monkeypatch.setattr("orchestration.report.media.charts", blank_charts)

@@ -11,13 +11,15 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).parent
-# These folders test the campaigns and benchmarks, not the product.
-TOOLING = ("bench", "campaigns", "truth")
+# The tests of whole processes, and those of the benchmarks and campaigns themselves.
+EXTENDED_FOLDERS = ("cluster", "bench", "campaigns", "truth")
 MARKER_OF_FIXTURE = {
     "require_server": "servers",
     "require_program": "extended",
     "require_root": "extended",
-    "tool": "extended",
+    # These start nodes of the built-in store, and most of their tests start Locust as well.
+    "xprocess": "extended",
+    "leader_url": "extended",
 }
 
 
@@ -50,7 +52,7 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         for fixture in MARKER_OF_FIXTURE.keys() & set(item.fixturenames):
             item.add_marker(MARKER_OF_FIXTURE[fixture])
-        if any(item.path.is_relative_to(TESTS / folder) for folder in TOOLING):
+        if any(item.path.is_relative_to(TESTS / folder) for folder in EXTENDED_FOLDERS):
             item.add_marker("extended")
     filters = [SUITES[name] for name in config.getoption("suite")]
     selected, deselected = [], []

@@ -83,6 +83,7 @@ def run_tests(
     """Runs tests of a copy until the first fails; None if they did not end in time."""
     cache = f"cache_dir={tree / '.cache'}"
     command = ["-m", "pytest", "-x", "-q", "-o", cache, f"--hypothesis-seed={seed}"]
+    command.append("--hypothesis-profile=thorough")
     try:
         return run_python(tree, [*command, *tests], timeout_s)
     except subprocess.TimeoutExpired:

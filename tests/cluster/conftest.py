@@ -34,11 +34,9 @@ def make_cluster(xprocess):
 
 
 @pytest.fixture(scope="session")
-def shared_cluster(request):
+def shared_cluster(xprocess):
     """Five followers, k=3, for all tests that leave it as they found it."""
-    cluster = build_cluster(
-        request.getfixturevalue("xprocess"), 5, 3, DELAY_SEED="7", REQUEST_TIMEOUT="3"
-    )
+    cluster = build_cluster(xprocess, 5, 3, DELAY_SEED="7", REQUEST_TIMEOUT="3")
     try:
         cluster.wait_connected()
         yield cluster

@@ -1,8 +1,11 @@
 """What six real processes add to the API; `tests/kv_app/api` tests each call by itself."""
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kv_app.replica.state import bucket_of
+
+pytestmark = pytest.mark.smoke
 
 
 def test_committed_write_tells_its_position_and_its_followers(cluster):

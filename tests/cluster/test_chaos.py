@@ -44,6 +44,17 @@ def summary_of(out):
     return dict(json.loads((run_folder(out) / "summary.json").read_text()))
 
 
+@pytest.mark.smoke
+def test_short_run_fails_over_without_data_loss(tool, tmp_path):
+    """On a busy machine the crash may meet no write in flight; then the verdict is unknown."""
+    options = ("--k", "1", "--followers", "2", "--kills", "1", "--faults", "crash", "--rate", "100")
+    done = tool.run("chaos", *options, "--json", "--out", tmp_path)
+    assert done.returncode in {0, 2}, done.stderr
+    (outcome,) = json.loads(done.stdout)["goods"]
+    assert (outcome["faults"] + outcome["idle"], outcome["lost"]) == (1, 0)
+    assert (outcome["acknowledged"] > 0, outcome["history"]) == (True, "valid")
+
+
 def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_path):
     """At k=1; the history says so too, and can be judged again by itself."""
     done = tool.run("chaos", "--k", "1", *SHORT, "--label", "my note", "--out", tmp_path)

@@ -4,6 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import psutil
+import pytest
 
 from tests.cluster.nodes import http_client, wait_until
 
@@ -49,6 +50,7 @@ def put_on_disks(cluster, folder):
     cluster.start(*cluster.nodes)
 
 
+@pytest.mark.smoke
 def test_cluster_goes_on_under_another_leader_and_the_old_one_follows(make_cluster, tmp_path):
     """Promote, write, start the old one again: it follows by itself, and all are equal."""
     cluster = make_cluster(3, 2)

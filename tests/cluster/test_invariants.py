@@ -18,6 +18,7 @@ SEED = 7  # shared_cluster's DELAY_SEED
 
 
 @pytest.mark.parametrize("k", [1, 2, 3, 4, 5])
+@pytest.mark.smoke
 def test_write_with_delays_waits_for_its_kth_smallest_draw(cluster, k):
     """I2: no write is answered earlier than the k-th smallest delay that was drawn for it."""
     cluster.admin("quorum", write_quorum=k)
@@ -205,6 +206,7 @@ def test_replicas_never_go_back_and_agree_on_every_position(cluster):
             newest[key] = (epoch, seq)
 
 
+@pytest.mark.smoke
 def test_all_replicas_are_equal_once_writes_stop(cluster):
     """I7: with all connected and no writes, live keys, versions and deletions are the same."""
     cluster.admin("quorum", write_quorum=1)

@@ -24,6 +24,19 @@ def assert_no_external_reference(page):
     assert not re.search(r"""(?:src|href)\s*=\s*["']?(?:https?:)?//""", page)
 
 
+@pytest.mark.smoke
+def test_short_sweep_measures_each_k_and_compares_the_replicas(tool, tmp_path):
+    """A busy machine may invalidate its latencies, so only their lower bound is checked."""
+    done = tool.run("sweep", "--k", "0,2", "--followers", "2", "--delay", "100", "--rate", "20",
+                    *SHORT, "--no-locust-html", "--out", tmp_path)  # fmt: skip
+    assert_told(done.returncode, tmp_path)
+    rows = {row["k"]: row for row in rows_of(tmp_path)}
+    assert {k: row["parity"]["status"] for k, row in rows.items()} == {0: "match", 2: "match"}
+    assert rows[2]["response_ms"]["p50"] >= 99
+    assert (tmp_path / "latest" / "quorum_vs_latency.png").read_bytes()[:4] == b"\x89PNG"
+    assert (tmp_path / "latest" / "report.html").stat().st_size
+
+
 def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
     """A write waits as long as its links delay it, at each k; the load was sent once."""
     done = tool.run("sweep", "--quick", "--delay", "a=20:60,b=20:60,c=20:60", "--rate", "200",

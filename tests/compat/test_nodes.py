@@ -1,4 +1,4 @@
-"""Commits b25db94 and 7f12491 are released: their data opens, and the second's nodes go on.
+"""The data of every released version opens, and nodes since 7f12491 replicate to this one.
 
 ``FOLDER/kv_app.zip`` is a version's code (``git archive --format=zip -9 COMMIT kv_app``), and
 ``data.zip`` what its nodes left on their disks (``write_data.py``).
@@ -27,7 +27,6 @@ from orchestration.system.network import free_ports
 from tests.cluster.nodes import POLL_S, ROOT, http_client, plan_cluster, wait_until
 
 HERE = Path(__file__).parent
-CODE = HERE / "7f12491" / "kv_app.zip"
 WRITERS = 2
 THINK_S = 0.01  # between two writes of one client: nodes that start need the processor, too
 LOG_ENTRIES = 20
@@ -71,7 +70,8 @@ def fixed_ports():
 
 
 @pytest.mark.usefixtures("fixed_ports")
-@pytest.mark.parametrize("commit", ["b25db94", "7f12491"])
+@pytest.mark.parametrize("commit", ["b25db94", "7f12491", "af77791e"])
+@pytest.mark.smoke
 def test_data_folders_of_a_whole_cluster_open(commit, xprocess, tmp_path):
     """With the settings of then: keys, versions, deletions, retries, k, and who can lead."""
     with ZipFile(HERE / commit / "data.zip") as archive:
@@ -178,13 +178,14 @@ def change_quorum(cluster):
         assert (answer.status_code, answer.json()["write_quorum"]) == (200, k)
 
 
-def test_nodes_are_upgraded_one_at_a_time_under_load(xprocess, tmp_path):
+@pytest.mark.parametrize("commit", ["7f12491", "af77791e"])
+def test_nodes_are_upgraded_one_at_a_time_under_load(commit, xprocess, tmp_path):
     """The leader comes last, after a promotion, and nothing else interrupts the writes.
 
     ``pytest -rP`` shows for how long that did.
     """
     log = {"LOG_ENTRIES": str(LOG_ENTRIES), "MAX_IN_FLIGHT": str(LOG_ENTRIES)}
-    cluster = plan_cluster(xprocess, free_ports(3), 1, CODE, **log)
+    cluster = plan_cluster(xprocess, free_ports(3), 1, HERE / commit / "kv_app.zip", **log)
     old, new, other = cluster.nodes.values()
     for node in cluster.nodes.values():
         node.environment["DATA_DIR"] = str(tmp_path / node.name)

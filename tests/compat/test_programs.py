@@ -6,7 +6,6 @@ import os
 import runpy
 import subprocess
 import sys
-from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,7 +18,6 @@ from orchestration.engines.registry import Engine
 from orchestration.experiments import session
 from orchestration.load.contract import renamed
 from orchestration.load.contract.results import read_trial
-from orchestration.report import media
 from tests.compat import fake_pymongo
 from tests.orchestration.experiments.test_engines import swept, write_by
 from tests.orchestration.load import conftest
@@ -28,6 +26,7 @@ HERE = Path(__file__).parent
 SESSIONS = """
     sweep saturate engines gallery chaos web tests bench truth browser compose lint types coverage
     lock simulate kills failovers catchup soak fuzz verdicts mutants random_mutants comparisons
+    example wine power forecasts
 """
 leader_url = conftest.leader_url
 pymongo = fake_pymongo.pymongo
@@ -117,7 +116,7 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
         assert plan["scenario"]["acks"] == ["fsync"]
 
 
-@pytest.mark.parametrize("version", ["b25db94", "7f12491"])
+@pytest.mark.parametrize("version", ["b25db94", "7f12491", "af77791e"])
 def test_every_option_is_there_with_its_values(version):
     """By what `--help` of each command said."""
     for line in (HERE / version / "options.txt").read_text().splitlines():
@@ -141,18 +140,12 @@ def test_a_history_of_the_page_on_histories_is_judged():
     assert runpy.run_path(str(HERE / "7f12491" / "history.py"))["found"].verdict == "valid"
 
 
-@pytest.fixture
-def no_charts(monkeypatch):
-    """They take most of a short sweep's time, and are the same for every engine."""
-    drawn = defaultdict(lambda: b"<svg/>")
-    monkeypatch.setattr(media, "charts", lambda _: drawn)
-
-
 def module(name):
     return f"tests.compat.7f12491.engines.{name}"
 
 
 @pytest.mark.usefixtures("no_charts")
+@pytest.mark.extended  # it starts Locust
 def test_an_engine_of_users_is_swept(tmp_path, monkeypatch):
     engine = Engine(
         name="fake",

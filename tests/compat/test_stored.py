@@ -3,7 +3,8 @@
 ``COMMIT`` has what that version's own commands wrote, without pages and charts: ``finished`` and
 ``stopped`` sweeps, a ``saturate`` run, a calibration with its runs (``calibrated``), what changed
 between two of these (``compared``), and the note of a kept cluster. In that one the machine's name
-was replaced, and process ids are filled in here.
+was replaced, and process ids are filled in here. Since af77791e there are also runs on
+PostgreSQL, and ``write_runs.py`` records everything.
 """
 
 from __future__ import annotations
@@ -29,8 +30,10 @@ from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, wait_until
 from tests.orchestration.experiments.test_before import measure_nothing
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 HERE = Path(__file__).parent
-VERSIONS = ("b25db94", "7f12491")
+VERSIONS = ("b25db94", "7f12491", "af77791e")
 PORTS = ("28000", "28001", "28002")
 
 
@@ -121,6 +124,7 @@ def kept(stored, tmp_path, monkeypatch):
             child.wait()
 
 
+@pytest.mark.extended  # it starts nodes of that version
 def test_a_kept_cluster_goes_on(kept, capsys):
     """It is found, compared, led by another node after a loss, and ended."""
     found = printed(capsys, "status")
@@ -159,8 +163,9 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     """Each figure of the main k, and the result of its threshold."""
     folder = run_in(stored / "finished")
     before = json.loads((folder / "summary.json").read_text())
-    found = printed(capsys, "report", folder)
-    assert [result["status"] for result in found["thresholds"]] == ["passed"]
+    (status,) = (threshold["status"] for threshold in before["thresholds"])
+    found = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
+    assert [threshold["status"] for threshold in found["thresholds"]] == [status]
     old, new = before["cells"][-1], found["cells"][-1]
     for name, value in old["response_ms"].items():
         assert name == "ci95" or new["response_ms"][name] == pytest.approx(value)
@@ -179,6 +184,21 @@ def test_a_report_keeps_what_a_search_has_found(stored, capsys):
     for old, new in zip(before["results"], found["results"], strict=True):
         for name in ("found", "rate", "confirmed", "next_rate", "trials"):
             assert new[name] == old[name], name
+
+
+@pytest.mark.parametrize("name", ["postgres", "attached", "chaos"])
+def test_a_report_keeps_what_was_measured_on_postgres(name, tmp_path, capsys):
+    folder = Path(shutil.copytree(run_in(HERE / "af77791e" / name), tmp_path / name))
+    before = json.loads((folder / "summary.json").read_text())
+    run(["report", str(folder), "--json"])
+    after = json.loads(capsys.readouterr().out)
+    assert before.keys() <= after.keys()
+    rows, measured = "cells", ("k", "samples", "response_ms", "cost_ms", "parity")
+    if name == "chaos":
+        rows, measured = "goods", ("k", "faults", "losing", "acknowledged", "lost", "history")
+    for old, new in zip(before[rows], after[rows], strict=True):
+        assert old.keys() <= new.keys()
+        assert [new[field] for field in measured] == [old[field] for field in measured]
 
 
 def here_and_now(folder):
@@ -200,7 +220,8 @@ def test_a_stopped_sweep_is_finished_or_says_why_not(stored, monkeypatch, capsys
         assert "begin a new sweep" in capsys.readouterr().err
         return
     measured = measure_nothing(monkeypatch)
-    found = printed(capsys, "sweep", "--resume", folder, code=2)  # one trial met a busy machine
+    has_busy_trial = stored.name == "7f12491"
+    found = printed(capsys, "sweep", "--resume", folder, code=2 if has_busy_trial else 0)
     assert measured == [(2, 1)]
     assert (found["status"], found["trials_done"]) == ("complete", 3)
 

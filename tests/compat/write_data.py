@@ -26,6 +26,7 @@ FOLDER = Path("/srv/example-nodes")
 URLS = {
     "7f12491": ["http://127.0.0.1:19411", "http://127.0.0.1:19412", "http://127.0.0.1:19413"],
     "b25db94": ["http://LOCALHOST:19421", "http://LOCALHOST:19422", "http://127.1:19423"],
+    "af77791e": ["http://127.0.0.1:19431", "http://127.0.0.1:19432", "http://127.0.0.1:19433"],
 }
 NAMES = ["leader", "follower1", "follower2"]
 

@@ -50,8 +50,8 @@ def names_in(path):
 
 def all_tests():
     """The names of all test functions of the project."""
-    files = (ROOT / "tests").rglob("test_*.py")
-    return {name for file in files for name in names_in(file) if name.startswith("test_")}
+    sources = (file.read_text("utf-8") for file in (ROOT / "tests").rglob("test_*.py"))
+    return {name for source in sources for name in re.findall(r"\bdef (test_\w+)", source)}
 
 
 def problem_of(place):

@@ -143,7 +143,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 
 
 def method(run: Run, cells: Sequence[Cell]) -> Terms:
-    has_theory = any(cell.theory_ms for cell in cells)
+    has_theory = any(cell.theory_ms.mean is not None for cell in cells)
     terms: dict[str, Words] = {
         "Response time, the headline": (
             "From the moment at which a write was due in the schedule to its answer. So a "

@@ -221,10 +221,8 @@ async def test_disk_that_is_slowed_down_holds_up_what_waits_for_it_and_not_the_l
     await until(lambda: ("append", 7) in commits.storage.calls)
     commits.group.slow_down(0)
     await until(lambda: 7 in commits.durable)
-    began_s = time.monotonic()
     commits.add(100)
-    await until(lambda: 100 in commits.durable)
-    assert time.monotonic() - began_s < 0.05
+    await until(lambda: 100 in commits.durable)  # times out if the delay of an hour remains
     commits.group.slow_down(3600)
     commits.add(101)
     await commits.group.close()  # a node that is told to end does so

@@ -8,6 +8,8 @@ from scipy import special
 
 from orchestration.analysis.stats import estimate
 
+pytestmark = pytest.mark.extended  # thousands of simulated experiments
+
 SWEEPS = 4_000
 Draw = Callable[[np.random.Generator, tuple[int, ...]], np.ndarray]
 

@@ -6,6 +6,8 @@ import pytest
 from orchestration.experiments.calibrate import DEFAULT_RUNS
 from tests.orchestration.analysis.simulated_tables import Noise, share_with_alarm
 
+pytestmark = pytest.mark.extended  # thousands of simulated experiments
+
 
 @pytest.mark.parametrize("trials", [3, 4, 5, 10])
 @pytest.mark.parametrize(

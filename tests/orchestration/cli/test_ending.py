@@ -24,6 +24,8 @@ from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.system.interrupt import Interrupted
 from tests.orchestration.report import simulated
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 FULL = Path("/dev/full")
 needs_full = pytest.mark.skipif(not FULL.exists(), reason="only Linux has a device that is full")
 

@@ -20,6 +20,8 @@ from orchestration.system.machine import machine, versions
 from tests.orchestration.experiments.test_sweep import good_result
 from tests.orchestration.report import simulated
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 BEFORE = Path(__file__).parents[1] / "runs" / "before"
 
 

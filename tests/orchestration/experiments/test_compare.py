@@ -9,6 +9,8 @@ from orchestration.experiments.compare.results import FIGURES, NoiseFloor
 from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated, simulated_search
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 
 @pytest.fixture
 def base(tmp_path):

@@ -29,6 +29,8 @@ from tests.orchestration.experiments.test_sweep import (
     run_sweep,
 )
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 LATE = {"stamp": "generator-bound", "reason": "late"}
 
 

@@ -21,6 +21,8 @@ from orchestration.system import processes
 from tests.orchestration.engines import fake
 from tests.orchestration.experiments.test_sweep import good_result
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 
 @pytest.fixture(params=["k", "size"])
 def axis(request, monkeypatch):
@@ -79,6 +81,7 @@ def test_engine_of_hundred_lines_is_swept(tmp_path, axis, monkeypatch):
     assert len(fake.DATA) == 10
 
 
+@pytest.mark.extended  # it starts Locust
 def test_engine_of_hundred_lines_takes_a_real_load(tmp_path, axis):
     """Locust finds the client by the name that the registry has, and writes through it."""
     chosen = {"quorums": "0,1", "followers": 1} if axis == "k" else {"sizes": "1,3"}

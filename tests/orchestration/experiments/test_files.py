@@ -100,6 +100,7 @@ def test_page_needs_nothing_but_itself(run_dir):
     assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_page_does_not_call_threads_of_one_core_separate_cores(tmp_path):
     """--pin divides those, too, if a machine has no other core."""
     rows = simulated.sweep([1], trials=1)
@@ -111,6 +112,7 @@ def test_page_does_not_call_threads_of_one_core_separate_cores(tmp_path):
     assert "separate cores" not in text
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_page_escapes_what_the_run_contains(tmp_path):
     """Reasons, details and settings are shown as text, whatever they hold."""
     evil = "<script>alert(1)</script>"
@@ -123,6 +125,7 @@ def test_page_escapes_what_the_run_contains(tmp_path):
     assert html.escape(evil, quote=False) in text
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_command_of_a_run_can_be_pasted_into_a_shell(tmp_path):
     """A threshold has spaces and a sign that a shell would take for its own."""
     command = ["quorumeter", "sweep", "--threshold", "p99 < 50ms", "--out", "my runs"]
@@ -133,6 +136,7 @@ def test_command_of_a_run_can_be_pasted_into_a_shell(tmp_path):
     assert shlex.split(shown) == command
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_distribution_of_a_cell_that_became_invalid_is_removed(run_dir):
     """A report that is drawn again leaves no figure of an earlier drawing."""
     SWEEP.write(run_dir)
@@ -160,6 +164,7 @@ def test_report_is_cheap_to_import():
     assert found.stdout.strip() == "[]"
 
 
+@pytest.mark.usefixtures("no_charts")
 def test_histograms_of_a_run_are_those_of_its_figures(run_dir):
     """The simulated rows are consistent: text, histogram and figures tell the same."""
     row = read_run(run_dir).rows[4]

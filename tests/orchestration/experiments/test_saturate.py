@@ -29,6 +29,8 @@ from tests.orchestration.experiments.test_sweep import NOW, SCENARIO, FakeCluste
 if TYPE_CHECKING:
     from orchestration.spec.scenario import PlannedTrial
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 LONG = replace(SCENARIO, duration_s=40.0)
 # The fake trial has 1,000 writes of 1 ms.
 GOAL = make_goal(LONG, "p99 < 50ms", precision=0.05, confirm=3, start_per_s=100.0)

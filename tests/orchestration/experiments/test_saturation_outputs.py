@@ -78,6 +78,7 @@ def test_page_needs_nothing_but_itself_and_escapes_the_run(folder):
 
 
 @pytest.mark.parametrize("width", [40, 60, 80, 120])
+@pytest.mark.usefixtures("no_charts")
 def test_table_fits_and_keeps_the_result(folder, width):
     """k, what it sustains and what came next stay whole at any width."""
     summary = summary_of(folder, {0: limited(9_000, 1_500), 3: queue(1_000)})
@@ -133,6 +134,7 @@ def test_run_without_one_of_its_lines_is_refused_with_a_sentence(folder):
 
 
 @pytest.mark.parametrize(("operation", "noun"), [("write", "writes"), ("read", "reads")])
+@pytest.mark.usefixtures("no_charts")
 def test_mix_says_whose_latency_is_bounded(folder, operation, noun):
     """The rate is that of all requests, the latency that of one operation."""
     written = [

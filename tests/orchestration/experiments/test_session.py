@@ -33,6 +33,8 @@ from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.trials.locust import load_plan, locustfile_of, locustfile_path
 from tests.orchestration.report import simulated
 
+pytestmark = pytest.mark.usefixtures("no_charts")
+
 CELL = PlannedTrial(block=1, k=3, seed=42)
 COMPLETE = Ending("complete")
 

@@ -167,6 +167,7 @@ def test_stopping_a_run_without_an_end_is_not_early():
     assert (result.ended_early, result.measured_s) == (False, 3.0)
 
 
+@pytest.mark.extended
 def test_percentiles_of_a_million_latencies_are_exact_however_many_workers(tmp_path):
     """Up to p99.99 within a thousandth, and four processes' results merged are those of one."""
     exponents = np.random.default_rng(4).uniform(np.log(50e3), np.log(5e9), 1_000_000)

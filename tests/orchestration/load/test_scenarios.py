@@ -149,6 +149,7 @@ def test_users_beyond_the_first_add_no_load_and_are_told(leader_url, tmp_path):
         ([], "give its leader's address"),
     ],
 )
+@pytest.mark.extended  # it starts Locust
 def test_a_bad_option_is_refused_in_a_sentence(tmp_path, arguments, message):
     """Nothing starts, no traceback, and the message names the option."""
     done = locust("-f", str(LOCUSTFILES / "writes.py"), "--headless", *arguments, folder=tmp_path)

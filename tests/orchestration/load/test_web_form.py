@@ -19,6 +19,8 @@ import pytest
 
 from orchestration.trials.locust import locustfile_path
 
+pytestmark = pytest.mark.extended  # each test starts Locust
+
 TOKEN = "the-clusters-token"
 LIMIT_S = 60.0
 FORM = {"user_count": "1", "spawn_rate": "1", "rate": "20", "warmup": "0", "duration": "1"}

@@ -23,6 +23,8 @@ from orchestration.system.network import HOST, free_ports
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.workers import Workers
 
+pytestmark = pytest.mark.extended  # each test starts Locust
+
 PLAN = LoadPlan(rate_per_s=400, warmup_s=0.2, duration_s=2, record_count=50, seed=5)
 # Of the warm-up, too.
 ARRIVALS = 880

@@ -1,4 +1,4 @@
-"""What reports of some simulated runs show, as somebody approved it who had looked at it.
+"""What reports of simulated and recorded runs show, as somebody approved it who had looked at it.
 
 ``python -m tests.orchestration.report.approval`` writes the folder ``approved`` anew. Look at what
 ``git diff`` shows then, and at the files themselves in a browser, before they are committed.
@@ -8,9 +8,12 @@ from __future__ import annotations
 
 import io
 import re
+import shutil
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
 
 from rich.console import Console
 
@@ -19,6 +22,7 @@ from orchestration.experiments.compare.command import write_comparison
 from orchestration.experiments.compare.report import document as document_of_comparison
 from orchestration.experiments.compare.results import FIGURES, NoiseFloor, compare
 from orchestration.experiments.kind import kind_of
+from orchestration.report import charts
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from tests.orchestration.experiments import test_advise
@@ -30,6 +34,7 @@ if TYPE_CHECKING:
     from orchestration.report.document import Document
 
 FOLDER = Path(__file__).parent / "approved"
+RECORDED = Path(__file__).parents[2] / "compat" / "af77791e"
 WIDTHS = (50, 80, 140)
 # Long lines of a drawing are told by their ends and their extent.
 LONG_PATH = 24
@@ -37,15 +42,13 @@ SUFFIXES = {".html", ".md", ".svg", ".json", ".xml", ".hgrm"}
 _NUMBER = re.compile(r"-?\d+(?:\.\d+)?(?:e-?\d+)?")
 
 
-def outputs() -> dict[str, str]:
-    """Returns the text of everything that is approved, by the name of its file."""
-    with TemporaryDirectory() as room:
-        root = Path(room)
-        found: dict[str, str] = {}
-        for name, write in RUNS.items():
-            for file, text in write(root / name / "run").items():
-                found[f"{name}.{file}"] = text.replace(room, "")
-        return found
+@cache
+def outputs(name: str) -> dict[str, str]:
+    """Returns the text of everything that is approved of one run, by the name of its file."""
+    # Only the SVG form of a chart is approved, and the PNG form takes as long again.
+    with TemporaryDirectory() as room, patch.object(charts, "to_png", lambda _: b""):
+        files = RUNS[name](Path(room) / name / "run")
+        return {f"{name}.{file}": text.replace(room, "") for file, text in files.items()}
 
 
 def numbers(text: str) -> tuple[list[str], list[float]]:
@@ -150,6 +153,13 @@ def _saturate(folder: Path) -> dict[str, str]:
 def _reported(folder: Path) -> dict[str, str]:
     document = kind_of(folder).write(folder).document
     return {**_written(folder), **_printed(document)}
+
+
+def _recorded(name: str, folder: Path) -> dict[str, str]:
+    """A run on real PostgreSQL servers, as version 0.2.0 stored it."""
+    (manifest,) = (RECORDED / name).glob("*/*/manifest.json")
+    shutil.copytree(manifest.parent, folder)
+    return _reported(folder)
 
 
 def _advise(_: Path) -> dict[str, str]:
@@ -316,6 +326,9 @@ RUNS: Mapping[str, Callable[[Path], dict[str, str]]] = {
     "quicker": _quicker,
     "same": _same,
     "unlike": _unlike,
+    "postgres": partial(_recorded, "postgres"),
+    "postgres-attached": partial(_recorded, "attached"),
+    "chaos": partial(_recorded, "chaos"),
 }
 
 
@@ -374,8 +387,9 @@ def main() -> None:
     FOLDER.mkdir(exist_ok=True)
     for old in FOLDER.iterdir():
         old.unlink()
-    for name, text in outputs().items():
-        (FOLDER / name).write_text(text, encoding="utf-8")
+    for run in RUNS:
+        for name, text in outputs(run).items():
+            (FOLDER / name).write_text(text, encoding="utf-8")
 
 
 if __name__ == "__main__":

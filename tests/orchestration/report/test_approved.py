@@ -12,20 +12,16 @@ from tests.orchestration.report import approval
 POINTS = 0.6
 
 
-@pytest.fixture(scope="module")
-def outputs():
-    """All that is approved, as it would be written now."""
-    return approval.outputs()
-
-
-def test_every_output_is_approved(outputs):
-    """None is left over, none is missing."""
-    assert set(outputs) == {path.name for path in approval.FOLDER.iterdir()}
+def test_every_run_has_approved_outputs():
+    assert {path.name.partition(".")[0] for path in approval.FOLDER.iterdir()} == set(approval.RUNS)
 
 
 @pytest.mark.parametrize("path", sorted(approval.FOLDER.iterdir()), ids=lambda path: path.name)
-def test_output_is_what_was_approved(outputs, path):
+def test_output_is_what_was_approved(path):
     """Words are the same to the letter, figures to the last digit, drawings to half a point."""
+    run = path.name.partition(".")[0]
+    outputs = approval.outputs(run)
+    assert set(outputs) == {approved.name for approved in approval.FOLDER.glob(f"{run}.*")}
     words, numbers = approval.numbers(outputs[path.name])
     old_words, old_numbers = approval.numbers(path.read_text(encoding="utf-8"))
     assert words == old_words

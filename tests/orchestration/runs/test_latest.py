@@ -118,6 +118,7 @@ def test_what_is_called_latest_and_was_not_made_here_stays(
     assert after == before
 
 
+@pytest.mark.usefixtures("no_charts")
 @pytest.mark.parametrize("name", COPIED)
 @pytest.mark.parametrize("kind", ["file", "link", "broken link", "folder"])
 def test_file_of_the_root_that_was_not_made_here_stays(run_dir, name, kind):

@@ -1,0 +1,17 @@
+<?xml version='1.0' encoding='utf-8'?>
+<testsuites name="quorumeter" tests="2" failures="1" errors="0" time="0.000">
+  <testsuite name="chaos/20261226T095956Z" package="quorumeter" id="0" hostname="localhost" timestamp="2026-12-26T09:59:56" skipped="0" tests="2" failures="1" errors="0" time="0.000">
+    <properties>
+      <property name="verdict" value="violated" />
+      <property name="seed" value="7" />
+      <property name="engine" value="postgres" />
+      <property name="followers" value="2" />
+      <property name="rule" value="quorum" />
+    </properties>
+    <testcase classname="quorumeter.chaos.ack=fsync, delay_ms=1:3, engine=postgres, followers=2, rate_per_s=200.quorums" name="k=0 keeps acknowledged writes" time="0.000">
+      <failure type="violated" message="violated: 1 of 2 faults cost acknowledged writes">1 of 2 (at most 97%)</failure>
+    </testcase>
+    <testcase classname="quorumeter.chaos.ack=fsync, delay_ms=1:3, engine=postgres, followers=2, rate_per_s=200.quorums" name="k=1 keeps acknowledged writes" time="0.000" />
+    <system-out>Losing the leader cost acknowledged writes at k=0 (in 1 of 2 faults); it cost none at k=1 in 2 faults, so that the true share of such faults is at most 78% (95% confidence).</system-out>
+  </testsuite>
+</testsuites>

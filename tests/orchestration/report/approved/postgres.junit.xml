@@ -1,0 +1,18 @@
+<?xml version='1.0' encoding='utf-8'?>
+<testsuites name="quorumeter" tests="2" failures="0" errors="0" time="12.000">
+  <testsuite name="writes/20261226T095923Z" package="quorumeter" id="0" hostname="localhost" timestamp="2026-12-26T09:59:23" skipped="0" tests="2" failures="0" errors="0" time="12.000">
+    <properties>
+      <property name="verdict" value="valid" />
+      <property name="result" value="none" />
+      <property name="status" value="complete" />
+      <property name="seed" value="7" />
+      <property name="engine" value="postgres" />
+      <property name="followers" value="2" />
+      <property name="ack" value="fsync" />
+      <property name="version" value="0.2.0" />
+    </properties>
+    <testcase classname="quorumeter.writes.acks=fsync, delay_ms=1:3, duration_s=2, engine=postgres, followers=2, rate_per_s=100.cells" name="k=0" time="6.000" />
+    <testcase classname="quorumeter.writes.acks=fsync, delay_ms=1:3, duration_s=2, engine=postgres, followers=2, rate_per_s=100.cells" name="k=1" time="6.000" />
+    <system-out>k=1 costs +2.94 ms on average over k=0. Each write is on the leader and 1 follower: it survives the loss of the leader if a node that has it leads next; writes go on with up to 1 follower down.</system-out>
+  </testsuite>
+</testsuites>
