@@ -3,4 +3,4 @@
 ``docs/semantics.md`` says what it promises. It knows nothing of benchmarks.
 """
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import ClassVar, Final
 
+from orchestration.load.contract.passwords import has_password
+
 # --------------------------------------------------------------------------------------------------
 # The exit codes; docs/reports.md explains them.
 
@@ -93,4 +95,5 @@ class PortTakenError(ClusterError):
 
 def bad_value(name: str, given: object, allowed: str) -> UsageError:
     """The error for a bad value: the option or variable, the value, and what is allowed."""
-    return UsageError(f"{name} was given {str(given)!r}, but it must be {allowed}.")
+    shown = "a text with a password" if has_password(str(given)) else repr(str(given))
+    return UsageError(f"{name} was given {shown}, but it must be {allowed}.")

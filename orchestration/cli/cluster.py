@@ -13,7 +13,8 @@ from orchestration.engines import registry
 from orchestration.errors import UsageError
 from orchestration.spec import limits
 from orchestration.spec.links import followers_of
-from orchestration.spec.request import SweepRequest, engine_of, parse_target
+from orchestration.spec.request import SweepRequest
+from orchestration.spec.target import engine_of, parse_target
 
 
 @click.command(cls=Command, example="quorumeter up --followers 2 --delay 0:100")
@@ -105,17 +106,17 @@ def _primary_url(text: str, name: str) -> str:
 @click.option(
     "--ack",
     type=click.Choice([*registry.POSTGRES.acks]),
-    default="fsync",
-    help="What a standby has done when it answers: synchronous_commit is remote_write, on "
-    "(the default) or remote_apply.",
+    help="The synchronous_commit level to estimate: memory is remote_write, fsync is on, and apply "
+    "is remote_apply (default: the server's level).",
 )
 @options.password
 @options.json
 def estimate(url: str, **chosen: Any) -> int:
     """Say what each write quorum would cost on the PostgreSQL cluster at URL, by reading alone.
 
-    The command sends no load and changes nothing: it watches how long the standbys take to have the
-    commits of other clients. Its user needs pg_monitor. The exit code is 2 if that cannot be told.
+    The command sends no load and changes nothing. It shows the replication settings in force, then
+    times how long the standbys take to receive the commits of other clients. Its user needs
+    pg_monitor. The exit code is 2 if commits are blocked, or if there is too little to measure.
     """
     from orchestration.experiments.estimate import command
 

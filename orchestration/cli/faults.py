@@ -44,8 +44,8 @@ from orchestration.spec.request import DEFAULT_OUT
 @click.option(
     "--faults",
     metavar="LIST",
-    help="Faults of the leaders, in turn: crash, isolate, pause, wipe, full-disk, zone, "
-    "crash-server (crash,isolate).",
+    help="Faults to inject, in turn: crash, isolate, long-isolate, pause, wipe, full-disk, zone, "
+    "crash-server, silent-follower (crash,isolate).",
 )
 @click.option(
     "--further",

@@ -16,6 +16,7 @@ import click
 from orchestration.cli import cluster, faults, runs, sweep
 from orchestration.cli.ending import end
 from orchestration.cli.options import EXIT_CODES, Command
+from orchestration.spec.target import refuse_passwords
 
 INTRODUCTION = """\
 Quorumeter measures what a write quorum costs and what it buys, on its own replicated store.
@@ -71,9 +72,12 @@ for module in (cluster, faults, runs, sweep):
 def run(arguments: Sequence[str]) -> int:
     """Run the command line and return its exit code; an error is one sentence on stderr."""
     chosen = GlobalOptions()
+
+    def invoke() -> object:
+        refuse_passwords(arguments)
+        return cli.main(list(arguments), prog_name="quorumeter", standalone_mode=False, obj=chosen)
+
     return end(
-        lambda: cli.main(
-            list(arguments), prog_name="quorumeter", standalone_mode=False, obj=chosen
-        ),
+        invoke,
         is_debug=lambda: chosen.is_debug,
     )

@@ -14,7 +14,7 @@ from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import LoadSettings
 from orchestration.spec import limits
 from orchestration.spec.links import parse_links
-from orchestration.spec.request import parse_target
+from orchestration.spec.target import parse_target
 from orchestration.system import network
 
 EXIT_CODES = (
@@ -207,6 +207,14 @@ _DEPLOYMENT = (
         multiple=True,
         type=TARGET,
         help="With --attach: URL of a follower whose data are to be compared. Repeatable.",
+    ),
+    click.option(
+        "--replica",
+        "replica_names",
+        multiple=True,
+        metavar="NAME",
+        help="With --attach: a replica that counts toward k, by the name that the confirmation "
+        "shows. Repeatable. By default all count, except delayed and non-promotable ones.",
     ),
     password,
     confirmed,

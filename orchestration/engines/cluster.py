@@ -71,6 +71,7 @@ class Facts(NamedTuple):
         relay_ms: what the relay that injects the delays itself adds to a round trip; None without
             a relay.
         links: one for each follower, where they differ.
+        follower_names: the names of an existing cluster's followers that count, if it has names.
     """
 
     ack: str
@@ -80,6 +81,23 @@ class Facts(NamedTuple):
     program: str = ""
     relay_ms: float | None = None
     links: tuple[Link, ...] = ()
+    follower_names: tuple[str, ...] = ()
+
+
+class Promotion(str):
+    """The URL of a new leader, and whether its promotion had to be forced.
+
+    A promotion is forced if no reachable follower is guaranteed to have every acknowledged write.
+    This is a `str` because `Cluster.promote` is public, and has always returned the URL.
+    """
+
+    __slots__ = ("is_forced",)
+    is_forced: bool
+
+    def __new__(cls, url: str, *, is_forced: bool) -> Self:
+        promotion = super().__new__(cls, url)
+        promotion.is_forced = is_forced
+        return promotion
 
 
 class Written(NamedTuple):
@@ -212,7 +230,8 @@ class Cluster(Protocol):
     def promote(self, rule: str) -> str:
         """Replace the leader by one of the rules in `Engine.promotes`; return the new leader's URL.
 
-        Our own store also has the rule `FORCED`.
+        The URL is a `Promotion` if the tool chose the leader. The built-in store also has the rule
+        `FORCED`.
 
         Raises:
             ClusterError: No node was promoted, or the outcome is unknown.
@@ -259,6 +278,7 @@ class ClusterOrder:
         cores: the CPU cores that local nodes may use; empty is all.
         attach_url: the URL of a node of an existing cluster.
         reached_urls: URLs at which its followers answer from here.
+        replica_names: the followers that count; if empty, all that are fit for a failover.
         may_fail: whether faults may act on the nodes of an existing cluster.
         tag: a text in all keys that we write to an existing cluster; such keys are deleted at the
             end.
@@ -286,6 +306,7 @@ class ClusterOrder:
     cores: tuple[int, ...] = ()
     attach_url: str = ""
     reached_urls: tuple[str, ...] = ()
+    replica_names: tuple[str, ...] = ()
     may_fail: bool = False
     tag: str = ""
     planned_bytes: int = 0

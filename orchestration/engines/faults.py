@@ -18,7 +18,22 @@ from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 
-Fault = Literal["crash", "isolate", "pause", "wipe", "full-disk", "zone", "crash-server"]
+Fault = Literal[
+    "crash",
+    "isolate",
+    "pause",
+    "wipe",
+    "full-disk",
+    "zone",
+    "crash-server",
+    "long-isolate",
+    "silent-follower",
+]
+SILENT_FOLLOWER: Final = "silent-follower"
+"""The only fault that hits a follower, and so causes no failover."""
+# Longer than MySQL and MariaDB wait by default before they acknowledge writes without a replica.
+LONG_ISOLATE_S: Final = 12.0
+PARTITIONS: Final = frozenset({"isolate", "long-isolate"})
 
 FAULTS: Final[tuple[Fault, ...]] = get_args(Fault)
 MEANINGS: Final[Mapping[Fault, str]] = {
@@ -29,6 +44,10 @@ MEANINGS: Final[Mapping[Fault, str]] = {
     "full-disk": "its files cannot grow any more, as on a full disk, and it ends by itself",
     "zone": "it and the followers of its zone are cut off and killed; what they had sent is lost",
     "crash-server": "its server is killed; the agent that looks after it goes on, and notices",
+    "long-isolate": f"as isolate, but clients keep writing to it for {LONG_ISOLATE_S:g} s, so that "
+    "any timeout after which it acknowledges writes alone expires",
+    "silent-follower": "the leader stays, and its first follower stops responding without closing "
+    "its connection",
 }
 STANDARD: Final = frozenset({1, 2})  # the file descriptors of stdout and stderr
 # These end the node's process.
@@ -40,9 +59,9 @@ FULL_DISK_TIMEOUT_S = 10.0
 
 def injectable(engine: Engine, ack: Ack, *, has_relays: bool) -> list[Fault]:
     """The faults that can be injected into an engine's local nodes; relays can cut links."""
-    found: list[Fault] = ["crash", "pause"]
+    found: list[Fault] = ["crash", "pause", "silent-follower"]
     if engine.is_own or has_relays:
-        found += ["isolate", "zone"]
+        found += ["isolate", "zone", "long-isolate"]
     if engine.agent_of:
         found.append("crash-server")
     if engine.is_own and ack == "fsync":
@@ -59,7 +78,7 @@ def prepare(fault: Fault, cluster: Cluster, node: Node) -> Callable[[], None]:
     Raises:
         ClusterError: The node does not run as a process of this machine.
     """
-    if fault == "isolate":
+    if fault in PARTITIONS:
         return partial(cluster.isolate, node.node_id, is_on=True)
     found = _processes_of(node, is_whole=fault != "crash-server")
     if fault == "zone":
@@ -68,7 +87,9 @@ def prepare(fault: Fault, cluster: Cluster, node: Node) -> Callable[[], None]:
         return partial(_fill_disk, found[0])
     if fault == "wipe":
         return partial(_wipe, found, node)
-    return partial(processes.freeze if fault == "pause" else processes.kill, found)
+    return partial(
+        processes.freeze if fault in {"pause", SILENT_FOLLOWER} else processes.kill, found
+    )
 
 
 def begin(fault: Fault, cluster: Cluster, node: Node) -> None:
@@ -107,9 +128,9 @@ def _fill_disk(process: psutil.Process) -> None:
 
 def end(fault: Fault, cluster: Cluster, node: Node) -> None:
     """End a fault; a node whose process has ended needs `Cluster.restart`, too."""
-    if fault == "isolate":
+    if fault in PARTITIONS:
         cluster.isolate(node.node_id, is_on=False)
-    elif fault == "pause":
+    elif fault in {"pause", SILENT_FOLLOWER}:
         for process in reversed(_processes_of(node)):
             with suppress(psutil.NoSuchProcess):
                 process.resume()

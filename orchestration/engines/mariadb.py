@@ -10,7 +10,7 @@ import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from orchestration.engines.cluster import (
     Cluster,
@@ -22,8 +22,9 @@ from orchestration.engines.cluster import (
     wait_until,
 )
 from orchestration.engines.registry import MARIADB, MYSQL, Engine
+from orchestration.engines.runbooks import semisync
 from orchestration.engines.servers.attached import AttachedServers
-from orchestration.engines.servers.local import LocalServers, choose
+from orchestration.engines.servers.local import LocalServers, choose, promoted
 from orchestration.engines.servers.programs import give
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
@@ -48,6 +49,10 @@ USER = "quorumeter"
 DEFAULT_PORT = 3306
 SETTING = "rpl_semi_sync_master_enabled"
 CONNECT_TIMEOUT_S = 5
+# Shorter than the timeout of the client: a statement that it has given up must not run later.
+SHORT_LOCK_WAITS = "SET lock_wait_timeout = 3"
+# The numbers of errors that come from the client library, not from the server.
+CLIENT_ERRORS = range(2_000, 3_000)
 TABLE = "quorumeter.kv"
 CREATE = f"""
 CREATE TABLE IF NOT EXISTS {TABLE} (name VARBINARY(1024) PRIMARY KEY, value LONGTEXT NOT NULL)
@@ -130,6 +135,16 @@ class MariadbServers(Cluster):
         """A server's replication status; empty if it has no primary."""
         return next(iter(self._ask_by_name(url, "SHOW ALL SLAVES STATUS")), {})
 
+    def _show(self, url: str, what: str, older: str) -> dict[str, Any]:
+        """The first row of a SHOW statement, in the older words if the server needs them."""
+        try:
+            rows = self._ask_by_name(url, f"SHOW {what}")
+        except ClusterError as problem:
+            if problem.__cause__ is None or problem.__cause__.args[:1] != (PARSE_ERROR,):
+                raise
+            rows = self._ask_by_name(url, f"SHOW {older}")
+        return next(iter(rows), {})
+
     def _semi_sync(self) -> dict[str, str]:
         """The primary's status variables on its waits, by the end of their names: "no_tx"."""
         found = self._status("Rpl_semi_sync_%").items()
@@ -153,13 +168,14 @@ class MariadbServers(Cluster):
                 self._connections[url] = pymysql.connect(
                     host=urlsplit(url).hostname,
                     port=urlsplit(url).port or DEFAULT_PORT,
-                    user=urlsplit(url).username or USER,
+                    user=unquote(urlsplit(url).username or USER),
                     password=self.secret,
                     autocommit=True,
                     charset="utf8mb4",
                     ssl_disabled=True,  # as in the load generator's client
                     connect_timeout=CONNECT_TIMEOUT_S,
                     read_timeout=CONNECT_TIMEOUT_S,
+                    init_command=SHORT_LOCK_WAITS,
                 )
             with self._connections[url].cursor(pymysql.cursors.DictCursor) as cursor:
                 cursor.execute(query, values or None)
@@ -168,7 +184,10 @@ class MariadbServers(Cluster):
             raise ClusterError(f"To log in at {url}: pip install '{MYSQL.library}'.") from problem
         except (pymysql.Error, OSError) as problem:
             self._forget(url)
-            raise ClusterError(f"{url} does not answer: {problem}") from problem
+            number = problem.args[0] if isinstance(problem, pymysql.Error) and problem.args else 0
+            if number and number not in CLIENT_ERRORS:
+                raise ClusterError(f"{url} reported an error: {problem}") from problem
+            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
 
     def _forget(self, url: str) -> None:
         if connection := self._connections.pop(url, None):
@@ -185,20 +204,6 @@ def number_of(position: str, domain: int = 0) -> int:
 # --------------------------------------------------------------------------------------------------
 # MariaDB on this machine: starts the servers, and promotes a replica.
 
-# After this long the primary no longer waits for a replica. Shorter than the client's own timeout.
-WAIT_TIMEOUT_MS = 5_000
-SYNCED = {
-    "memory": {
-        "sync-binlog": 0,
-        "innodb-flush-log-at-trx-commit": 2,
-        "sync-relay-log": 0,
-    },
-    "fsync": {
-        "sync-binlog": 1,
-        "innodb-flush-log-at-trx-commit": 1,
-        "sync-relay-log": 1,
-    },
-}
 # Only our user may log in, with the password. Each server executes this, so it is not replicated.
 ACCOUNTS = """SET sql_log_bin = 0;
 DELETE FROM mysql.global_priv WHERE User <> 'mariadb.sys';
@@ -258,20 +263,17 @@ class MariadbCluster(MariadbServers, LocalServers):
             "innodb-buffer-pool-size": "64M",
             "max-connections": 300,
             **self._own_options(),
-            **{name: self.setting(name) for name in self.engine.settings},
-            **SYNCED[self.order.ack],
+            # `tell_quorum` turns the leader into a source.
+            **semisync.parameters(self.policy(0), is_source=False),
         }
         words = [f"--{name}={value}" for name, value in options.items()]
         return [self.program, "--no-defaults", *words]
 
     def _own_options(self) -> dict[str, object]:
         return {
-            "log-slave-updates": 1,
             "gtid-strict-mode": 1,
-            "rpl-semi-sync-slave-enabled": 1,
             # A replica that stops waits up to 1 s for its primary, which may be frozen.
             "rpl-semi-sync-slave-kill-conn-timeout": 1,
-            "rpl-semi-sync-master-timeout": WAIT_TIMEOUT_MS,
         }
 
     def rejoin(self, index: int) -> None:
@@ -342,7 +344,7 @@ class MariadbCluster(MariadbServers, LocalServers):
         # The new primary has its own settings: until k is set there, commits wait for no replica.
         self.tell_quorum(quorum.k, replicas=len(positions) - 1)
         self._tail = None
-        return chosen
+        return promoted(chosen, positions, quorum)
 
     def _replica_positions(self, rule: str) -> dict[str, int]:
         """The position of each replica that answers and has a primary, by URL."""
@@ -432,6 +434,14 @@ STATEMENTS = (
 )
 # ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
 DENIED = frozenset({1044, 1142, 1227})
+PARSE_ERROR = 1_064
+FILTERED = (
+    "{url} cannot be measured: binlog-do-db or binlog-ignore-db keeps the test database out of the "
+    "binary log. Its commits would wait for no replica, and creating its table could stop "
+    "replication. Use a staging system without that filter."
+)
+# Each of these variables is set on a member of a cluster that replicates in another way.
+OTHER_TOPOLOGIES = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
 
 
 class AttachedMariadb(MariadbServers, AttachedServers):
@@ -443,7 +453,11 @@ class AttachedMariadb(MariadbServers, AttachedServers):
         return bool(self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"))
 
     def make_place(self) -> None:
+        before = self._last_logged()
         self._ask(self.leader_url, "CREATE DATABASE quorumeter")
+        if before is not None and self._last_logged() == before:
+            self._ask(self.leader_url, "DROP DATABASE quorumeter")  # not logged either
+            raise ClusterError(FILTERED.format(url=self.leader_url))
         self._ask(self.leader_url, CREATE)
 
     def remove_place(self) -> None:
@@ -458,21 +472,69 @@ class AttachedMariadb(MariadbServers, AttachedServers):
     def examine(self) -> None:
         no_table = f"none_{secrets.token_hex(8)}"
         if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
-            user = urlsplit(self.leader_url).username or USER
+            user = unquote(urlsplit(self.leader_url).username or USER)
             raise ClusterError(
                 f"{self.leader_url}: {user} may not use a database of its own there: GRANT ALL ON "
                 f"quorumeter.* TO {user}."
             )
+        if self._is_denied("SHOW MASTER STATUS") and self.kind is MARIADB:
+            return  # it requires BINLOG MONITOR; `make_place` finds a filter without that right
+        log = self._show(self.leader_url, "BINARY LOG STATUS", "MASTER STATUS")
+        if log.get("Binlog_Do_DB") or "quorumeter" in log.get("Binlog_Ignore_DB", "").split(","):
+            raise ClusterError(FILTERED.format(url=self.leader_url))
+
+    def caveats(self) -> list[str]:
+        return [
+            "Every semi-synchronous replica can acknowledge a commit, including a delayed one.",
+            *[
+                (
+                    "The replicas are not known to sync their relay logs, so acknowledgments are "
+                    "reported as memory; name every replica with --follower to check that."
+                )
+            ]
+            * (len(self.follower_urls) < self.quorum().followers),
+        ]
 
     def quorum(self) -> Quorum:
         """How many replicas commits wait for now, and how many can acknowledge them."""
         if (found := self.identify()) is not self.kind:
             raise ClusterError(f"{self.leader_url} is {found.name}: measure it as that engine.")
-        if self._replication(self.leader_url):
-            raise ClusterError(f"{self.leader_url} is a replica: attach to its primary.")
+        self._refuse_other_topologies()
         # The product of a count and a switch, or the switch alone.
         k, replicas = math.prod(self._settings_now().values()), int(self._semi_sync()["clients"])
+        self._refuse_replica(has_replicas=replicas > 0)
+        if not replicas:
+            variable = semisync.dialect_of(self.kind).replica
+            raise ClusterError(
+                f"{self.leader_url} has no semi-synchronous replica, so there is no write quorum "
+                f"to measure. If its replicas are asynchronous, set {variable}_enabled = 1 on "
+                "each, and restart its replication I/O thread."
+            )
         return Quorum(min(k, replicas), replicas, is_fixed=bool(self.why_fixed()))
+
+    def _refuse_other_topologies(self) -> None:
+        query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN %s"
+        for name, value in self._ask(self.leader_url, query, tuple(OTHER_TOPOLOGIES)):
+            if value not in {None, "", "OFF"}:
+                raise ClusterError(
+                    f"{self.leader_url} is a member of a {OTHER_TOPOLOGIES[name]} cluster, which "
+                    "has no write quorum to choose. Only semi-synchronous replication can be "
+                    "measured."
+                )
+
+    def _refuse_replica(self, *, has_replicas: bool) -> None:
+        """Refuse a server that replicates; a former replica keeps its status after a failover."""
+        status = self._replication(self.leader_url)
+        if not status:
+            return
+        if not has_replicas:
+            raise ClusterError(f"{self.leader_url} is a replica: attach to its primary.")
+        if {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}:
+            raise ClusterError(
+                f"{self.leader_url} has replicas, but also replicates from "
+                f"{status['Master_Host']}. Circular replication cannot be measured; otherwise, "
+                "attach to the topmost primary."
+            )
 
     def why_fixed(self) -> str:
         """Tested by listing the replicas, which takes the same right as changing k."""
@@ -499,9 +561,19 @@ class AttachedMariadb(MariadbServers, AttachedServers):
         return "; ".join(statements) + ";"
 
     def ack(self) -> str:
-        """From the primary's settings; it does not know those of its replicas."""
-        found = self._ask(self.leader_url, "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit")
-        return "fsync" if found[0] == (1, 1) else "memory"
+        """Return "fsync" only if the primary syncs, and every replica is known to."""
+        (source,) = self._ask(
+            self.leader_url, "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit"
+        )
+        replicas = [self._ask(url, "SELECT @@sync_relay_log")[0][0] for url in self.follower_urls]
+        has_all = len(replicas) >= self.quorum().followers
+        return "fsync" if has_all and {*source, *replicas} == {1} else "memory"
+
+    def _last_logged(self) -> str | None:
+        """The GTID of this session's last transaction; None on MySQL, which does not tell."""
+        if self.kind is not MARIADB:
+            return None
+        return str(self._ask(self.leader_url, "SELECT @@last_gtid")[0][0])
 
     def _domain(self) -> int:
         return int(self._ask(self.leader_url, "SELECT @@gtid_domain_id")[0][0])

@@ -11,7 +11,7 @@ import weakref
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, ClassVar
-from urllib.parse import urlsplit
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from orchestration.engines.cluster import (
     Cluster,
@@ -23,7 +23,8 @@ from orchestration.engines.cluster import (
     wait_until,
 )
 from orchestration.engines.registry import MONGODB
-from orchestration.engines.servers.attached import AttachedServers
+from orchestration.engines.runbooks import mongodb as runbook
+from orchestration.engines.servers.attached import AttachedServers, Replica
 from orchestration.engines.servers.local import ElectingServers
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
@@ -99,11 +100,14 @@ class MongoServers(Cluster):
             raise ClusterError(MONGODB.missing_client()) from problem
         try:
             if url not in self._clients:
+                given = {name.lower(): value for name, value in parse_qsl(urlsplit(url).query)}
                 self._clients[url] = pymongo.MongoClient(
                     url,
                     password=secret or self.secret if urlsplit(url).username else None,
                     directConnection=True,
-                    serverSelectionTimeoutMS=self.connect_timeout_ms,
+                    serverSelectionTimeoutMS=given.get(
+                        "serverselectiontimeoutms", self.connect_timeout_ms
+                    ),
                     socketTimeoutMS=ANSWER_TIMEOUT_MS,
                 )
             yield self._clients[url]
@@ -131,13 +135,6 @@ def _applied_ms(member: Mapping[str, Any]) -> int | None:
 USER = "quorumeter"
 # Members log in to each other under this name, with the key as their password.
 SYSTEM_URL = "mongodb://__system@{address}/?authSource=local"
-# What a URL tells clients about the acknowledgment. Reads that do not ask for a majority see writes
-# that may still be rolled back.
-OPTIONS = {
-    "memory": "journal=false",
-    "fsync": "journal=true",
-    "majority": "w=majority&readConcernLevel=majority",
-}
 HEARTBEATS = 5  # in one election timeout, as by default
 
 
@@ -155,6 +152,9 @@ class MongoCluster(MongoServers, ElectingServers):
         key_file = self.home / "key"
         key_file.touch(mode=0o600)
         key_file.write_text(self._key, encoding="ascii")
+        concern = runbook.parameters(self.policy(0))
+        if concern["w"] != "majority":
+            del concern["w"]  # it changes from trial to trial, so the load generator adds it
         for index, port in enumerate(ports):
             (folder := self.home / self.name_of(index)).mkdir()
             options = {
@@ -169,7 +169,7 @@ class MongoCluster(MongoServers, ElectingServers):
                 "setParameter": "enableLocalhostAuthBypass=false",
             }
             words = [f"--{name}={value}" for name, value in options.items()]
-            url = f"mongodb://{USER}@{HOST}:{port}/?{OPTIONS[self.order.ack]}"
+            url = f"mongodb://{USER}@{HOST}:{port}/?{urlencode(concern)}"
             self.spawn([self.program, *words, "--nounixsocket", "--quiet"], url)
 
     def is_ready(self) -> bool:
@@ -303,16 +303,34 @@ class AttachedMongo(MongoServers, AttachedServers):
             )
         if not hello["isWritablePrimary"]:
             primary = hello.get("primary", "once it has one")
-            raise ClusterError(
-                f"{self.leader_url} is a secondary: attach to its primary, {primary}."
-            )
-        status = self._status(self.leader_url)
-        followers = sum(one["state"] == SECONDARY for one in status["members"])
+            role = "an arbiter" if hello.get("arbiterOnly") else "a secondary"
+            raise ClusterError(f"{self.leader_url} is {role}: attach to its primary, {primary}.")
+        status, counted = self._status(self.leader_url), self.counted()
+        followers = sum(m["state"] == SECONDARY and m["name"] in counted for m in status["members"])
         if self.ack() == "majority":
             return Quorum(
                 min(status["writeMajorityCount"] - 1, followers), followers, is_fixed=True
             )
         return Quorum(0, followers)
+
+    def replicas(self) -> list[Replica]:
+        members = self._ask(self.leader_url, {"replSetGetConfig": 1})["config"]["members"]
+        configs = {member["host"]: member for member in members}
+        return [
+            Replica(member["name"], _why_unfit(configs[member["name"]]))
+            for member in self._status(self.leader_url)["members"]
+            if member["state"] == SECONDARY
+        ]
+
+    def caveats(self) -> list[str]:
+        is_any_left_out = len(self.replicas()) > len(self.counted())
+        return [
+            "A numeric w accepts an acknowledgment from any member, also one that is left out."
+        ] * is_any_left_out
+
+    def positions(self) -> Positions:
+        (leader, followers), counted = super().positions(), self.counted()
+        return Positions(leader, tuple(one for one in followers if one.name in counted))
 
     def why_fixed(self) -> str:
         return "the URL has w=majority"
@@ -337,6 +355,12 @@ class AttachedMongo(MongoServers, AttachedServers):
             super().stop()
         finally:
             close_all(self._clients)
+
+
+def _why_unfit(member: Mapping[str, Any]) -> str:
+    if delay_s := member.get("secondaryDelaySecs") or member.get("slaveDelay"):
+        return f"it is delayed by {delay_s} s"
+    return "" if member["priority"] else "its priority is 0, so it cannot become the primary"
 
 
 def make_cluster(order: ClusterOrder) -> Cluster:

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.mariadb import (
     EMPTY,
-    WAIT_TIMEOUT_MS,
     AttachedMariadb,
     MariadbCluster,
     MariadbServers,
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
 
     from orchestration.engines.cluster import Cluster, ClusterOrder
 
-PARSE_ERROR = 1_064
 SWITCHES = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'rpl_semi_sync_(master|source)_enabled'"
 
 
@@ -53,16 +51,6 @@ class MysqlServers(MariadbServers):
             for name, value in self._show(url, "REPLICA STATUS", "SLAVE STATUS").items()
         }
 
-    def _show(self, url: str, what: str, older: str) -> dict[str, Any]:
-        """The first row of a SHOW statement, in the older words if the server needs them."""
-        try:
-            rows = self._ask_by_name(url, f"SHOW {what}")
-        except ClusterError as problem:
-            if problem.__cause__ is None or problem.__cause__.args[:1] != (PARSE_ERROR,):
-                raise
-            rows = self._ask_by_name(url, f"SHOW {older}")
-        return next(iter(rows), {})
-
 
 # --------------------------------------------------------------------------------------------------
 # MySQL on this machine.
@@ -89,9 +77,6 @@ class MysqlCluster(MysqlServers, MariadbCluster):
         return {
             "gtid-mode": "ON",
             "enforce-gtid-consistency": "ON",
-            "plugin-load": "semisync_source.so;semisync_replica.so",
-            "rpl-semi-sync-replica-enabled": 1,
-            "rpl-semi-sync-source-timeout": WAIT_TIMEOUT_MS,
             "mysqlx": "OFF",  # a second port
             "performance-schema": "OFF",  # 200 MB
             "secure-file-priv": "NULL",

@@ -20,7 +20,6 @@ from orchestration.engines.postgres import (
     CREATE,
     PARAMETERS,
     SETTING,
-    SYNCHRONOUS_COMMIT,
     TABLE,
     USER,
     PostgresCluster,
@@ -29,6 +28,7 @@ from orchestration.engines.postgres import (
     quorum_of,
 )
 from orchestration.engines.registry import ETCD, PATRONI, POSTGRES
+from orchestration.engines.runbooks import patroni as runbook
 from orchestration.engines.servers.local import ElectingServers
 from orchestration.engines.servers.programs import (
     find_program,
@@ -97,9 +97,10 @@ class PatroniCluster(PostgresServers, ElectingServers):
 
     def _config(self, index: int, port: int, store: str) -> dict[str, Any]:
         login, api_port = {"username": USER, "password": self.secret}, self._api_ports[index]
-        parameters = {**PARAMETERS, "synchronous_commit": SYNCHRONOUS_COMMIT[self.order.ack]}
+        quorum = runbook.parameters(self.policy(0))
+        parameters = PARAMETERS | quorum["postgresql"]["parameters"]
         bootstrap = {
-            "dcs": {**TIMES, "postgresql": {"parameters": parameters}},
+            "dcs": {**TIMES, **quorum, "postgresql": {"parameters": parameters}},
             "initdb": [{"encoding": "UTF8"}, {"locale": "C"}, {"auth": "scram-sha-256"}, "no-sync"],
         }
         return {
@@ -158,9 +159,8 @@ class PatroniCluster(PostgresServers, ElectingServers):
             return False
         if self._ask(self.leader_url, f"SELECT to_regclass('{TABLE}')")[0][0] is None:
             self._ask(self.leader_url, CREATE)
-        counting = (
-            followers if self._k and self.setting("synchronous_mode") == "quorum" else self._k
-        )
+        is_quorum = runbook.parameters(self.policy(self._k))["synchronous_mode"] == "quorum"
+        counting = followers if is_quorum else self._k
         return (
             sum(one["state"] == "streaming" for one in members) == followers
             and sum(one["role"] in SYNCHRONOUS for one in members) == counting
@@ -169,13 +169,7 @@ class PatroniCluster(PostgresServers, ElectingServers):
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        mode = self.setting("synchronous_mode") if k else "off"
-        wanted = {
-            "synchronous_mode": "on" if mode == "strict" else mode,
-            "synchronous_mode_strict": mode == "strict",
-            "synchronous_node_count": max(k, 1),
-        }
-        self._api("PATCH", "config", wanted)
+        self._api("PATCH", "config", runbook.parameters(self.policy(k)))
         wait_until(self.is_ready, f"Patroni does not take k={k}, or lacks a standby")
 
     def facts(self) -> Facts:

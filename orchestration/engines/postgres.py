@@ -6,9 +6,10 @@ import re
 import shutil
 import signal
 import weakref
+from collections import Counter
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, ClassVar
-from urllib.parse import urlsplit
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from urllib.parse import parse_qsl, urlsplit
 
 from orchestration.engines.cluster import (
     Cluster,
@@ -20,8 +21,9 @@ from orchestration.engines.cluster import (
     wait_until,
 )
 from orchestration.engines.registry import POSTGRES, Engine
-from orchestration.engines.servers.attached import AttachedServers
-from orchestration.engines.servers.local import NOWHERE, LocalServers, choose
+from orchestration.engines.runbooks import postgres as runbook
+from orchestration.engines.servers.attached import AttachedServers, Replica
+from orchestration.engines.servers.local import NOWHERE, LocalServers, choose, promoted
 from orchestration.engines.servers.programs import give
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
@@ -44,10 +46,11 @@ if TYPE_CHECKING:
 # connected, a commit waits without end; if its client gives up, the write stays on the primary.
 
 CONNECT_TIMEOUT_S = 5
-SYNCHRONOUS_COMMIT = {"memory": "remote_write", "fsync": "on", "apply": "remote_apply"}
 # The ``sync_state`` of standbys in pg_stat_replication, under ANY k (...) and FIRST k (...).
 STANDBY_STATES = {"ANY": ("quorum",), "FIRST": ("sync", "potential")}
-SETTING = "synchronous_standby_names"
+SETTING = runbook.STANDBY_NAMES
+# Tells the connections of this tool from those of others, unless the URL has an application_name.
+APPLICATION = "quorumeter"
 TABLE = "quorumeter.kv"
 # Half-empty pages have room for the next version of a row: then an update changes no index.
 CREATE = f"""
@@ -75,19 +78,16 @@ class PostgresServers(Cluster):
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
 
-    def tell_quorum(self, k: int, names: str, standbys: int | None = None) -> None:
-        """Set k on the primary; returns once commits wait for k, and the standbys are connected.
+    def tell_quorum(self, wanted: str, standbys: int | None = None) -> None:
+        """Set `SETTING` on the primary; returns once it is in force and the standbys are connected.
 
         Args:
-            k: how many standbys a commit waits for.
-            names: the standbys that count, such as "follower1, follower2".
+            wanted: its new value.
             standbys: how many have to be connected; None is all.
         """
         expected = self.quorum().followers if standbys is None else standbys
-        way = self.order.settings.get("synchronous_standbys", "ANY")
-        wanted = f"{way} {k} ({names})" if k else ""
-        self._set(f"SET {SETTING} = {_quoted(wanted)}")
-        states = list(STANDBY_STATES[way] if k else ("async",))
+        self._set(f"SET {SETTING} = {runbook.literal(wanted)}")
+        states = list(STANDBY_STATES[wanted.partition(" ")[0]] if wanted else ("async",))
 
         def holds() -> bool:
             # Only a new connection is sure to show the value that the server has now.
@@ -97,7 +97,7 @@ class PostgresServers(Cluster):
             (following,) = self._ask(self.leader_url, query, states)[0]
             return bool(shown == wanted and following >= expected)
 
-        wait_until(holds, f"the primary does not take k={k}, or lacks a standby")
+        wait_until(holds, f"the primary does not take k={quorum_of(wanted)}, or lacks a standby")
 
     def written(self) -> Written:
         """Rows written; the server may count a write up to a second later."""
@@ -145,28 +145,33 @@ class PostgresServers(Cluster):
         try:
             connection = self._connections.get(url)
             if connection is None or connection.closed:
+                defaults: dict[str, Any] = {
+                    "connect_timeout": CONNECT_TIMEOUT_S,
+                    "fallback_application_name": APPLICATION,
+                }
+                for name, _ in parse_qsl(urlsplit(url).query):
+                    defaults.pop(name, None)
                 connection = self._connections[url] = psycopg.connect(
-                    url,
-                    password=self.secret or None,
-                    autocommit=True,
-                    connect_timeout=CONNECT_TIMEOUT_S,
+                    url, password=self.secret or None, autocommit=True, **defaults
                 )
                 if self.opening:
                     connection.execute(self.opening)
             cursor = connection.execute(query, values or None)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.description is not None else []
         except psycopg.Error as problem:
             self._forget(url)
-            raise ClusterError(f"{url} does not answer: {problem}") from problem
+            raise error_of(url, problem) from problem
 
     def _forget(self, url: str) -> None:
         if connection := self._connections.pop(url, None):
             connection.close()
 
 
-def _quoted(text: str) -> str:
-    """A text as an SQL literal: ALTER SYSTEM takes no parameters."""
-    return "'" + text.replace("'", "''") + "'"
+def error_of(url: str, problem: psycopg.Error) -> ClusterError:
+    """Only an error that the server sent in answer to a statement has an SQLSTATE."""
+    if problem.sqlstate:
+        return ClusterError(f"{url} reported an error: {problem}")
+    return ClusterError(f"The connection to {url} failed: {problem}")
 
 
 # --------------------------------------------------------------------------------------------------
@@ -183,7 +188,6 @@ PARAMETERS = {
     "lc_messages": "C",  # in English, as `start` looks for PORT_TAKEN in the log
 }
 # The standby that has received most is promoted; by the rule "most-applied", that has applied most.
-RECEIVED = "pg_last_wal_receive_lsn()"
 POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
 RECEIVING = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
 
@@ -218,7 +222,7 @@ class PostgresCluster(PostgresServers, LocalServers):
         options = {
             "port": port,
             "listen_addresses": HOST,
-            "synchronous_commit": SYNCHRONOUS_COMMIT[self.order.ack],
+            "synchronous_commit": runbook.parameters(self.policy(0))["synchronous_commit"],
             **PARAMETERS,
         }
         words = [word for name, value in options.items() for word in ("-c", f"{name}={value}")]
@@ -263,17 +267,12 @@ class PostgresCluster(PostgresServers, LocalServers):
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        self.tell_quorum(k, self._standbys())
-
-    def _standbys(self) -> str:
-        """The names of the standbys, such as "follower1, follower2"."""
-        urls = [node.url for node in self.nodes]
-        return ", ".join(_standby_name(urls.index(url)) for url in self.follower_urls)
+        self.tell_quorum(runbook.parameters(self.policy(k))[SETTING])
 
     def promote(self, rule: str) -> str:
         if rule not in self.engine.promotes:
             return super().promote(rule)
-        function, quorum = POSITIONS.get(rule, RECEIVED), self.quorum()
+        function, quorum = POSITIONS.get(rule, runbook.RECEIVED), self.quorum()
         choose(rule, answering := self._standby_positions(function), quorum)  # or raise an error
         # A standby that has received more than the new primary could not follow it: so all stop.
         self._follow(answering, NOWHERE)
@@ -289,8 +288,8 @@ class PostgresCluster(PostgresServers, LocalServers):
         self.lead(chosen)
         self._follow(positions.keys() - {chosen}, urlsplit(chosen).port or 0)
         # The new primary has its own settings: until k is set there, commits wait for no standby.
-        self.tell_quorum(quorum.k, self._standbys(), standbys=len(positions) - 1)
-        return chosen
+        self.tell_quorum(runbook.parameters(self.policy(quorum.k))[SETTING], len(positions) - 1)
+        return promoted(chosen, positions, quorum)
 
     def _standby_positions(self, function: str) -> dict[str, int]:
         """The position of each standby that answers, by URL."""
@@ -324,7 +323,7 @@ class PostgresCluster(PostgresServers, LocalServers):
 
     def _set_leader(self, index: int, port: int) -> None:
         """Have a standby connect to this port from its next start or reload on."""
-        connection = f"host={HOST} port={port} user={USER} application_name={_standby_name(index)}"
+        connection = f"host={HOST} port={port} user={USER} application_name={self.name_of(index)}"
         path = self.home / str(index) / "postgresql.auto.conf"
         path.write_text(f"primary_conninfo = '{connection}'\n", encoding="ascii")
 
@@ -341,11 +340,6 @@ def free_shared_memory(servers: LocalServers, program: Path, folder: Path) -> No
             servers.run(program, "--single", "-D", pid_file.parent, "postgres")
 
 
-def _standby_name(index: int) -> str:
-    """The name by which the primary knows a standby."""
-    return f"follower{index}"
-
-
 # --------------------------------------------------------------------------------------------------
 # A deployment of PostgreSQL that runs already.
 
@@ -354,13 +348,36 @@ def _standby_name(index: int) -> str:
 NOT_READABLE = {
     "pg_is_in_recovery()": "it is a standby; attach to its primary",
     "pg_backend_pid() <> {pid}": "a connection pooler answers there; attach to the server itself",
-    "NOT pg_has_role('pg_monitor', 'USAGE')": (
+    "NOT pg_has_role('pg_read_all_stats', 'USAGE')": (  # a part of pg_monitor
         "{user} may not see its standbys; run GRANT pg_monitor TO {user}"
     ),
 }
 NOT_WRITABLE = {
     "NOT has_database_privilege(current_database(), 'CREATE')": (
         "{user} may not create a schema there; run GRANT CREATE ON DATABASE {database} TO {user}"
+    ),
+    "NOT pg_has_role('pg_read_all_settings', 'USAGE')": (
+        "{user} may not read the settings; run GRANT pg_monitor TO {user}"
+    ),
+}
+# Conditions under which a new table, or another k, would harm something else that uses the server.
+ELSEWHERE = (
+    "attach to another database of this server, such as a new one (CREATE DATABASE quorumeter)"
+)
+HARMFUL = {
+    "EXISTS (SELECT FROM pg_publication WHERE puballtables)": (
+        "{database} has a publication FOR ALL TABLES, whose subscribers would stop at the first "
+        f"row of the test table; {ELSEWHERE}"
+    ),
+    "EXISTS (SELECT FROM pg_replication_slots "
+    "WHERE database = current_database() AND plugin <> 'pgoutput')": (
+        "{database} has a logical replication slot, whose consumer would receive every row of the "
+        f"test table; {ELSEWHERE}"
+    ),
+    "EXISTS (SELECT FROM pg_stat_replication WHERE state = 'backup') OR EXISTS (SELECT FROM "
+    "pg_stat_activity WHERE application_name = 'pg_dump' AND datname = current_database())": (
+        "a backup is running, which could capture the test table or a temporary setting; try again "
+        "when it has finished"
     ),
 }
 # SQL conditions under which a run does not change k, each with the reason. Patroni, for example,
@@ -371,6 +388,10 @@ WHY_FIXED = {
     ),
     "EXISTS (SELECT FROM pg_stat_activity WHERE application_name ~ '^(Patroni|cnpg)')": (
         "Patroni or CloudNativePG manages {setting}"
+    ),
+    "EXISTS (SELECT FROM pg_stat_replication "
+    "WHERE application_name ~ '^(pgautofailover_standby|stolon)_')": (
+        "pg_auto_failover or Stolon manages {setting}"
     ),
     "{may_not_set}": "{user} may not change {setting} (ALTER SYSTEM ON PARAMETER)",
     "NOT has_function_privilege('pg_reload_conf()', 'EXECUTE')": (
@@ -385,25 +406,58 @@ WHY_FIXED = {
 PRIVILEGES_SINCE = 150_000
 MAY_NOT_SET = "NOT has_parameter_privilege('synchronous_standby_names', 'ALTER SYSTEM')"
 IS_NO_SUPERUSER = "NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user)"
-# Receivers of the log: name, position, pid, whether commits may wait for it, if it is a standby.
 # Only a standby applies the log (pg_receivewal does not) and needs no logical slot (Debezium does).
 RECEIVERS = """
-SELECT application_name, (replay_lsn - '0/0')::bigint, pid, sync_state <> 'async',
+SELECT application_name, pid, sync_state,
   replay_lsn IS NOT NULL AND NOT EXISTS (
-    SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical')
-FROM pg_stat_replication
+    SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical'),
+  (flush_lsn - '0/0')::bigint, (replay_lsn - '0/0')::bigint,
+  CASE WHEN replay_lsn < flush_lsn
+    THEN extract(epoch FROM replay_lag - coalesce(flush_lag, '0')) END
+FROM pg_stat_replication ORDER BY application_name, pid
 """
-# No standby has this name. It marks a value as ours: ANY 1 ("db2", "db3", quorumeter).
+# The primary cannot see recovery_min_apply_delay, only how long a standby holds WAL unapplied.
+DELAYED_S = 5.0
+FLUSH_TIMEOUT_S = 1.0
+CURRENT_POSITION = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
+# No standby has this name. It marks a value as ours: ANY 1 ("db2", "db3", "quorumeter").
 MARK = "quorumeter"
 AUTO_FILE = "postgresql.auto.conf"
 SET_TIMEOUT_S = 5.0
 # Our own statements wait for no standby, and for a lock 3 s at most.
 SHORT_WAITS = "SET synchronous_commit = local; SET lock_timeout = '3s'"
 # A commit that waits for a standby goes on without its client, and keeps the table locked.
+# Only writers take this lock; others, such as pg_dump, are left alone.
 END_WRITES = """
-SELECT pg_terminate_backend(pid) FROM pg_locks
-WHERE relation = to_regclass('quorumeter.kv') AND pid <> pg_backend_pid()
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE usename = session_user AND application_name = current_setting('application_name') AND pid IN (
+  SELECT pid FROM pg_locks WHERE relation = to_regclass('quorumeter.kv')
+    AND mode = 'RowExclusiveLock' AND pid <> pg_backend_pid())
 """
+LOCK_HOLDERS = """
+SELECT DISTINCT application_name, pid FROM pg_locks JOIN pg_stat_activity USING (pid)
+WHERE relation = to_regclass('quorumeter.kv') AND datname = current_database()
+"""
+
+
+class Receiver(NamedTuple):
+    """A row of `RECEIVERS`: a process that receives the primary's WAL.
+
+    Attributes:
+        unapplied_s: how long it has held WAL without applying it; None if it has applied all.
+    """
+
+    name: str
+    pid: int
+    sync_state: str
+    is_standby: bool
+    flushed: int | None
+    replayed: int | None
+    unapplied_s: float | None
+
+    @property
+    def is_delayed(self) -> bool:
+        return (self.unapplied_s or 0) >= DELAYED_S
 
 
 class AttachedPostgres(PostgresServers, AttachedServers):
@@ -418,10 +472,46 @@ class AttachedPostgres(PostgresServers, AttachedServers):
     def make_place(self) -> None:
         self._ask(self.leader_url, CREATE)
 
+    def examine(self) -> None:
+        self.refuse(HARMFUL)
+
+    def start(self) -> None:
+        super().start()
+        if not self.order.replica_names:
+            self._refuse_delayed_standbys()
+
+    def _refuse_delayed_standbys(self) -> None:
+        """Refuse a standby that does not apply our table; on an idle server no lag had shown."""
+        ((goal,),) = self._ask(self.leader_url, CURRENT_POSITION)
+
+        def have_flushed() -> bool:
+            return all((standby.flushed or 0) >= goal for standby in self._counted_standbys())
+
+        def delayed() -> list[str]:
+            standbys = self._counted_standbys()
+            return [s.name for s in standbys if (s.replayed or 0) < goal <= (s.flushed or 0)]
+
+        with suppress(ClusterError):
+            wait_until(have_flushed, "", FLUSH_TIMEOUT_S)
+        with suppress(ClusterError):
+            wait_until(lambda: not delayed(), "", DELAYED_S)
+        if names := delayed():
+            raise ClusterError(
+                f"{', '.join(names)} did not apply a commit within {DELAYED_S:g} s, and may be a "
+                "delayed standby. Name the standbys that are to count with --replica."
+            )
+
     def remove_place(self) -> None:
         """Remove our table, and the schema if nothing else is in it."""
         self._ask(self.leader_url, END_WRITES)
-        self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}")
+        try:
+            self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}")
+        except ClusterError as problem:
+            holders = self._ask(self.leader_url, LOCK_HOLDERS)
+            if not holders:
+                raise
+            named = ", ".join(f"{name or 'a session'} (pid {pid})" for name, pid in holders)
+            raise ClusterError(f"{TABLE} is still in use by {named}") from problem
         others = "SELECT FROM pg_class WHERE relnamespace = 'quorumeter'::regnamespace"
         if not self._ask(self.leader_url, others):
             self._ask(self.leader_url, "DROP SCHEMA quorumeter")
@@ -441,19 +531,29 @@ class AttachedPostgres(PostgresServers, AttachedServers):
         """From ``synchronous_commit`` as this user's sessions have it."""
         query = "SELECT reset_val FROM pg_settings WHERE name = 'synchronous_commit'"
         (found,) = self._ask(self.leader_url, query)[0]
-        kinds = {value: kind for kind, value in SYNCHRONOUS_COMMIT.items()}
+        kinds = {value: kind for kind, value in runbook.SYNCHRONOUS_COMMIT.items()}
         return kinds.get(found, f"synchronous_commit={found}")
 
     def quorum(self) -> Quorum:
         """How many standbys this user's commits wait for, and how many follow."""
         self.refuse(NOT_READABLE | NOT_WRITABLE)
-        receivers = self._ask(self.leader_url, RECEIVERS)
-        standbys = sum(is_standby for *_, is_standby in receivers)
+        standbys = self._counted_standbys()
+        counted = {standby.pid for standby in standbys}
         # With k=2 and one pg_receivewal among the receivers, only one standby surely has a write.
-        readers = sum(counts and not is_standby for *_, counts, is_standby in receivers)
-        k = min(max(quorum_of(self._value()[0]) - readers, 0), standbys)
+        others = sum(r.sync_state != "async" and r.pid not in counted for r in self.receivers())
+        k = min(max(quorum_of(self._value()[0]) - others, 0), len(standbys))
         is_local = self.ack() in {"synchronous_commit=off", "synchronous_commit=local"}
-        return Quorum(0 if is_local else k, standbys, is_fixed=bool(self.why_fixed()))
+        return Quorum(0 if is_local else k, len(standbys), is_fixed=bool(self.why_fixed()))
+
+    def receivers(self) -> list[Receiver]:
+        return [Receiver(*row) for row in self._ask(self.leader_url, RECEIVERS)]
+
+    def replicas(self) -> list[Replica]:
+        return [
+            Replica(r.name, f"it applies WAL {r.unapplied_s:.0f} s late" if r.is_delayed else "")
+            for r in self.receivers()
+            if r.is_standby
+        ]
 
     def refuse(self, conditions: Mapping[str, str]) -> None:
         """Raise `ClusterError` for the first condition that is true."""
@@ -463,15 +563,18 @@ class AttachedPostgres(PostgresServers, AttachedServers):
     def why_fixed(self) -> str:
         if reason := self._first_true(WHY_FIXED):
             return reason
-        standbys, others = self._names()
-        shared = ", ".join(standbys & others)
+        counted = self.counted()
+        names = Counter(receiver.name for receiver in self.receivers())
+        shared = ", ".join(
+            sorted(name for name in set(counted) if names[name] > counted.count(name))
+        )
         return f"a standby and another reader of the log are both named {shared}" if shared else ""
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
         if not self.quorum().is_fixed:
-            names = [f'"{name}"' for name in sorted(self._names()[0])]
-            self.tell_quorum(k, ", ".join([*names, MARK]))
+            method = self.order.settings.get("synchronous_standbys", "ANY")
+            self.tell_quorum(runbook.standby_names(method, k, [*self.counted(), MARK]))
 
     def setting(self) -> Mapping[str, str]:
         """``synchronous_standby_names`` as the owner has it, and the file that sets it."""
@@ -506,18 +609,20 @@ class AttachedPostgres(PostgresServers, AttachedServers):
         return "; ".join(statements) + ";"
 
     def positions(self) -> Positions:
-        """Bytes of the log that the primary has synced, and that each standby has applied."""
-        query = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
-        leader = int(self._ask(self.leader_url, query)[0][0])
-        rows = self._ask(self.leader_url, RECEIVERS)
-        followers = [FollowerPosition(name, at) for name, at, *_, is_standby in rows if is_standby]
+        """Bytes of the log that the primary has synced, and that each standby has.
+
+        A standby has what it has synced; to compare its contents, it must also have applied that.
+        """
+        leader = int(self._ask(self.leader_url, CURRENT_POSITION)[0][0])
+        followers = [
+            FollowerPosition(s.name, s.replayed if self.order.reached_urls else s.flushed)
+            for s in self._counted_standbys()
+        ]
         return Positions(leader, tuple(followers))
 
-    def _names(self) -> tuple[set[str], set[str]]:
-        """Names of the standbys, and of all other receivers of the log."""
-        rows = self._ask(self.leader_url, RECEIVERS)
-        standbys = {name for name, *_, is_standby in rows if is_standby}
-        return standbys, {name for name, *_, is_standby in rows if not is_standby}
+    def _counted_standbys(self) -> list[Receiver]:
+        counted = self.counted()
+        return [r for r in self.receivers() if r.is_standby and r.name in counted]
 
     def _value(self) -> tuple[str, str]:
         """The value of the setting, and the file that sets it; "" if none does."""
@@ -550,7 +655,7 @@ def _change_back(setting: Mapping[str, str]) -> str:
     value = setting[SETTING]
     if not setting.get("file", AUTO_FILE if value else "").endswith(AUTO_FILE):
         return f"RESET {SETTING}"
-    return f"SET {SETTING} = {_quoted(value)}"
+    return f"SET {SETTING} = {runbook.literal(value)}"
 
 
 def quorum_of(setting: str) -> int:

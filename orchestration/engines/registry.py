@@ -59,6 +59,8 @@ class Program:
 class Manual:
     """What the operators of an engine have to know about k, in the engine's own words.
 
+    An engine with an `Engine.runbook` needs only ``too_few`` and ``next_leader``.
+
     Attributes:
         setting: the line that sets k; {names} are the followers that count, and the engine's other
             settings can stand in it, too.
@@ -123,6 +125,21 @@ class Engine:
             else that depends on which node is promoted.
         is_kept: whether ``quorumeter up`` can start a cluster that outlives the command.
         manual: what its operators have to know about k.
+        runbook: the module with its configuration and procedures, see
+            `orchestration.engines.runbooks.base`; if empty, advice is made from ``manual``.
+        leader_noun: what its documentation calls the leader.
+        follower_noun: what it calls a follower.
+        default_ack: its own default, if that is stronger than the first of ``acks``. Advice never
+            recommends less.
+        needs_majority: whether the leader steps down without a majority of the members, and a write
+            that fewer have can be rolled back.
+        can_name_followers: whether its configuration can name the followers that count.
+        largest_followers: the most followers that a cluster can have; 0 is no limit.
+        fallback_s: how long the leader of a local cluster waits for missing followers before it
+            acknowledges writes without them; None if it never does.
+        has_row_locks: whether a write holds its row locks while it waits for followers.
+        url_parameters: the query parameters that ``--attach`` honours, each with its permitted
+            values, or none if any value is; None if the engine's client checks them itself.
     """
 
     name: str
@@ -158,6 +175,32 @@ class Engine:
     keeps_acknowledged: bool = False
     is_kept: bool = False
     manual: Manual = Manual()
+    runbook: str = ""
+    leader_noun: str = "leader"
+    follower_noun: str = "follower"
+    default_ack: Ack = ""
+    needs_majority: bool = False
+    can_name_followers: bool = False
+    largest_followers: int = 0
+    fallback_s: float | None = None
+    has_row_locks: bool = False
+    url_parameters: Mapping[str, tuple[str, ...]] | None = None
+
+    @property
+    def takes_names(self) -> bool:
+        """Like ``can_name_followers``; an engine that has only a ``manual`` says it there."""
+        return self.can_name_followers or "{names}" in self.manual.setting
+
+    def tolerated_failures(self, followers: int, k: int) -> int:
+        """How many followers can fail while writes continue with this k."""
+        return min(followers - k, followers // 2) if self.needs_majority else followers - k
+
+    def check_followers(self, followers: int) -> None:
+        if self.largest_followers and followers > self.largest_followers:
+            raise UsageError(
+                f"--followers: {self.name} supports at most {self.largest_followers} voting "
+                f"{self.follower_noun} members."
+            )
 
     def quorums(self, followers: int, acks: Iterable[str] = ()) -> range:
         """The k that can be chosen; a majority of 3 members is the leader and k=1."""
@@ -208,11 +251,8 @@ KV: Final = Engine(
     promotes=("quorum", "most-received"),
     keeps_acknowledged=True,
     is_kept=True,
+    runbook="orchestration.engines.runbooks.kv",
     manual=Manual(
-        setting="WRITE_QUORUM={k}",
-        at_k0="WRITE_QUORUM=0",
-        by_ack={"fsync": "DATA_DIR=..."},
-        change="The variable is for a new cluster; on a running one `POST /admin/quorum` sets k.",
         too_few="the leader refuses writes",
         next_leader="You have to promote a node with `quorumeter failover`, unless `quorumeter "
         "watch` runs, which does it by itself.",
@@ -239,18 +279,13 @@ VALKEY: Final = Engine(
     password_variable="REDISCLI_AUTH",  # noqa: S106 - a name
     delay_ms=(0.0, 0.0),
     promotes=("quorum", "most-received", "most-applied", "first"),
+    runbook="orchestration.engines.runbooks.valkey",
+    leader_noun="primary",
+    follower_noun="replica",
+    url_parameters={"wait": ("aof",)},
     manual=Manual(
-        setting="min-replicas-to-write {k}",
-        at_k0="min-replicas-to-write 0",
-        by_ack={
-            "memory": "WAIT {k} 5000  # after each write",
-            "fsync": "appendonly yes\nappendfsync always\nWAIT {k} 5000  # after each write",
-            "waitaof": "appendonly yes\nWAITAOF 1 {k} 5000  # after each write",
-        },
-        change="`CONFIG SET` does that without a restart. With k=0 clients need no `WAIT`.",
-        too_few="`WAIT` returns less than k, and after 10 s at most the primary refuses writes",
-        next_leader="You or Sentinel have to promote the replica with the highest "
-        "`slave_read_repl_offset`.",
+        too_few="`WAIT` returns less than k",
+        next_leader="You or Sentinel have to promote a replica.",
     ),
 )
 REDIS: Final = replace(
@@ -263,6 +298,17 @@ REDIS: Final = replace(
     program=Program(
         "redis-server", package="redis-server", conda="redis-server", says="Redis", oldest="7.0"
     ),
+)
+# All that libpq takes, except those with a secret, "replication", and "load_balance_hosts".
+LIBPQ_PARAMETERS: Final = (
+    *("host", "hostaddr", "port", "dbname", "user", "passfile", "service", "options"),
+    *("application_name", "fallback_application_name", "client_encoding", "target_session_attrs"),
+    *("connect_timeout", "tcp_user_timeout", "min_protocol_version", "max_protocol_version"),
+    *("keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count"),
+    *("ssl", "sslmode", "requiressl", "sslnegotiation", "sslcompression", "sslsni", "sslcertmode"),
+    *("sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir", "sslkeylogfile"),
+    *("ssl_min_protocol_version", "ssl_max_protocol_version", "channel_binding", "require_auth"),
+    *("requirepeer", "gssencmode", "krbsrvname", "gsslib", "gssdelegation"),
 )
 POSTGRES: Final = Engine(
     name="postgres",
@@ -286,7 +332,7 @@ POSTGRES: Final = Engine(
         places=("/usr/lib/postgresql/*/bin/postgres",),
         package="postgresql",
         conda="postgresql",
-        oldest="12",
+        oldest="14",
     ),
     has_password=True,
     needs_disk=True,
@@ -298,20 +344,16 @@ POSTGRES: Final = Engine(
     },
     delay_ms=(0.0, 0.0),
     promotes=("quorum", "most-received", "most-applied"),
+    runbook="orchestration.engines.runbooks.postgres",
+    leader_noun="primary",
+    follower_noun="standby",
+    default_ack="fsync",
+    can_name_followers=True,
+    has_row_locks=True,
+    url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
-        setting="synchronous_standby_names = '{synchronous_standbys} {k} ({names})'",
-        names="Replace each name by the `application_name` of a standby of yours, as "
-        "`pg_stat_replication` shows it. With names that no standby has, commits wait forever.",
-        at_k0="synchronous_standby_names = ''",
-        by_ack={
-            "memory": "synchronous_commit = remote_write",
-            "fsync": "synchronous_commit = on",
-            "apply": "synchronous_commit = remote_apply",
-        },
-        change="`SELECT pg_reload_conf()` is enough, without a restart.",
         too_few="commits wait",
-        next_leader="You or a tool such as Patroni have to promote the standby with the highest "
-        "`pg_last_wal_receive_lsn()`.",
+        next_leader="You or a tool such as Patroni have to promote a standby.",
     ),
 )
 ETCD: Final = Engine(
@@ -402,18 +444,25 @@ MARIADB: Final = Engine(
         "rpl_semi_sync_master_wait_point": {
             "AFTER_SYNC": "a write is visible only once a replica has it",
             "AFTER_COMMIT": "a write is visible while its client still waits",
-        }
+        },
+        "rpl_semi_sync_master_timeout": {
+            # Shorter than the default of 10 s, at which the load generator gives up.
+            "5000": "a commit waits for 5 s, then replication becomes asynchronous",
+            "4294967295": "a commit waits for 49 days",
+        },
     },
     delay_ms=(0.0, 0.0),
     promotes=("quorum", "most-received", "most-applied"),
+    runbook="orchestration.engines.runbooks.semisync",
+    leader_noun="primary",
+    follower_noun="replica",
+    default_ack="fsync",
+    fallback_s=5.0,
+    has_row_locks=True,
+    url_parameters={"ssl-mode": ("DISABLED",), "charset": ("utf8mb4",)},
     manual=Manual(
-        setting="rpl_semi_sync_master_enabled = {k}",
-        at_k0="rpl_semi_sync_master_enabled = 0",
-        by_ack={"fsync": "sync_binlog = 1\ninnodb_flush_log_at_trx_commit = 1\nsync_relay_log = 1"},
-        change="`SET GLOBAL` does that without a restart.",
         too_few="commits wait for `rpl_semi_sync_master_timeout`, then succeed without a replica",
-        next_leader="You or a tool such as MaxScale have to promote the replica with the highest "
-        "`Gtid_IO_Pos`.",
+        next_leader="You or a tool such as MaxScale have to promote a replica.",
     ),
 )
 MYSQL: Final = replace(
@@ -436,17 +485,21 @@ MYSQL: Final = replace(
         oldest="8.0.30",
     ),
     settings={
-        "rpl_semi_sync_source_wait_point": MARIADB.settings["rpl_semi_sync_master_wait_point"]
+        name.replace("master", "source"): values for name, values in MARIADB.settings.items()
     },
-    manual=replace(
-        MARIADB.manual,
-        setting="rpl_semi_sync_source_enabled = 1\n"
-        "rpl_semi_sync_source_wait_for_replica_count = {k}",
-        at_k0="rpl_semi_sync_source_enabled = 0",
+    leader_noun="source",
+    manual=Manual(
         too_few="commits wait for `rpl_semi_sync_source_timeout`, then succeed without a replica",
-        next_leader="You or a tool such as Orchestrator have to promote the replica that has "
-        "received most (`Retrieved_Gtid_Set`).",
+        next_leader="You or a tool such as Orchestrator have to promote a replica.",
     ),
+)
+# Those that the client applies as they are given.
+MONGODB_OPTIONS: Final = (
+    *("replicaSet", "authSource", "authMechanism", "appName", "journal", "readConcernLevel"),
+    *("tls", "ssl", "tlsCAFile", "tlsCertificateKeyFile", "tlsCRLFile", "tlsInsecure"),
+    *("tlsAllowInvalidCertificates", "tlsAllowInvalidHostnames", "tlsDisableOCSPEndpointCheck"),
+    *("connectTimeoutMS", "serverSelectionTimeoutMS", "heartbeatFrequencyMS", "maxIdleTimeMS"),
+    *("maxPoolSize", "maxConnecting", "waitQueueTimeoutMS", "compressors", "zlibCompressionLevel"),
 )
 MONGODB: Final = Engine(
     name="mongodb",
@@ -479,11 +532,22 @@ MONGODB: Final = Engine(
     delay_ms=(0.0, 0.0),
     promotes=(OWN_RULE,),
     election_s=10.0,
+    runbook="orchestration.engines.runbooks.mongodb",
+    leader_noun="primary",
+    follower_noun="secondary",
+    default_ack="majority",
+    needs_majority=True,
+    largest_followers=6,
+    url_parameters={
+        **dict.fromkeys(MONGODB_OPTIONS, ()),
+        "w": ("majority",),  # --k sets any other
+        "wtimeoutMS": ("5000",),
+        "directConnection": ("true",),
+        "readPreference": ("primary",),
+        "retryWrites": ("false",),  # a retry would hide an error
+        "retryReads": ("false",),
+    },
     manual=Manual(
-        setting="w: {w}",
-        at_k0="w: 1",
-        by_ack={"fsync": "j: true"},
-        change="Each client chooses its write concern; `setDefaultRWConcern` sets the default.",
         too_few="writes stay on the primary, and report a `wtimeout`",
         next_leader="The members elect the next primary themselves.",
     ),
@@ -504,17 +568,17 @@ PATRONI: Final = replace(
     settings={
         "synchronous_mode": {
             "quorum": "a commit waits for any k standbys",
+            "quorum-strict": "as quorum, and commits wait even if no standby is left",
             "on": "a commit waits for k standbys that Patroni chooses",
             "strict": "as on, and commits wait even if no standby is left",
         }
     },
     promotes=(OWN_RULE,),
     election_s=20.0,
-    manual=replace(
-        POSTGRES.manual,
-        setting="synchronous_mode: {synchronous_mode}\nsynchronous_node_count: {k}",
-        at_k0="synchronous_mode: off",
-        change="`patronictl edit-config` does that without a restart.",
+    runbook="orchestration.engines.runbooks.patroni",
+    can_name_followers=False,
+    fallback_s=5.0,
+    manual=Manual(
         too_few="Patroni lowers k; with `synchronous_mode_strict` not below 1",
         next_leader="Patroni promotes a standby by itself.",
     ),

@@ -15,13 +15,14 @@ import secrets
 import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from orchestration.engines.cluster import Cluster, FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.registry import REDIS, VALKEY
-from orchestration.engines.servers.attached import AttachedServers
-from orchestration.engines.servers.local import LocalServers, choose
-from orchestration.errors import ClusterError
+from orchestration.engines.runbooks import valkey as runbook
+from orchestration.engines.servers.attached import AttachedServers, Replica
+from orchestration.engines.servers.local import LocalServers, choose, promoted
+from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
 
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from orchestration.engines.registry import Engine
 
 ANSWER_TIMEOUT_S = 5.0
+DEFAULT_PORT = 6379
 SCAN_KEYS = 1_000
 # The last logical database that servers have by default.
 DATABASE = 15
@@ -49,10 +51,7 @@ SETTINGS = {
     # Else a primary waits at its end for replicas that have ended, too.
     "shutdown-timeout": "0",
 }
-SYNCED = ("fsync", "waitaof")
-ON_DISK = {"appendonly": "yes", "appendfsync": "always"}
-# The fields of INFO that a promotion compares: bytes received, or applied.
-RECEIVED = "slave_read_repl_offset"
+# The field of INFO that a promotion compares, if it is not the number of bytes received.
 OFFSETS = {"most-applied": "slave_repl_offset"}
 
 
@@ -115,7 +114,7 @@ class ValkeyCluster(ValkeyServers, LocalServers):
 
     def _command(self, index: int, port: int) -> list[str | Path]:
         options = SETTINGS | {"port": str(port), "dir": str(self._folder_of(index).resolve())}
-        options |= ON_DISK if self.order.ack in SYNCED else {"appendonly": "no"}
+        options |= runbook.parameters(self.policy(0))
         words = [word for name, value in options.items() for word in (f"--{name}", value)]
         return [self.program, *words]
 
@@ -152,7 +151,7 @@ class ValkeyCluster(ValkeyServers, LocalServers):
         offsets: dict[str, int] = {}
         for url in self.follower_urls:
             try:
-                offsets[url] = int(self._info(url)[OFFSETS.get(rule, RECEIVED)])
+                offsets[url] = int(self._info(url)[OFFSETS.get(rule, runbook.RECEIVED)])
             except (ClusterError, KeyError):
                 continue  # the replica does not answer, or has no primary
         chosen = choose(rule, offsets, self.quorum())
@@ -163,7 +162,7 @@ class ValkeyCluster(ValkeyServers, LocalServers):
             if node.url in offsets.keys() - {chosen}:
                 ask(node.url, "REPLICAOF", HOST, str(self.link_to_leader(index, port)))
         self._sent_to = None
-        return chosen
+        return promoted(chosen, offsets, self.quorum())
 
     def _position(self, url: str) -> FollowerPosition:
         name = next(node.node_id for node in self.nodes if node.url == url)
@@ -176,7 +175,7 @@ class ValkeyCluster(ValkeyServers, LocalServers):
 
     def _folder_of(self, index: int) -> Path:
         """A server's working folder."""
-        if self.order.ack not in SYNCED:
+        if not runbook.parameters(self.policy(0)):
             return self.folder
         folder = self.home / str(index)
         folder.mkdir(exist_ok=True)
@@ -189,6 +188,13 @@ class AttachedValkey(ValkeyServers, AttachedServers):
     pattern = f"{PREFIX}*"
 
     def __init__(self, engine: Engine, order: ClusterOrder) -> None:
+        urls = order.attach_url, *order.reached_urls
+        if any(urlsplit(url).username for url in urls) and not order.secret:
+            # Not repeated: valkey-cli reads a single word before the @ as the password.
+            raise UsageError(
+                "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD, and "
+                "remove the name if it is the password."
+            )
         reached = tuple(map(_with_database, order.reached_urls))
         order = replace(order, attach_url=_with_database(order.attach_url), reached_urls=reached)
         super().__init__(engine, order)
@@ -229,7 +235,9 @@ class AttachedValkey(ValkeyServers, AttachedServers):
 
     def quorum(self) -> Quorum:
         """The number of connected replicas; k is 0, since clients send it."""
-        info = self._info(self.leader_url)
+        info = self._info(urlsplit(self.leader_url)._replace(path="").geturl())  # without SELECT
+        if "sentinel" in {info.get("redis_mode"), info.get("server_mode")}:
+            raise ClusterError(f"{self.leader_url} is a Sentinel: attach to the primary itself.")
         version = info.get("redis_version", "")
         if int(version.partition(".")[0] or OLDEST) < OLDEST:
             raise ClusterError(f"{self.leader_url} has version {version}: {OLDEST}.0 is needed.")
@@ -238,7 +246,27 @@ class AttachedValkey(ValkeyServers, AttachedServers):
         if info["role"] != "master":
             where = f"{info['master_host']}:{info['master_port']}"
             raise ClusterError(f"{self.leader_url} is a replica: attach to its primary, {where}.")
-        return Quorum(0, len(_replicas(info)))
+        return Quorum(0, len(self.positions().followers))
+
+    def replicas(self) -> list[Replica]:
+        """Only a replica knows its priority, so that is known for those in ``follower_urls``."""
+        unfit = set()
+        for url in self.follower_urls:
+            if self._info(url).get("slave_priority") == "0":
+                parts = urlsplit(url)
+                addresses = socket.getaddrinfo(parts.hostname, parts.port or DEFAULT_PORT)
+                unfit |= {f"{address[0]!s}:{address[1]}" for *_, address in addresses}
+        why = "its replica-priority is 0, so Sentinel never promotes it"
+        names = map(_name_of, _replicas(self._info(self.leader_url)))
+        return [Replica(name, why if name in unfit else "") for name in names]
+
+    def caveats(self) -> list[str]:
+        return [
+            (
+                "WAIT accepts an acknowledgment from any replica, also one that is never promoted "
+                "(replica-priority 0); this is checked for the replicas that --follower names."
+            )
+        ]
 
     def ack(self) -> str:
         """From the settings of the append-only file, if readable."""
@@ -253,9 +281,11 @@ class AttachedValkey(ValkeyServers, AttachedServers):
     def positions(self) -> Positions:
         """Bytes of the replication stream; the primary knows the positions of its replicas."""
         info = self._info(self.leader_url)
+        counted = self.counted()
         followers = [
-            FollowerPosition(f"{one['ip']}:{one['port']}", int(one["offset"]))
-            for one in _replicas(info)
+            FollowerPosition(_name_of(replica), int(replica["offset"]))
+            for replica in _replicas(info)
+            if _name_of(replica) in counted
         ]
         return Positions(int(info["master_repl_offset"]), tuple(followers))
 
@@ -265,6 +295,10 @@ def _replicas(info: Mapping[str, str]) -> list[dict[str, str]]:
     lines = [info[f"slave{index}"] for index in range(int(info["connected_slaves"]))]
     found = [dict(part.split("=", 1) for part in line.split(",")) for line in lines]
     return [one for one in found if one["port"] != "0"]
+
+
+def _name_of(replica: Mapping[str, str]) -> str:
+    return f"{replica['ip']}:{replica['port']}"
 
 
 def _with_database(url: str) -> str:
@@ -298,14 +332,14 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
         ClusterError: The server does not answer, or answers with an error.
     """
     address = urlsplit(url)
-    user = [address.username] if address.username else []
+    user = [unquote(address.username)] if address.username else []
     opening = [("AUTH", *user, secret)] if secret else []
     if database := address.path.strip("/"):
         opening.append(("SELECT", database))
     try:
         with (
             socket.create_connection(
-                (address.hostname, address.port), timeout=ANSWER_TIMEOUT_S
+                (address.hostname, address.port or DEFAULT_PORT), timeout=ANSWER_TIMEOUT_S
             ) as connection,
             connection.makefile("rb") as answer,
         ):
@@ -314,8 +348,10 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
                 connection.sendall(_encoded(*command))
                 answers.append(_read(answer))
             return answers[len(opening) :]
-    except (OSError, ValueError) as problem:
-        raise ClusterError(f"{url} does not answer {commands[-1][0]}: {problem}") from problem
+    except OSError as problem:
+        raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+    except ValueError as problem:
+        raise ClusterError(f"{commands[-1][0]} failed on {url}: {problem}") from problem
 
 
 def _encoded(*words: str) -> bytes:

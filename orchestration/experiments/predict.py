@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from orchestration.analysis.links import leaders_zone
 from orchestration.analysis.loss import exposed_ms, last_to_answer
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
-from orchestration.findings.wording import decimals_for, fixed
+from orchestration.findings.wording import ABSENT, decimals_for, fixed
 from orchestration.report.document import Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
@@ -23,6 +23,10 @@ if TYPE_CHECKING:
     from orchestration.analysis.links import Link
 
 ZONE = "its zone"
+ROW_LOCKS = (
+    "In an SQL database a commit holds its row locks while it waits, which limits the commits per "
+    "second to any one row."
+)
 MINUTES_A_YEAR = 365.25 * 24 * 60
 
 
@@ -37,6 +41,8 @@ class Prediction:
         lost: by what a fault cuts off, the acknowledged writes that it takes on average; None if
             no follower is left.
         blocked_minutes: a year, in which fewer than k followers are up.
+        commits_per_s_per_row: the most that transactions on one row can reach, because a commit
+            holds its row locks while it waits; None if it does not wait.
     """
 
     k: int
@@ -46,6 +52,7 @@ class Prediction:
     last_share: float
     lost: Mapping[str, float | None]
     blocked_minutes: float
+    commits_per_s_per_row: float | None = None
 
 
 def predict(
@@ -94,6 +101,7 @@ def predict(
                 last_share=share,
                 lost=lost,
                 blocked_minutes=MINUTES_A_YEAR * _more_than(len(links) - k, len(links), down),
+                commits_per_s_per_row=MS_PER_S / wait.mean_ms if wait.mean_ms > 0 else None,
             )
         )
     return found
@@ -162,6 +170,7 @@ def document(
             [f"{one.last} ({one.last_share:.0%})" if one.last else "none" for one in found],
             is_number=False,
         ),
+        Column("commits/s per row", [_row_limit(one.commits_per_s_per_row) for one in found]),
     ]
     losses = [
         Column("k", [str(one.k) for one in found]),
@@ -170,14 +179,18 @@ def document(
     ]
     alone = (
         " If no follower shares the leader's zone, the first one named, name no zones. PostgreSQL "
-        "can also leave the zone at k=1, by a name: FIRST 1 (other_zone, same_zone)."
+        "can also survive the loss of that zone at k=1, if synchronous_standby_names lists only "
+        "standbys in other zones."
     )
     alone *= any(what.startswith(ZONE) for what in found[0].lost)
     return Document(
         name="predict",
         sentence=sentence(found),
         blocks=[
-            Table(columns=columns, caption=lambda _: f"ms that {kind} links add to a write."),
+            Table(
+                columns=columns,
+                caption=lambda _: f"ms that {kind} links add to a write. {ROW_LOCKS}",
+            ),
             Table(
                 columns=losses,
                 caption=lambda _: (
@@ -190,6 +203,10 @@ def document(
             ),
         ],
     )
+
+
+def _row_limit(commits_per_s: float | None) -> str:
+    return ABSENT if commits_per_s is None else f"≤ {commits_per_s:,.0f}"
 
 
 def _lost(writes: float | None) -> str:

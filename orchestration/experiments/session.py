@@ -37,8 +37,9 @@ from orchestration.runs.folder import (
 )
 from orchestration.spec import limits
 from orchestration.spec.links import delays_of, followers_of
-from orchestration.spec.request import DEFAULT_OUT, PASSWORD_VARIABLE, SweepRequest, to_scenario
+from orchestration.spec.request import DEFAULT_OUT, SweepRequest, to_scenario
 from orchestration.spec.scenario import records_bytes, written_bytes
+from orchestration.spec.target import PASSWORD_VARIABLE
 from orchestration.system import processes
 from orchestration.system.files import replace_file
 from orchestration.system.machine import usable_memory
@@ -167,6 +168,7 @@ def begin(
         manifest["attach"] = {
             "leader_url": request.attach_url,
             "reached_urls": list(request.reached_urls),
+            "replica_names": list(request.replica_names),
             "delay_ms": scenario.delay_ms,
         }
     return Session(request, scenario, run, manifest, cores)
@@ -339,6 +341,7 @@ def attached(request: SweepRequest, secret: str, planned_bytes: int = 0) -> Clus
         place="attached",
         attach_url=(request.attach_url or "").rstrip("/"),
         reached_urls=request.reached_urls,
+        replica_names=request.replica_names,
         delay_ms=delay_ms,
         links=links,
         secret=secret,

@@ -272,7 +272,8 @@ def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) 
 
 def count(number: int, noun: str) -> str:
     """Return "1 trial" or "3 trials"."""
-    return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+    plural = "secondaries" if noun == "secondary" else f"{noun}s"
+    return f"{number:,} {noun if number == 1 else plural}"
 
 
 def merge_similar(texts: Iterable[tuple[str, T]]) -> dict[str, list[T]]:

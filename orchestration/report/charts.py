@@ -203,12 +203,15 @@ def spread(positions: Sequence[float], gap: float, low: float, high: float) -> l
     return placed
 
 
-def label_line_ends(axes: Axes, ends: Sequence[LineEnd], *, size: float) -> None:
+def label_line_ends(
+    axes: Axes, ends: Sequence[LineEnd], *, size: float, linestyle: str = "-"
+) -> None:
     """Write labels right of the axes at the height of their lines' ends, kept apart.
 
     Args:
         axes: with final limits: later changes would move the lines away from their labels.
         ends: one for each line.
+        linestyle: of the connector between a line and its label.
     """
     to_axes = axes.transData + axes.transAxes.inverted()
     heights = [float(to_axes.transform((x, y))[1]) for x, y, _, _ in ends]
@@ -224,7 +227,13 @@ def label_line_ends(axes: Axes, ends: Sequence[LineEnd], *, size: float) -> None
             size=size,
             va="center",
             annotation_clip=False,
-            arrowprops={"arrowstyle": "-", "color": colour, "lw": 0.7, "alpha": 0.6},
+            arrowprops={
+                "arrowstyle": "-",
+                "color": colour,
+                "lw": 0.7,
+                "alpha": 0.6,
+                "ls": linestyle,
+            },
         )
 
 

@@ -153,16 +153,35 @@ class Prose:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """Terms with their explanations.
-
-    Attributes:
-        leads: Whether Markdown has them, too, right below the document's sentence.
-    """
+    """Terms with their explanations."""
 
     kind: ClassVar = "terms"
     heading: str
     terms: Mapping[str, Words]
-    leads: bool = False
+
+
+class Passage(NamedTuple):
+    """A paragraph, and a text to paste below it."""
+
+    text: str
+    code: str = ""
+    language: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Section:
+    """A part of a memo, which Markdown has right below the document's sentence.
+
+    Attributes:
+        is_numbered: Whether the passages are steps that follow each other.
+        is_on_console: Whether a terminal shows it, too.
+    """
+
+    kind: ClassVar = "section"
+    heading: str
+    passages: Sequence[Passage]
+    is_numbered: bool = False
+    is_on_console: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -172,7 +191,7 @@ class Facts:
     facts: Sequence[tuple[str, str]]
 
 
-Block: TypeAlias = Table | Chart | Curves | Prose | Terms | Facts
+Block: TypeAlias = Table | Chart | Curves | Prose | Terms | Section | Facts
 
 
 class Judgement(NamedTuple):
@@ -191,7 +210,7 @@ class Document:
         name: The run's name.
         sentence: The main result.
         next_command: What to type next, on lines of its own for pasting: the command that would
-            find out more, or the setting that is advised.
+            find out more.
         warnings: Sentences above everything else.
         missing: A sentence on trials that were planned and did not run.
         notes: Sentences on single figures.
@@ -213,6 +232,10 @@ class Document:
     def tables(self) -> list[Table]:
         """The tables with columns and rows."""
         return [block for block in self.blocks if isinstance(block, Table) and any(block.rows)]
+
+    @property
+    def sections(self) -> list[Section]:
+        return [block for block in self.blocks if isinstance(block, Section)]
 
     @property
     def charts(self) -> list[Chart]:

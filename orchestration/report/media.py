@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import textwrap
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from markupsafe import Markup, escape
@@ -12,14 +14,14 @@ from rich.measure import Measurement
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from orchestration.report.document import Chart, Curves, Table, Terms
+from orchestration.report.document import Chart, Curves, Table
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from rich.console import Console
 
-    from orchestration.report.document import Block, Column, Document, Tone
+    from orchestration.report.document import Block, Column, Document, Section, Tone
 
 
 # --------------------------------------------------------------------------------------------------
@@ -81,8 +83,18 @@ def print_document(console: Console, document: Document) -> None:
     if document.next_command:
         # The terminal wraps the command: a line break of ours would be pasted with it.
         console.print(Text(document.next_command), soft_wrap=True)
+    for section in filter(attrgetter("is_on_console"), document.sections):
+        _print_section(console, section)
     for name, text, tone in document.judgements:
         console.print(Text.assemble(f"{name}: ", (text, STYLES[tone])))
+
+
+def _print_section(console: Console, section: Section) -> None:
+    console.print(Text(f"\n{section.heading}", style="bold"))
+    for text, code, _ in section.passages:
+        console.print(Text(text))
+        if code:
+            console.print(Text(f"\n{code}\n"), soft_wrap=True)
 
 
 def _print_table(console: Console, table: Table) -> None:
@@ -163,10 +175,9 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
         yield f"{texts}The run `{document.name}`." if "/" in document.name else texts.rstrip()
     yield from (f"**{escaped(line)}**" for line in document.warnings)
     yield escaped(document.missing or "")
-    for block in document.blocks:
-        if isinstance(block, Terms) and block.leads:
-            yield f"**{block.heading}**" if block.heading else ""
-            yield "\n".join(f"- **{term}**: {text}" for term, text in block.terms.items())
+    for section in document.sections:
+        yield from _memo_section(section)
+    yield "## Evidence" if document.sections else ""
     for table in tables:
         if table.leads:
             yield from _section(table)
@@ -177,6 +188,24 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
     yield "\n".join(f"- {escaped(line)}" for line in document.notes)
     yield from (_picture(chart) for chart in charts if chart.is_supplement)
     yield "\n".join(f"> {escaped(line)}  " for line in document.footnote.splitlines())
+
+
+def _memo_section(section: Section) -> Iterator[str]:
+    yield f"## {section.heading}"
+    for number, (text, code, language) in enumerate(section.passages, 1):
+        fence = "`" * max([3, *(len(ticks) + 1 for ticks in re.findall("`+", code))])
+        block = f"{fence}{language}\n{code}\n{fence}" if code else ""
+        if section.is_numbered:
+            yield f"{number}. {_outside_code(text)}"
+            yield textwrap.indent(block, "   ")
+        else:
+            yield _outside_code(text)
+            yield block
+
+
+def _outside_code(text: str) -> str:
+    """Return a paragraph `escaped` except between backticks, where Markdown needs no escapes."""
+    return "`".join(part if at % 2 else escaped(part) for at, part in enumerate(text.split("`")))
 
 
 def _section(block: Table) -> Iterator[str]:

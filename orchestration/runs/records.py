@@ -192,6 +192,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     followers: int = 0
     ack: str = "memory"
     leader_url: str = ""
+    follower_names: tuple[str, ...] = ()
     attach: dict[str, Any] = {}
     engine_version: str = ""
     engine_program: str = ""

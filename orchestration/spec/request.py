@@ -15,49 +15,13 @@ from orchestration.load.contract import renamed
 from orchestration.spec import limits
 from orchestration.spec.links import delays_of
 from orchestration.spec.scenario import Scenario, Workload
+from orchestration.spec.target import engine_of
 from orchestration.system import network
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from orchestration.engines.registry import Ack, DelayModel, Place
-
-# --------------------------------------------------------------------------------------------------
-# The URL of a deployment for ``--attach``; pure.
-
-PASSWORD_VARIABLE = "QUORUMETER_PASSWORD"  # noqa: S105 - the name of the variable, not a secret
-
-
-def parse_target(text: str, name: str) -> str:
-    """The URL of a leader of any engine.
-
-    URLs appear in reports, so one with a password is refused, and the error does not repeat it.
-    """
-    engine = engine_of(text)
-    if engine is None:
-        return network.parse_load_url(text, name)
-    try:
-        parts = urlsplit(text)
-        host, _ = parts.hostname or "", parts.port
-        host.encode("idna")  # also a ValueError, for a name that DNS cannot hold
-    except ValueError:
-        host = ""
-    if host and parts.password is None:
-        return text
-    if ":" in text.partition("://")[2].rpartition("@")[0]:
-        raise UsageError(
-            f"{name} was given a URL with a password in it: leave it out, and set "
-            f"{PASSWORD_VARIABLE}, or name a file that has it with --password-file."
-        )
-    raise bad_value(name, text, f"the URL of a {engine.name} server")
-
-
-def engine_of(url: str) -> registry.Engine | None:
-    """The engine of a URL's scheme; None for http, which several engines use."""
-    scheme = url.partition("://")[0]
-    found = [engine for engine in registry.ENGINES.values() if scheme in engine.schemes]
-    return found[0] if found else None
-
 
 # --------------------------------------------------------------------------------------------------
 # Load processes that a user starts as Locust workers, here or on other machines; pure.
@@ -165,6 +129,7 @@ class SweepRequest:
     place: Place | None = None
     attach_url: str | None = None
     reached_urls: tuple[str, ...] = ()
+    replica_names: tuple[str, ...] = ()
     password_file: Path | None = None
     is_confirmed: bool = False
     total_requests: int | None = None
@@ -189,7 +154,11 @@ class SweepRequest:
         return cls(load=load, **_without(options, limits.LOAD))
 
     def __post_init__(self) -> None:
-        """Refuse options that exclude each other."""
+        self._check_attach()
+        self._check_load()
+
+    def _check_attach(self) -> None:
+        """Refuse options that do not fit where the cluster runs."""
         if self.attach_url is not None and (self.engine in registry.ALIASES or self.place):
             raise UsageError(
                 "--attach uses a running cluster, and --engine starts one: give one of the two."
@@ -205,6 +174,16 @@ class SweepRequest:
             raise UsageError("--followers cannot be chosen with --attach: the cluster has its own.")
         if self.attach_url is not None and self.delay_model is not None:
             raise UsageError(DELAY_MODEL_IS_ATTACHED)
+        if self.replica_names and (self.attach_url is None or self.what.is_own):
+            raise UsageError(
+                "--replica chooses among the replicas of an existing PostgreSQL, MongoDB, Valkey "
+                "or Redis deployment. Pass its URL with --attach, or omit --replica."
+            )
+        if self.acks is not None and self.where == "attached" and not self.what.is_own:
+            raise UsageError(
+                "--ack cannot be chosen with --attach: the deployment's own settings decide when "
+                "a replica acknowledges a write. Omit --ack, --durable, and ack in a scenario."
+            )
         if self.acks is not None and self.where != "local":
             raise UsageError(
                 "--ack, --durable, and ack in a scenario, are for local nodes only: for Compose or "
@@ -214,6 +193,8 @@ class SweepRequest:
             raise UsageError(
                 "--pin, and pin in a scenario, give local nodes separate cores: use --engine local."
             )
+
+    def _check_load(self) -> None:
         if self.rate_per_s is not None and self.workload == "seed":
             raise UsageError(
                 "--rate is an open loop, and --workload seed a closed one: give --users instead."
@@ -380,6 +361,8 @@ def to_scenario(
             f"{engine.name} servers that this command starts; use --workers."
         )
     followers, quorums = _axis(request, followers, fixed_quorum)
+    if where != "attached":
+        engine.check_followers(followers)
     rate_per_s = request.rate_per_s
     if rate_per_s is None and request.users is None:
         rate_per_s = DEFAULT_RATE_PER_S

@@ -17,8 +17,9 @@ from orchestration.load.contract import renamed
 from orchestration.spec import limits
 from orchestration.spec.limits import Choice
 from orchestration.spec.links import parse_links, read_followers
-from orchestration.spec.request import SweepRequest, parse_acks, parse_target
+from orchestration.spec.request import SweepRequest, parse_acks
 from orchestration.spec.scenario import WORKLOADS
+from orchestration.spec.target import parse_target
 from orchestration.spec.thresholds import parse_threshold
 
 MAX_FILE_BYTES = 64 * 1024

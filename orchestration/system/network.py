@@ -35,27 +35,27 @@ def _bound(one: socket.socket) -> int:
 def parse_url(text: str, name: str) -> str:
     """The URL of a node, without a slash at its end.
 
-    It goes into reports, so it may not hold a password; the error does not repeat it.
+    It goes into reports, so it may not hold a password. No error repeats it, in case it does.
     """
-    allowed = "the URL of a node, such as http://127.0.0.1:8000"
     if "@" in text:
         raise UsageError(
             f"{name} was given a URL with a user name or a password in it: leave them out. If the "
             "nodes need a token, set CLUSTER_TOKEN."
         )
+    if not _is_node_url(text):
+        raise UsageError(f"{name} must be the URL of a node, such as http://127.0.0.1:8000.")
+    return text.rstrip("/")
+
+
+def _is_node_url(text: str) -> bool:
     try:
         parts = urlsplit(text)
         host, port = parts.hostname or "", parts.port
         host.encode("idna")
     except ValueError:  # an invalid port, IPv6 address or host name
-        raise bad_value(name, text, allowed) from None
-    is_printable = text.isprintable() and " " not in text
-    is_bare = not (parts.query or parts.fragment) and text[-1:] not in {"?", "#"}
-    if parts.scheme not in {"http", "https"} or not host or port == 0:
-        raise bad_value(name, text, allowed)
-    if not is_printable or not is_bare:
-        raise bad_value(name, text, allowed)
-    return text.rstrip("/")
+        return False
+    is_bare = text.isprintable() and not {" ", "?", "#", ";"} & set(text)
+    return parts.scheme in {"http", "https"} and bool(host) and port != 0 and is_bare
 
 
 def parse_load_url(text: str, name: str) -> str:

@@ -125,7 +125,7 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     done = tool.run("chaos", *options, "--out", tmp_path)
     assert done.returncode == 1, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]
-    assert goods["losing"] == 2
+    assert (goods["losing"], goods["forced"]) == (2, 2)
     assert goods["lost"] > 0
     assert "Losing the leader cost acknowledged writes at k=0" in done.stderr
     run = run_folder(tmp_path)
@@ -146,6 +146,55 @@ def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
     rounds = (run_folder(tmp_path) / "rounds.jsonl").read_text().splitlines()
     # Another node leads only after the longest link delay.
     assert all(one["led_ns"] - one["began_ns"] > 500e6 for one in map(json.loads, rounds))
+
+
+def one_fault(tool, out, engine, fault, *options):
+    """Returns the exit code, the outcome at k=1, and the console output."""
+    common = ("--k", "1", "--followers", "2", "--kills", "1", "--rate", "200", "--quiet")
+    done = tool.run("chaos", "--engine", engine, "--faults", fault, *common, *options, "--out", out)
+    assert done.returncode in {0, 1}, done.stderr
+    return done.returncode, summary_of(out)["goods"][0], " ".join(done.stdout.split())
+
+
+def test_writes_that_stay_blocked_after_a_zone_failure_are_no_downtime(
+    tool, tmp_path, require_server
+):
+    require_server("postgres")
+    _, outcome, printed = one_fault(tool, tmp_path, "postgres", "zone", "--delay", "a=1,b=5")
+    assert outcome["outages"]["zone"]["blocked"] == 1
+    assert "needs an operator" in printed
+    assert "did not resume until the failed nodes were restored" in printed
+
+
+@pytest.mark.parametrize(("timeout_ms", "exit_code"), [("5000", 1), ("4294967295", 0)])
+def test_partition_that_outlasts_the_timeout_loses_data(
+    tool, tmp_path, require_server, timeout_ms, exit_code
+):
+    require_server("mariadb")
+    setting = f"rpl_semi_sync_master_timeout={timeout_ms}"
+    code, outcome, _ = one_fault(tool, tmp_path, "mariadb", "long-isolate", "--set", setting)
+    assert (code, outcome["losing"]) == (exit_code, exit_code)
+
+
+@pytest.mark.parametrize("method", ["ANY", "FIRST"])
+def test_silent_standby_blocks_commits_only_with_first(tool, tmp_path, require_server, method):
+    """With FIRST they wait for wal_sender_timeout, which is 60 s."""
+    require_server("postgres")
+    setting = f"synchronous_standbys={method}"
+    code, outcome, _ = one_fault(tool, tmp_path, "postgres", "silent-follower", "--set", setting)
+    outage = outcome["outages"]["silent-follower"]
+    assert (code, outcome["faults"], outage["blocked"]) == (0, 0, 0)
+    assert (outage["median_ms"] > 50_000) == (method == "FIRST")
+
+
+def test_silent_follower_of_a_full_quorum_blocks_writes(tool, tmp_path):
+    _, outcome, _ = one_fault(tool, tmp_path, "kv", "silent-follower", "--k", "2")
+    assert (outcome["lost"], outcome["outages"]["silent-follower"]["blocked"]) == (0, 1)
+    page = (run_folder(tmp_path) / "report.html").read_text(encoding="utf-8")
+    assert "only because the run restored" in page
+    assert not re.search(
+        "lost with the leader|is promoted|another node led|until the failover", page
+    )
 
 
 def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch):

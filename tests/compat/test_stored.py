@@ -201,6 +201,18 @@ def test_a_report_keeps_what_was_measured_on_postgres(name, tmp_path, capsys):
         assert [new[field] for field in measured] == [old[field] for field in measured]
 
 
+def test_old_chaos_run_gets_the_forced_promotions_and_blocked_writes_that_it_missed(
+    tmp_path, capsys
+):
+    folder = Path(shutil.copytree(run_in(HERE / "af77791e" / "chaos"), tmp_path / "chaos"))
+    at_0, at_1 = printed(capsys, "report", folder, code=1)["goods"]
+    assert (at_0["forced"], at_1["forced"], at_1["outages"]["crash"]["blocked"]) == (2, 0, 0)
+    manifest = json.loads((folder / "manifest.json").read_text())
+    manifest["plan"]["followers"] = 1
+    (folder / "manifest.json").write_text(json.dumps(manifest))
+    assert printed(capsys, "report", folder, code=1)["goods"][1]["outages"]["crash"]["blocked"] == 1
+
+
 def here_and_now(folder):
     """As if a run had been measured on this machine, with this Python."""
     path = folder / "manifest.json"

@@ -89,13 +89,13 @@ def figures():
     leader, *others = zones.values()
     objective = next(one["sustained"]["objective"] for one in advice["options"] if one["sustained"])
     heads = [
-        f"k of {len(others)} followers",
-        "the last of them stands in",
-        "median write",
-        "p99",
-        "lost leaders that took acknowledged writes along",
-        "that left no leader without force",
-        f"writes/s at {objective}",
+        "Write quorum k",
+        "Waits for zone",
+        "p50 latency",
+        "p99 latency",
+        "Failovers with data loss",
+        "Forced promotions",
+        f"Max writes/s ({objective})",
     ]
     rows = []
     for one in advice["options"]:
@@ -104,23 +104,26 @@ def figures():
         rows.append(
             [
                 str(one["k"]),
-                f"zone {zone}{', as the leader' * (zone == leader)}" if zone else ABSENT,
+                zone or "none",
                 *(
                     f"{times_ms[name]:.1f} ms" if times_ms[name] else ABSENT
                     for name in ("p50", "p99")
                 ),
-                f"{goods['losing']} of {goods['faults']}" if goods else "not tried",
-                f"{goods['refused']} of {goods['faults']}" if goods else "not tried",
+                f"{goods['losing']} of {goods['faults']}" if goods else "not tested",
+                f"{goods['forced']} of {goods['faults']}" if goods else "not tested",
                 sustained_in_words(sustained["found"], sustained["rate"])
                 if sustained
-                else "not tried",
+                else "not tested",
             ]
         )
     table = "\n".join(f"| {' | '.join(row)} |" for row in [heads, ["--:"] * len(heads), *rows])
     chosen = report.sentence(msgspec.convert(advice, Advice))
-    return f"""{table}
+    layout = f"One leader in zone {leader}, and followers in zones {', '.join(others)}:"
+    return f"""{layout}
 
-*{chosen} [The whole page](reports/example/advice/report.md).*
+{table}
+
+*{chosen} [The whole memo](reports/example/advice/report.md).*
 
 ![Response time of writes against the write quorum k](reports/example/quorum_vs_latency.png)
 

@@ -1,11 +1,14 @@
 """docs/choosing.md: its tables are what the tool has."""
 
+import re
+
 from orchestration.engines.faults import FAULTS, injectable
-from orchestration.engines.registry import ENGINES, KV, POSTGRES
+from orchestration.engines.registry import ENGINES
 from orchestration.experiments.advise.results import FURTHER_LOSSES, LOSS_EVENTS, OUTAGE
 from orchestration.experiments.chaos.report import RULES
 from orchestration.experiments.gallery import STORIES
 from tests.docs.pages import ROOT, inline_code_of, table_after
+from tests.orchestration.engines.runbooks.memos import memo_for
 
 PAGE = ROOT / "docs" / "choosing.md"
 
@@ -20,11 +23,11 @@ def test_gallery_has_every_story_with_its_source():
         assert story.source.removeprefix("docs/") in source, story.name
 
 
-def test_settings_are_those_that_the_advice_names():
-    settings = [row[1].replace("`", "") for row in table_after(PAGE, "k in other systems")]
-    for engine in (KV, POSTGRES):
-        named = engine.manual.setting.format(k="k", names="...", synchronous_standbys="ANY")
-        assert named in settings
+def test_sql_is_what_the_runbook_tests_execute():
+    blocks = re.findall(r"```sql\n(.*?)\n```", PAGE.read_text("utf-8"), re.DOTALL)
+    memo = memo_for("postgres", names=("db-1", "db-2", "db-3"))
+    assert blocks == [*memo.code("Configuration"), *memo.code("Verification")]
+    assert memo.code("Failover")[0] in inline_code_of(PAGE)
 
 
 def test_table_of_faults_has_every_fault_and_engine():

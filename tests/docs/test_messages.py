@@ -26,8 +26,16 @@ SOURCES = [
 ]
 # Stands for what a message puts in: a node's name, a number, an address.
 FILLED_IN = "7"
-# Of valkey-cli, etcdctl, mariadb and nats.
-OTHERS = {"--endpoints", "--init-command", "--pattern", "--prefix", "--replicas", "--scan"}
+# Of valkey-cli, etcdctl, mariadb, nats and patronictl.
+OTHERS = {
+    "--apply",
+    "--endpoints",
+    "--init-command",
+    "--pattern",
+    "--prefix",
+    "--replicas",
+    "--scan",
+}
 
 
 def texts_of(source):
@@ -77,7 +85,7 @@ TYPED = {
 @pytest.mark.parametrize("line", sorted(TYPED - {FILLED_IN}))
 def test_every_command_that_is_to_be_typed_is_understood(line):
     """By the parser itself, with its values."""
-    name, *arguments = shlex.split(line)
+    name, *arguments = shlex.split(line.replace("NODE_URL", "http://127.0.0.1:8000"))
     cli.commands[name].make_context(name, arguments)
 
 
@@ -105,7 +113,6 @@ def test_every_page_that_the_code_names_exists():
         partial(limits.parse_quorums, followers=5),
         request.parse_address,
         request.parse_acks,
-        request.parse_target,
         results.parse,
         thresholds.parse_threshold,
     ],

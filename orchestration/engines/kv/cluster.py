@@ -24,6 +24,7 @@ from orchestration.engines.cluster import (
     Node,
     Parity,
     Positions,
+    Promotion,
     Quorum,
     Written,
     wait_until,
@@ -32,6 +33,7 @@ from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient, by_url, 
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.forking import IS_POSSIBLE, Forked, Template
 from orchestration.engines.registry import FORCED, KV
+from orchestration.engines.runbooks.kv import quorum_variables
 from orchestration.errors import ClusterError, PortTakenError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
@@ -132,14 +134,12 @@ class KvCluster(Cluster):
         if not most or held[most] == NOTHING:
             raise ClusterError("No follower can be promoted: none that answers has data.")
         chosen, by_itself = urls[most], [most] if rule == "most-received" else []
+        is_forced = rule == FORCED or self._control.status(chosen).get("floor") == 0
         self._control.promote(
-            chosen,
-            write_quorum=None,
-            force=rule != "quorum" or self._control.status(chosen).get("floor") == 0,
-            members=by_itself,
+            chosen, write_quorum=None, force=is_forced or rule != "quorum", members=by_itself
         )
         self.lead(chosen)
-        return chosen
+        return Promotion(chosen, is_forced=is_forced)
 
     def _held_by(self, url: str) -> tuple[int, int, int]:
         """The epoch of a node's log, the position up to which it has no hole, and its newest."""
@@ -438,7 +438,7 @@ def node_environments(
     if order.links:
         shared["LINK_DELAYS"] = json.dumps(by_url(follower_urls, order.links))
     if order.write_quorum is not None:
-        nodes[0]["WRITE_QUORUM"] = str(order.write_quorum)
+        nodes[0] |= quorum_variables(order.write_quorum)
     if order.data_dir is not None:
         for node in nodes:
             node["DATA_DIR"] = str(order.data_dir.absolute() / node["NODE_ID"])

@@ -4,7 +4,7 @@ import json
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from orchestration.engines.cluster import (
     SETTLE_TIMEOUT_S,
@@ -22,7 +22,18 @@ from orchestration.engines.cluster import (
 )
 from orchestration.engines.registry import Engine
 from orchestration.engines.state import Before, forget_before, note_before, noted_before
-from orchestration.errors import ClusterError, bad_value
+from orchestration.errors import ClusterError, UsageError, bad_value
+
+
+class Replica(NamedTuple):
+    """A replica of an existing deployment.
+
+    Attributes:
+        why_unfit: why it is of no use in a failover, as a clause; empty if it is.
+    """
+
+    name: str
+    why_unfit: str = ""
 
 
 class AttachedServers(Cluster):
@@ -41,6 +52,7 @@ class AttachedServers(Cluster):
         self.engine, self.order = engine, order
         self.secret = order.secret
         self._is_used = False
+        self._counted: list[str] | None = None
 
     # --- what an engine defines ------------------------------------------------------------------
 
@@ -71,6 +83,14 @@ class AttachedServers(Cluster):
     @abstractmethod
     def ack(self) -> str:
         """When nodes acknowledge a write: a key of `Engine.acks`, or "unknown"."""
+
+    def replicas(self) -> list[Replica] | None:
+        """The connected replicas; None if the leader does not know them by name."""
+        return None
+
+    def caveats(self) -> list[str]:
+        """Sentences on what the results of this deployment do not show."""
+        return []
 
     def identify(self) -> Engine:
         """The engine that answers there, if several have the same kind of URL."""
@@ -112,6 +132,28 @@ class AttachedServers(Cluster):
     def follower_urls(self) -> Mapping[str, str]:
         return {url: url for url in self.order.reached_urls}
 
+    def counted(self) -> list[str]:
+        """The names of the replicas that count toward k. They do not change after `start`.
+
+        Raises:
+            UsageError: ``order.replica_names`` has a name that no replica has.
+        """
+        if self._counted is not None:
+            return self._counted
+        replicas, wanted = self.replicas() or [], self.order.replica_names
+        names = [replica.name for replica in replicas]
+        if unknown := [name for name in wanted if name not in names]:
+            raise UsageError(
+                f"--replica {unknown[0]}: no such replica is connected. Choose from "
+                f"{', '.join(names)}."
+                if names
+                else f"--replica: {self.leader_url} has no replica that can be chosen by name. "
+                "Omit the option."
+            )
+        if wanted:
+            return [name for name in names if name in wanted]
+        return [replica.name for replica in replicas if not replica.why_unfit]
+
     def warning(self) -> str:
         """What a run changes in the deployment, in a few sentences for its owner.
 
@@ -120,21 +162,40 @@ class AttachedServers(Cluster):
         """
         quorum = self.quorum()
         self.examine()
-        text = (
+        load = (
             f"The load goes to {self.leader_url}, into {self.place}, which is removed afterwards."
         )
+        parts = [load, *self._describe_replicas(quorum), *self.caveats(), self._changes(quorum)]
+        return " ".join(filter(None, parts))
+
+    def _describe_replicas(self, quorum: Quorum) -> list[str]:
+        counted = self.counted()
+        sentences = [f"Replicas that count toward k: {', '.join(counted) or quorum.followers}."]
+        for name, why_unfit in self.replicas() or ():
+            if why_unfit and name in counted:
+                sentences.append(f"{name} counts although {why_unfit}.")
+            elif why_unfit:
+                sentences.append(f"{name} is left out because {why_unfit}; --replica includes it.")
+        if not quorum.followers:
+            sentences.append(
+                "If a managed service replicates this server in a way that clients cannot see, the "
+                "results for k=0 include that replication."
+            )
+        return sentences
+
+    def _changes(self, quorum: Quorum) -> str:
         if quorum.is_fixed:
             why = self.why_fixed()
-            return f"{text} The write quorum stays at k={quorum.k}: {why}." if why else text
+            return f"The write quorum stays at k={quorum.k}: {why}." if why else ""
         # After a killed run the server may still have our value: the owner's is in the note.
         changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
         if not changed:
-            return text
+            return ""
         now = " and ".join(f"{name} = {value!r}" for name, value in changed)
         return (
-            f"{text} The write quorum is changed meanwhile, also for all other clients: at k=0 "
-            "their commits wait for no follower, and at a larger k they stop while fewer are "
-            f"connected. Afterwards it is restored to {now}."
+            "The write quorum is changed meanwhile, also for all other clients: at k=0 their "
+            "commits wait for no follower, and at a larger k they stop while fewer are connected. "
+            f"Afterwards it is restored to {now}."
         )
 
     def start(self) -> None:
@@ -145,6 +206,7 @@ class AttachedServers(Cluster):
         """
         self._clean_up_after_a_kill()
         self.quorum()
+        self._counted = self.counted()
         self.examine()
         if self.has_place():
             raise ClusterError(
@@ -165,15 +227,21 @@ class AttachedServers(Cluster):
         if self._is_used:
             self._leave(self._noted() or {})
             self._is_used = False
+        self._counted = None
 
     def set_quorum(self, k: int) -> None:
         """Refuse another k than the deployment's if that cannot be changed."""
         found = self.quorum()
         if found.is_fixed and k != found.k:
             raise bad_value("k", k, f"{found.k}, which the deployment has")
+        if not found.is_fixed and k > found.followers:
+            raise ClusterError(
+                f"Cannot set k={k}, because writes would block: {self.leader_url} now has "
+                f"{found.followers} of the replicas that count. Reconnect the others, then resume."
+            )
 
     def facts(self) -> Facts:
-        return Facts(self.ack(), None, version=self.engine.name)
+        return Facts(self.ack(), None, version=self.engine.name, follower_names=(*self.counted(),))
 
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare the followers' contents if their URLs are known, else their positions."""

@@ -20,8 +20,17 @@ from urllib.parse import urlsplit
 import psutil
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.cluster import Cluster, ClusterOrder, Facts, Node, Quorum, wait_until
+from orchestration.engines.cluster import (
+    Cluster,
+    ClusterOrder,
+    Facts,
+    Node,
+    Promotion,
+    Quorum,
+    wait_until,
+)
 from orchestration.engines.registry import Engine
+from orchestration.engines.runbooks.base import Policy
 from orchestration.engines.servers.programs import (
     find_program,
     make_home,
@@ -171,6 +180,20 @@ class LocalServers(Cluster):
     def setting(self, name: str) -> str:
         """The value of one of `Engine.settings`."""
         return self.order.settings.get(name) or next(iter(self.engine.settings[name]))
+
+    def policy(self, k: int) -> Policy:
+        """What the engine's runbook configures these servers from."""
+        followers = [
+            self.name_of(at) for at in range(self.order.followers + 1) if at != self._leader
+        ]
+        return Policy(
+            engine=self.engine,
+            k=k,
+            followers=self.order.followers,
+            ack=self.order.ack or next(iter(self.engine.acks)),
+            settings=self.order.settings,
+            names=tuple(followers),
+        )
 
     def index_of(self, node_id: str) -> int:
         return [node.node_id for node in self._nodes].index(node_id)
@@ -433,6 +456,11 @@ def choose(rule: str, positions: Mapping[str, int], quorum: Quorum) -> str:
     if len(positions) < (required := max(required, 1)):
         raise TooFewError(len(positions), quorum.followers, rule, required)
     return next(iter(positions)) if rule == "first" else max(positions, key=positions.__getitem__)
+
+
+def promoted(url: str, positions: Mapping[str, int], quorum: Quorum) -> Promotion:
+    """The result of promoting one of the replicas that `choose` had to choose from."""
+    return Promotion(url, is_forced=len(positions) <= quorum.followers - quorum.k)
 
 
 # --------------------------------------------------------------------------------------------------

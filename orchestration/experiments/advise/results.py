@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.links import leaders_zone, nearest_first
 from orchestration.analysis.stats import CONFIDENCE, least_share
+from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.engines.registry import OWN_RULE, find, known
 from orchestration.errors import UsageError
 from orchestration.experiments.chaos.results import QuorumOutcome
@@ -29,6 +30,7 @@ from orchestration.spec.thresholds import COMPARISONS, TIME, Kind, Reader
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from orchestration.engines.registry import Engine
     from orchestration.experiments.chaos.results import ChaosSummary
     from orchestration.experiments.saturate.results import QuorumResult, SearchRun
     from orchestration.runs.records import Run
@@ -153,6 +155,8 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     settings: dict[str, list[str]] = {}
     fault_settings: dict[str, tuple[str, ...]] = {}
     commands: list[str] = []
+    follower_names: dict[str, tuple[str, ...]] = {}
+    repeat_commands: dict[str, dict[str, list[str]]] = {}
 
     @property
     def is_open(self) -> bool:
@@ -238,7 +242,57 @@ def advise(
         settings={name_of(run): run.manifest.scenario.get("settings", []) for run in sweeps},
         fault_settings={one.engine: one.settings for one in losses},
         commands=list(dict.fromkeys(shlex.join(one) for one in commands if one)),
+        follower_names={
+            name_of(run): names for run in sweeps if (names := run.manifest.follower_names)
+        },
+        repeat_commands=_repeat_commands(sweeps, losses, acks),
     )
+
+
+def recommended_ack(engine: Engine, measured: str, k: int, followers: int) -> str:
+    """Return the ack of the runs, or the engine's own default if that is stronger."""
+    if engine.needs_majority:
+        return "majority" if k <= _majority(followers) else "fsync"
+    weakest_first: list[str] = [*engine.acks]
+    enough = weakest_first[weakest_first.index(engine.default_ack or weakest_first[0]) :]
+    return measured if measured in enough else enough[0]
+
+
+def _majority(followers: int) -> int:
+    """Return the k at which the leader and k followers are a majority."""
+    return (followers + 1) // 2
+
+
+def _repeat_commands(
+    sweeps: Sequence[Run], losses: Sequence[ChaosSummary], acks: Mapping[str, str]
+) -> dict[str, dict[str, list[str]]]:
+    """By engine, and by each of its other acks, the commands that repeat the runs with that ack."""
+    runs = [(name_of(run), run.manifest.command) for run in sweeps]
+    runs += [(summary.engine, summary.command) for summary in losses]
+    return {
+        name: {
+            ack: list(
+                dict.fromkeys(
+                    _with_ack(command, ack) for of, command in runs if of == name and command
+                )
+            )
+            for ack in find(name).acks
+            if ack != measured
+        }
+        for name, measured in acks.items()
+    }
+
+
+def _with_ack(command: Sequence[str], ack: str) -> str:
+    if any(word.partition("=")[0] == "--attach" for word in command):
+        return shlex.join(command)  # the deployment's own settings decide
+    dropped = {"--ack", *["--k"] * (ack == "majority")}  # a majority is only one k
+    kept = [
+        word
+        for before, word in zip(["", *command], command, strict=False)
+        if before not in dropped and word.partition("=")[0] not in {*dropped, "--durable"}
+    ]
+    return shlex.join([*kept, "--ack", ack])
 
 
 def _zones(run: Run) -> dict[str, str]:
@@ -295,7 +349,9 @@ def special_of(losses: ChaosSummary) -> str:
     rule = "" if losses.rule in USUAL_RULES else f"--rule {losses.rule}"
     has_zones = any("zone" in one.outages for one in losses.goods)
     further = "--further" * bool(losses.most_taken and not has_zones)
-    return " ".join(filter(None, ["--aimed" * losses.is_aimed, further, rule]))
+    faults = {fault for one in losses.goods for fault in one.outages}
+    no_failover = f"--faults {SILENT_FOLLOWER}" * (faults == {SILENT_FOLLOWER})
+    return " ".join(filter(None, ["--aimed" * losses.is_aimed, further, rule, no_failover]))
 
 
 def _prices(sweeps: Sequence[Run], acks: Mapping[str, str]) -> dict[At, tuple[Cell, float | None]]:
@@ -338,8 +394,7 @@ def _warnings(
     timed: Sequence[Run], losses: Sequence[ChaosSummary], acks: Mapping[str, str]
 ) -> list[str]:
     found = [
-        f"{one.engine}: leaders of {one.run} were lost in an unusual way ({special}): your "
-        "losses may be lower."
+        f"{one.engine}: {one.run} used unusual faults ({special}), so your losses may differ."
         for one in losses
         if (special := special_of(one))
     ]
@@ -417,10 +472,13 @@ def _option(
 # A k is recommended if at most this share of lost leaders take writes with them, with 95%
 # confidence. 9 faults without a lost write show that; a run has 10 by default.
 LARGEST_SHARE: Final = 0.3
-NOT_TRIED = "not tried, run `quorumeter chaos` with this k"
-NOT_MEASURED = "not measured, run `quorumeter sweep`"
-NOT_SEARCHED = "not measured, run `quorumeter saturate` with this k"
-AT_K0 = "at k=0 only the leader may have a write, and your links decide how many are lost"
+NOT_TRIED = "not tested; run `quorumeter chaos` with this k"
+NOT_MEASURED = "not measured; run `quorumeter sweep`"
+NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
+AT_K0 = "at k=0 any failover can lose data, depending on replication lag"
+BELOW_MAJORITY = (
+    "less than a majority, which is the engine's default; an election can roll such writes back"
+)
 
 
 def judged(
@@ -435,6 +493,9 @@ def judged(
         found = [_judge_losses(one, zones)]
     if (rate := conditions.writes_per_s) and is_searched:
         found.append(_judge_rate(Requirement(RATE, ">=", rate, f"your {rate:,g} writes/s"), one))
+    engine = find(one.engine)
+    if engine.needs_majority and one.k < _majority(one.followers):
+        found.append((MISSED, BELOW_MAJORITY))
     if all(answer == MET for answer, _ in found):
         # A recommendation needs both: what k costs, and what it protects.
         found += [
@@ -449,18 +510,18 @@ def judged(
     )
 
 
-def leaving_zone(engine: str, zones: Mapping[str, str], leader: str = "leader") -> int:
-    """Return the least k at which a follower outside of the leader's zone confirms each write.
+def leaving_zone(engine: str, zones: Mapping[str, str], ack: str) -> int:
+    """Return the least k at which a follower outside the leader's zone acknowledges each write.
 
     Return 0 if there is none, if the engine has no such k, or if it can name such a follower.
 
     Args:
         zones: of each node, by its name.
     """
-    store, others = find(engine), [zone for name, zone in zones.items() if name != leader]
-    zone = zones.get(leader)
+    store, others = find(engine), [zone for name, zone in zones.items() if name != "leader"]
+    zone = zones.get("leader")
     k = 1 + others.count(zone) if zone else 1
-    return k if k in store.quorums(len(others)) and "{names}" not in store.manual.setting else 0
+    return k if k in store.quorums(len(others), [ack]) and not store.takes_names else 0
 
 
 def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:
@@ -471,20 +532,21 @@ def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:
     k, goods = one.k, one.goods
     if goods is None or not goods.faults:
         return UNKNOWN, NOT_TRIED
-    if 0 < k < leaving_zone(one.engine, zones):
+    if 0 < k < leaving_zone(one.engine, zones, one.price.ack if one.price else ""):
+        forced = f"; {goods.forced} of {goods.faults} promotions had to be forced"
         return (
             MISSED,
-            f"all nodes that have a write may be lost with the leader's zone, {zones['leader']}",
+            f"all copies of a write can be in zone {zones['leader']}{forced * bool(goods.forced)}",
         )
     if goods.losing or goods.lost:
-        return MISSED, "lost leaders took acknowledged writes with them"
+        return MISSED, "acknowledged writes were lost"
     if k == 0:
-        return UNKNOWN, f"no write was lost here, but {AT_K0}"
+        return UNKNOWN, f"no write was lost in testing, but {AT_K0}"
     verdict, why = ("valid", []) if _has_only_old_reads(goods) else (goods.verdict, goods.why)
     answer = {"valid": MET, "violated": MISSED}.get(verdict, UNKNOWN)
     if answer == MET and (missing := _faults_needed(LARGEST_SHARE, 1.0) - goods.faults) > 0:
         return UNKNOWN, (
-            f"no write was lost with {goods.faults:,} leaders, which are too few to be sure; "
+            f"no write was lost, but the number of failovers ({goods.faults:,}) is too small; "
             f"`quorumeter chaos --resume {one.folder} --kills {missing}` adds enough"
         )
     return answer, "; ".join(why)
@@ -516,6 +578,8 @@ def _judge(one: Requirement, option: Option, conditions: Conditions) -> tuple[st
     answer = _answer(one, low, high)
     value = f"{low:,.3g}" if f"{low:.3g}" == f"{high:.3g}" else f"{low:,.3g} to {high:,.3g}"
     why = f"{one.text}: it is {value}{one.unit and f' {one.unit}'}"
+    if one.quantity == OUTAGE and math.isinf(high):
+        why = f"{one.text}: writes did not resume without an operator"
     return answer, why + hint * (answer == UNKNOWN)
 
 
@@ -564,7 +628,8 @@ def _span(
         return events
     if one.quantity == FURTHER_LOSSES:
         return goods.further_losses, goods.further_losses
-    worst = max((each.median_ms for each in goods.outages.values()), default=math.inf)
+    downtimes_ms = (math.inf if each.blocked else each.median_ms for each in goods.outages.values())
+    worst = max(downtimes_ms, default=math.inf)
     return worst, worst
 
 

@@ -18,7 +18,7 @@ import numpy as np
 from msgspec.structs import asdict, replace
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import ClusterOrder, Node, make_cluster, wait_until
+from orchestration.engines.cluster import ClusterOrder, Node, Promotion, make_cluster, wait_until
 from orchestration.engines.registry import FORCED, OWN_RULE, find, settings_of
 from orchestration.errors import ClusterError
 from orchestration.experiments.chaos.plan import CLIENTS, further_losses
@@ -60,6 +60,10 @@ POLL_S = 0.02
 LAG_S = 0.5
 # How long half of the clients still write to the old leader once its fault has ended.
 LINGER_S = 0.3
+# With enough followers left, writes resume within PostgreSQL's wal_sender_timeout of 60 s.
+RESUME_LIMIT_S = 75.0
+# With too few, they count as blocked this long after the engine's own timeout, if it has one.
+BLOCKED_AFTER_S = 2.0
 # How many keys clients overwrite; each other key is written once.
 KEYS = 8
 
@@ -108,6 +112,7 @@ class Campaign:
         self._stack = ExitStack()
         self._current_fault: tuple[Fault, Node] | None = None
         self._lagging: list[Node] = []
+        self._silenced: Node | None = None
         # The first group moves to a new leader at once, the second when the old one restarts.
         self._clients: tuple[Clients, ...] = ()
 
@@ -147,18 +152,24 @@ class Campaign:
         self._wait_whole()  # nodes may have chosen another leader meanwhile
         old, cluster = self._leader(), self._cluster
         others = [node for node in cluster.nodes if node.node_id != old.node_id]
+        if strike.fault == faults.SILENT_FOLLOWER:
+            return self._silence(others[0])
         further = [others[number] for number in strike.followers]
         self._cut_off([others[number] for number in strike.lagging])
         began_ns, aim_ms = self._inject(strike.fault, old, further)
         self._reconnect()
-        if strike.fault != "isolate":  # an operator promotes after all that was sent has arrived
-            longest_s = self._stage.plan.delay_ms[1] / 1_000
-            time.sleep(max(0.0, longest_s - (time.perf_counter_ns() - began_ns) / NS_PER_S))
+        if strike.fault not in faults.PARTITIONS:
+            # An operator promotes after all that was sent has arrived.
+            _sleep_until(began_ns, self._stage.plan.delay_ms[1] / 1_000)
         is_refused = self._promote()
         led_ns = time.perf_counter_ns()
         new = self._leader()
         movers, stayers = self._clients
         movers.move(new)
+        # The failed nodes stay down meanwhile: restoring them at once would hide blocked writes.
+        is_blocked = not self._do_writes_resume(strike.fault)
+        if strike.fault == "long-isolate":
+            _sleep_until(began_ns, faults.LONG_ISOLATE_S)
         if strike.fault not in faults.DEADLY:
             # The stayers still write to the old leader; what it acknowledges now may be lost.
             faults.end(strike.fault, cluster, old)
@@ -171,14 +182,47 @@ class Campaign:
         self._wait_whole()
         if self._leader() != new:
             self._move_all()
-        looks = [clients.look() for clients in self._clients]
         self._current_fault = None
+        measured = self._round(strike.fault, old, began_ns, led_ns, is_blocked=is_blocked)
+        return replace(measured, aim_ms=aim_ms, is_refused=is_refused)
+
+    def _silence(self, follower: Node) -> Round:
+        """Freeze a follower until writes resume without it, or turn out to be blocked."""
+        self._silenced = follower
+        began_ns = time.perf_counter_ns()
+        faults.begin(faults.SILENT_FOLLOWER, self._cluster, follower)
+        # Acknowledgments that it sent before must not pass for resumed writes.
+        time.sleep(self._stage.plan.delay_ms[1] / 1_000 + LINGER_S)
+        is_blocked = not self._do_writes_resume(faults.SILENT_FOLLOWER)
+        resumed_ns = time.perf_counter_ns()
+        self._reconnect()
+        self._wait_whole()
+        self._move_all()
+        return self._round(
+            faults.SILENT_FOLLOWER, follower, began_ns, resumed_ns, is_blocked=is_blocked
+        )
+
+    def _do_writes_resume(self, fault: Fault) -> bool:
+        plan = self._stage.plan
+        limit_s = RESUME_LIMIT_S
+        if plan.followers_left(fault) < self._stage.k:
+            engine = find(plan.engine)
+            # At a low rate, the next write is not due at once.
+            limit_s = BLOCKED_AFTER_S + CLIENTS / plan.rate_per_s
+            if engine.fallback_s is not None:
+                limit_s += engine.fallback_s + engine.election_s
+        return self._clients[0].await_write(limit_s) is not None
+
+    def _round(
+        self, fault: Fault, node: Node, began_ns: int, led_ns: int, *, is_blocked: bool
+    ) -> Round:
+        """Read the acknowledged writes again, and return the record of a fault."""
+        looks = [clients.look() for clients in self._clients]
         return Round(
             k=self._stage.k,
             part=self._stage.part,
-            fault=strike.fault,
-            node=old.node_id,
-            aim_ms=aim_ms,
+            fault=fault,
+            node=node.node_id,
             began_ns=began_ns,
             led_ns=led_ns,
             whole_ns=time.perf_counter_ns(),
@@ -186,7 +230,7 @@ class Campaign:
             lost=[key for look in looks for key in look.lost],
             survived=sum(look.survived for look in looks),
             vanished=sum(look.vanished for look in looks),
-            is_refused=is_refused,
+            is_blocked=is_blocked,
         )
 
     def _inject(
@@ -201,7 +245,9 @@ class Campaign:
             faults.prepare(fault, self._cluster, leader),
             *(faults.prepare("crash", self._cluster, node) for node in followers),
         ]
-        aimed_ns = self._clients[0].await_write() if self._stage.plan.is_aimed else None
+        aimed_ns = (
+            self._clients[0].await_write(RESUME_LIMIT_S) if self._stage.plan.is_aimed else None
+        )
         self._current_fault = fault, leader
         began_ns = time.perf_counter_ns()
         for inject in injections:
@@ -217,6 +263,9 @@ class Campaign:
             time.sleep(LAG_S)
 
     def _reconnect(self) -> None:
+        if self._silenced is not None:
+            faults.end(faults.SILENT_FOLLOWER, self._cluster, self._silenced)
+            self._silenced = None
         while self._lagging:
             self._cluster.isolate(self._lagging[-1].node_id, is_on=False)
             self._lagging.pop()
@@ -272,7 +321,7 @@ class Campaign:
             try:
                 # After an interrupt here, we would not know which node leads.
                 with self._stage.guard.held():
-                    self._cluster.promote(rule)
+                    promotion = self._cluster.promote(rule)
             except ClusterError:
                 if self._cluster.leader_url != old or time.monotonic() > deadline_s:
                     raise
@@ -280,7 +329,10 @@ class Campaign:
                     rule = FORCED if engine.is_own else "most-received"
                 time.sleep(POLL_S)
             else:
-                return rule != plan.rule
+                # An engine of another package may return a plain URL.
+                return (
+                    promotion.is_forced if isinstance(promotion, Promotion) else rule != plan.rule
+                )
 
     def _leader(self) -> Node:
         url = self._cluster.leader_url
@@ -317,6 +369,10 @@ class Campaign:
         with self._stage.guard.held():
             self._cluster.stop()
             faults.forget_fault()
+
+
+def _sleep_until(began_ns: int, after_s: float) -> None:
+    time.sleep(max(0.0, after_s - (time.perf_counter_ns() - began_ns) / NS_PER_S))
 
 
 def _order(stage: Stage, logs: Path, secret: str) -> ClusterOrder:
@@ -551,9 +607,10 @@ class Clients:
         """Send requests to this node from now on."""
         self._ask("move", node.url, node.node_id)
 
-    def await_write(self) -> int:
-        """Wait for the next acknowledged write; returns its time in ns."""
-        return int(self._ask("await"))
+    def await_write(self, limit_s: float) -> int | None:
+        """Wait for the next acknowledged write; returns its time in ns, or None after the limit."""
+        at_ns: int | None = self._ask("await", limit_s, waits_s=limit_s)
+        return at_ns
 
     def look(self) -> Look:
         """Read all writes again that were acknowledged since the last look, to find lost ones."""
@@ -571,11 +628,11 @@ class Clients:
             if pipe is not None:
                 pipe.close()
 
-    def _ask(self, *words: str) -> Any:
+    def _ask(self, *words: str | float, waits_s: float = 0.0) -> Any:
         self._order_number += 1
         stdin, stdout = self._process.stdin, self._process.stdout
         # Clients that do not answer in time are killed, which ends `readline`.
-        timer = threading.Timer(ANSWER_TIMEOUT_S, self._process.kill)
+        timer = threading.Timer(waits_s + ANSWER_TIMEOUT_S, self._process.kill)
         timer.daemon = True  # after an interrupt this process can exit while it runs
         try:
             timer.start()

@@ -33,6 +33,7 @@ from orchestration.experiments.index import write_index
 from orchestration.experiments.measuring import Ending
 from orchestration.experiments.progress import Progress, make_progress
 from orchestration.experiments.session import OutputOptions, confirm, report_run
+from orchestration.findings.wording import count
 from orchestration.runs.folder import CHAOS, RunFolder, create_run_folder, timestamp, to_json
 from orchestration.system import processes
 from orchestration.system.files import replace_file
@@ -125,11 +126,12 @@ def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
         print_json(to_json(found).decode())
         return 0
     moment = "in the moment after an acknowledgment" if plan.is_aimed else "at random moments"
+    failover = f" After a leader failure, the rule {plan.rule!r} chooses the next leader."
     make_console().print(
         f"{plan.engine}, {plan.followers} followers, seed {plan.seed}. At each k of "
-        f"{', '.join(map(str, plan.quorums))} the leader is lost {plan.kills} times "
-        f"({', '.join(plan.faults)}) {moment}, and another node leads by the rule "
-        f"{plan.rule!r}. Link delays are {plan.delay_ms[0]:g} to {plan.delay_ms[1]:g} ms.\n"
+        f"{', '.join(map(str, plan.quorums))}: {count(plan.kills, 'fault')} "
+        f"({', '.join(plan.faults)}) {moment}.{failover * bool(plan.leader_faults)} "
+        f"Link delays are {plan.delay_ms[0]:g} to {plan.delay_ms[1]:g} ms.\n"
         f"{_duration(plan)}",
         soft_wrap=True,
     )
@@ -287,7 +289,7 @@ def _keep(stage: Stage, rounds: Sequence[Round], part: Part) -> str:
     lost = sum(len(one.lost) for one in rounds) + len(part.lost_unseen)
     return (
         f"k={stage.k}: {lost:,} of {part.acknowledged:,} acknowledged writes lost in "
-        f"{len(rounds)} faults, reads {part.verdict}, replicas {part.replicas}"
+        f"{count(len(rounds), 'fault')}, reads {part.verdict}, replicas {part.replicas}"
         + (f"; its nodes' data are in {stage.run.path / part.data}" if part.data else "")
     )
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from orchestration.analysis.links import Link, each_of, leaders_zone, same_links
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.engines.faults import Fault, injectable
+from orchestration.engines.faults import SILENT_FOLLOWER, Fault, injectable
 from orchestration.engines.registry import (
     DEFAULT_FOLLOWERS,
     ENGINES,
@@ -24,7 +24,8 @@ from orchestration.errors import UsageError
 from orchestration.findings.wording import count
 from orchestration.spec import limits
 from orchestration.spec.links import delays_of, followers_of
-from orchestration.spec.request import check_quorums, engine_of
+from orchestration.spec.request import check_quorums
+from orchestration.spec.target import engine_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -53,7 +54,10 @@ ROUND_S: dict[Fault, float] = {
     "full-disk": 3.5,
     "zone": 2.5,
     "crash-server": 8.0,
+    "long-isolate": 14.0,
+    "silent-follower": 3.0,
 }
+WITHOUT_ELECTION = frozenset({"crash-server", "silent-follower"})
 START_S = 5.0
 
 # After this many faults a new cluster is started: it has so few data that a node that restarts
@@ -128,6 +132,17 @@ class ChaosPlan:
         """How many followers a fault takes with the leader; acknowledged writes need one more."""
         return self.further + len(self.neighbours) * ("zone" in self.faults)
 
+    @property
+    def leader_faults(self) -> list[Fault]:
+        """The faults that are followed by a failover."""
+        return [fault for fault in self.faults if fault != SILENT_FOLLOWER]
+
+    def followers_left(self, fault: str) -> int:
+        """How many followers the leader has after a fault, until the failed nodes are restored."""
+        if fault == SILENT_FOLLOWER:
+            return self.followers - 1
+        return self.followers - 1 - self.further - len(self.neighbours) * (fault == "zone")
+
     def forecast_ms(self, k: int) -> float | None:
         """How long an acknowledged write is only in the leader's zone; None without such faults."""
         if "zone" not in self.faults or self.further:
@@ -148,7 +163,9 @@ class ChaosPlan:
     @property
     def expected_s(self) -> float:
         election_s = find(self.engine).election_s
-        rounds_s = [ROUND_S[one] + election_s * (one != "crash-server") for one in self.faults]
+        rounds_s = [
+            ROUND_S[one] + election_s * (one not in WITHOUT_ELECTION) for one in self.faults
+        ]
         each = sum(rounds_s) / len(rounds_s)
         return sum(START_S + kills * each for _, kills in self.clusters())
 
@@ -211,6 +228,7 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     ack, (delay_ms, links) = _ack(request.ack, engine), delays_of(request.links)
     delay_ms = _delay_ms(delay_ms, engine)
     followers, quorums = _quorums(request, engine)
+    engine.check_followers(followers)
     plan = ChaosPlan(
         engine=engine.name,
         ack=ack,

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
-from orchestration.engines.faults import MEANINGS
+from orchestration.engines.faults import MEANINGS, SILENT_FOLLOWER
 from orchestration.engines.registry import KV, OWN_RULE, find
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.experiments.chaos import results
@@ -72,6 +72,10 @@ WAITS = (
     "A promotion waits 3 s for nodes that do not answer, such as a leader that is cut off or "
     "frozen. A crashed leader's machine refuses connections at once."
 )
+RESTORED = (
+    "Where writes needed an operator, they resume in the chart only because the run restored the "
+    "failed nodes."
+)
 RULES = {
     "quorum": "the one that holds most, if enough of the others answer",
     "most-received": "the one that has received most, and takes no entries from others",
@@ -92,10 +96,18 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
         notes=[
             *(f"k={one.k}: {'; '.join(one.why)}." for one in summary.goods if one.why),
             *(
-                f"k={one.k}: after {one.refused} of {one.faults + one.idle} faults no other node "
-                "could lead without force, since too few were left to surely have each write."
+                f"k={one.k}: {one.forced} of {one.faults} promotions had to be forced, because no "
+                "reachable node was guaranteed to have every acknowledged write."
                 for one in summary.goods
-                if one.refused
+                if one.forced
+            ),
+            *(
+                f"k={one.k}, {fault}: after {outage.blocked} of {outage.faults} faults, writes did "
+                "not resume until the failed nodes were restored. An operator would have to add a "
+                "follower or lower k."
+                for one in summary.goods
+                for fault, outage in one.outages.items()
+                if outage.blocked
             ),
             *(
                 f"k={one.k}: an old leader acknowledged {one.lost_late:,} of the lost writes when "
@@ -113,10 +125,10 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
             Table(columns=columns(summary.goods), caption=partial(caption, summary), look="main"),
             Chart(
                 name="outage",
-                shows="Acknowledged writes per second before and after the leader was lost",
-                brief="writes around a lost leader",
+                shows="Acknowledged writes per second before and after each fault",
+                brief="write throughput around each fault",
                 draw=lambda: draw_faults(run, summary, footnote(run, summary)),
-                caption=WAITS if engine.is_own and {"isolate", "pause"} & {*plan.faults} else "",
+                caption=_chart_caption(run),
                 is_empty=not any(part.timeline for part in run.parts),
                 is_supplement=True,
             ),
@@ -128,10 +140,7 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
             Prose(
                 heading="What was done",
                 paragraphs=[
-                    (
-                        f"The leader of {plan.followers} followers was lost under load, again and "
-                        f"again; then another node led: {RULES[plan.rule]}. {_scope(plan)}"
-                    ),
+                    _procedure(plan),
                     HOW,
                     f"An acknowledgment means: {meaning}. Its promise: {engine.promise}",
                 ],
@@ -145,12 +154,30 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
             Table(
                 heading="Every fault",
                 columns=_rounds(run),
-                folded=f"{len(run.rounds)} lost leaders",
+                folded=wording.count(len(run.rounds), "fault"),
             ),
             sections.facts(run.manifest, _settings_shown(run.manifest)),
         ],
         footnote=footnote(run, summary),
     )
+
+
+def _chart_caption(run: ChaosRun) -> str:
+    plan = run.manifest.plan
+    waits = find(plan.engine).is_own and bool({"isolate", "pause"} & {*plan.faults})
+    return " ".join([WAITS] * waits + [RESTORED] * any(one.is_blocked for one in run.rounds))
+
+
+def _procedure(plan: ChaosPlan) -> str:
+    sentences = []
+    if plan.leader_faults:
+        sentences.append(
+            f"The leader of {plan.followers} followers was lost under load, again and again; then "
+            f"another node led: {RULES[plan.rule]}. {_scope(plan)}"
+        )
+    if SILENT_FOLLOWER in plan.faults:
+        sentences.append("With a silent follower there was no failover; the leader kept running.")
+    return " ".join(sentences)
 
 
 def _scope(plan: ChaosPlan) -> str:
@@ -180,7 +207,7 @@ def _contradictions(run: ChaosRun, summary: ChaosSummary) -> list[Chart]:
 def caption(summary: ChaosSummary, shown: Sequence[Column]) -> str:
     headings = " ".join(column.heading for column in shown)
     applies = {
-        "promoted": "outage" in headings and summary.rule != OWN_RULE,
+        "promoted": "outage" in headings and "leader" in headings and summary.rule != OWN_RULE,
         "at k=0": "isolate" in headings and any(one.k == 0 for one in summary.goods),
     }
     return " ".join(text for name, text in CAPTIONS.items() if applies.get(name, name in headings))
@@ -190,7 +217,11 @@ def columns(goods: Sequence[QuorumOutcome]) -> list[Column]:
     kinds = list(dict.fromkeys(fault for one in goods for fault in one.outages))
     return [
         Column("k", [str(one.k) for one in goods], is_key=True),
-        words("lost with the leader", [results.losses_in_words(one) for one in goods]),
+        *(
+            [words("lost with the leader", [results.losses_in_words(one) for one in goods])]
+            if kinds != [SILENT_FOLLOWER]
+            else []
+        ),
         Column("writes lost", [f"{one.lost:,} of {one.acknowledged:,}" for one in goods]),
         *(
             [Column("a zone (forecast)", [results.forecast_in_words(one) for one in goods])]
@@ -239,10 +270,16 @@ def _rounds(run: ChaosRun) -> list[Column]:
         Column("writes under way", [str(one.in_flight) for one in rounds]),
         Column("looked for", [str(one.checked) for one in rounds]),
         Column("lost", [str(len(one.lost)) for one in rounds]),
-        Column("outage, ms", [fixed(one.outage_ms, 0) for one in rounds]),
+        Column(
+            "outage, ms",
+            ["blocked" if one.is_blocked else fixed(one.outage_ms, 0) for one in rounds],
+        ),
         Column(
             "new leader after, ms",
-            [fixed((one.led_ns - one.began_ns) / 1e6, 0) for one in rounds],
+            [
+                "" if one.fault == SILENT_FOLLOWER else fixed((one.led_ns - one.began_ns) / 1e6, 0)
+                for one in rounds
+            ],
         ),
     ]
 
@@ -289,7 +326,7 @@ def _draw_contradiction(
 
 
 # --------------------------------------------------------------------------------------------------
-# Acknowledged writes before and after the leader was lost, a panel for each kind of fault.
+# Acknowledged writes before and after a fault, a panel for each kind of fault.
 
 TITLES = {
     "crash": "The leader crashes",
@@ -299,6 +336,8 @@ TITLES = {
     "full-disk": "The leader's disk is full",
     "zone": "The leader's zone is lost",
     "crash-server": "The leader's server crashes",
+    "long-isolate": "The leader is partitioned for a long time",
+    "silent-follower": "A follower goes silent",
 }
 
 
@@ -309,8 +348,9 @@ def draw_faults(run: ChaosRun, summary: ChaosSummary, footnote: str) -> Figure:
     last_s = max(at_s for at_s, rate in _mean_line(lines) if rate is not None) + STEP_S / 2
     with report_charts.style():
         figure = report_charts.new_figure(
-            "What clients notice when the leader is lost",
-            "Acknowledged writes per second, mean over faults. Grey: until another node led.",
+            "Write throughput around each fault",
+            "Acknowledged writes per second, mean over faults."
+            + " Grey: until the failover." * bool(run.manifest.plan.leader_faults),
             f"{summary.sentence}\n{footnote}",
         )
         grid = figure.add_gridspec(
@@ -326,7 +366,8 @@ def draw_faults(run: ChaosRun, summary: ChaosSummary, footnote: str) -> Figure:
 def _draw_panel(axes: Axes, run: ChaosRun, fault: str, last_s: float) -> None:
     axes.set_title(TITLES[fault], size=12, loc="left")
     led_s = _led_s(run, fault)
-    axes.axvspan(0, led_s, color=PALE, alpha=0.6, lw=0)
+    if fault != SILENT_FOLLOWER:
+        axes.axvspan(0, led_s, color=PALE, alpha=0.6, lw=0)
     most = max(run.manifest.plan.quorums)
     ends = []
     for k in run.manifest.plan.quorums:
@@ -345,7 +386,8 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str, last_s: float) -> None:
     axes.set_xlim(SHOWN_S[0], last_s)
     axes.set_ylim(bottom=0)
     axes.set_ylabel("writes/s", color=GREY)
-    report_charts.label_line_ends(axes, ends, size=11)
+    # Curves end at different times; a solid line to the label would look like a steady rate.
+    report_charts.label_line_ends(axes, ends, size=11, linestyle=":")
 
 
 def _led_s(run: ChaosRun, fault: str) -> float:
@@ -365,10 +407,11 @@ def _mean_line(lines: Sequence[Sequence[float | None]]) -> list[Point]:
 
 def _response_times(run: ChaosRun, fault: str) -> Curves:
     parts = [part for part in run.parts if fault in part.response_ms]
+    has_failover = fault != SILENT_FOLLOWER
     return Curves(
         heading=f"{TITLES[fault]}: response times",
         caption="Of acknowledged writes, also those that were lost later. A gap: none was "
-        "acknowledged. Shaded: until another node led.",
+        "acknowledged." + " Shaded: until the failover." * has_failover,
         views={
             name: {
                 f"k={k}": _mean_line([one.response_ms[fault][name] for one in parts if one.k == k])
@@ -377,7 +420,7 @@ def _response_times(run: ChaosRun, fault: str) -> Curves:
             for name in sections.PERCENTILES
         },
         x_label="seconds from the fault",
-        shades=[(0, _led_s(run, fault))],
+        shades=[(0, _led_s(run, fault))] * has_failover,
     )
 
 

@@ -10,9 +10,11 @@ from pathlib import Path  # noqa: TC003 - msgspec reads the annotations
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+from msgspec.structs import replace
 
 from orchestration.analysis.stats import greatest_share
-from orchestration.engines.registry import find
+from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.engines.registry import OWN_RULE, find
 from orchestration.errors import UsageError
 from orchestration.experiments.chaos.plan import ChaosPlan, further_losses
 from orchestration.findings.wording import ABSENT, count, fixed
@@ -61,6 +63,8 @@ class Round(msgspec.Struct, kw_only=True):
     outage_ms: float = 0.0
     aim_ms: float | None = None
     is_refused: bool = False
+    is_blocked: bool | None = None
+    """Whether writes did not resume until the failed nodes were restored; None in older runs."""
     writes_per_s: float | None = None
     lost_late: int = 0
     """Of the lost writes, those that the old leader acknowledged when another one led already."""
@@ -142,8 +146,24 @@ def read(run_dir: Path) -> ChaosRun:
         raise UsageError(f"{run_dir} holds no run of `quorumeter chaos`: {problem}.") from problem
     return ChaosRun(
         manifest=manifest,
-        rounds=_lines(run_dir / ROUNDS_FILE, Round),
+        rounds=[_completed(one, manifest.plan) for one in _lines(run_dir / ROUNDS_FILE, Round)],
         parts=_lines(run_dir / PARTS_FILE, Part),
+    )
+
+
+def _completed(one: Round, plan: ChaosPlan) -> Round:
+    """Return a round with what versions up to 0.2.0 did not record, as it follows from the plan.
+
+    They counted no promotion at k=0 as forced, although each is. And they restored failed nodes at
+    once, which ended a downtime that would have lasted.
+    """
+    if one.is_blocked is not None:
+        return one
+    is_short = plan.followers_left(one.fault) < one.k
+    return replace(
+        one,
+        is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
+        is_blocked=is_short and find(plan.engine).fallback_s is None,
     )
 
 
@@ -169,16 +189,21 @@ SCHEMA = 1
 
 MS_PER_S = 1_000.0
 # After these faults the old leader goes on acknowledging at k=0, until clients find the new one.
-LEADS_ON = ("isolate",)
+LEADS_ON = ("isolate", "long-isolate")
 
 
 class Outage(msgspec.Struct, frozen=True, kw_only=True):
-    """For how long no write was acknowledged after one kind of fault."""
+    """For how long no write was acknowledged after one kind of fault.
+
+    ``blocked`` counts the faults after which writes did not resume until the run restored the
+    failed nodes. If there are any, the times show only how soon it did that.
+    """
 
     faults: int
     median_ms: float
     longest_ms: float
     cycle_s: float
+    blocked: int = 0
 
 
 class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -206,15 +231,22 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
     losses_without_force: int
     lost_by_fault: dict[str, list[int]] = {}
     refused: int = 0
+    forced: int = 0
     forecast: float | None = None
     lost_late: int = 0
+
+    def is_split_brain(self, fault: str) -> bool:
+        """Whether the old leader kept acknowledging writes, so that clients saw no downtime."""
+        return self.k == 0 and fault in LEADS_ON
 
     def outage_in_words(self, fault: str) -> str:
         """Return the median time without an acknowledged write: "0.52 s"."""
         if fault not in self.outages:
             return ABSENT
-        if self.k == 0 and fault in LEADS_ON:
+        if self.is_split_brain(fault):
             return "writes are lost"
+        if self.outages[fault].blocked:
+            return "needs an operator"
         return f"{fixed(self.outages[fault].median_ms / MS_PER_S, 2)} s"
 
 
@@ -294,6 +326,7 @@ def _outcome_at(
     exposed_ms: float | None,
 ) -> QuorumOutcome:
     counted = [one for one in rounds if one.counts or one.lost]
+    failovers = [one for one in counted if one.fault != SILENT_FOLLOWER or one.lost]
     losing = [one for one in counted if one.lost]
     unseen = sum(len(part.lost_unseen) for part in parts)
     why = violations(counted, parts)
@@ -306,10 +339,10 @@ def _outcome_at(
         k=k,
         verdict=verdict,
         why=why,
-        faults=len(counted),
+        faults=len(failovers),
         idle=len(rounds) - len(counted),
         losing=len(losing),
-        losing_share_at_most=greatest_share(len(losing), len(counted)) if counted else None,
+        losing_share_at_most=greatest_share(len(losing), len(failovers)) if failovers else None,
         acknowledged=sum(part.acknowledged for part in parts),
         writes_per_s=writes_per_s,
         lost=unseen + sum(len(one.lost) for one in losing),
@@ -322,7 +355,7 @@ def _outcome_at(
         history=_worst(part.verdict for part in parts),
         reads=sum(part.reads for part in parts),
         stale=sum(stale) if stale else None,
-        followers_may_fail=followers - k,
+        followers_may_fail=engine.tolerated_failures(followers, k),
         further_losses=max(k - 1, 0),
         losses_without_force=further_losses(engine, followers, k),
         lost_by_fault={
@@ -331,6 +364,7 @@ def _outcome_at(
         },
         lost_late=sum(one.lost_late for one in rounds),
         refused=sum(one.is_refused for one in rounds),
+        forced=sum(one.is_refused for one in failovers),
         forecast=exposed_ms and exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE,
     )
 
@@ -375,6 +409,7 @@ def _outage(rounds: Sequence[Round], fault: str) -> Outage:
         median_ms=round(statistics.median(outages), 1),
         longest_ms=round(max(outages), 1),
         cycle_s=round(statistics.median((one.whole_ns - one.began_ns) / 1e9 for one in found), 2),
+        blocked=sum(bool(one.is_blocked) for one in found),
     )
 
 
@@ -411,6 +446,9 @@ def sentence(goods: Sequence[QuorumOutcome], lost_nodes: str) -> str:
             f"{lead} at k={format_quorums(one.k for one in safe)} in {faults}, so that the true "
             f"share of such faults is at most {share(most)} (95% confidence)"
         )
+    if not clauses and any(SILENT_FOLLOWER in one.outages for one in goods):
+        downtimes = (f"{one.outage_in_words(SILENT_FOLLOWER)} at k={one.k}" for one in goods)
+        return f"Write downtime with a silent follower: {', '.join(downtimes)}."
     if not clauses:
         return "No fault hit writes under way, so that nothing is known."
     text = "; ".join(clauses)

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-import math
-import time
-from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import numpy as np
+from msgspec.structs import replace
+from rich.text import Text
 
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.engines.cluster import ClusterOrder
-from orchestration.engines.postgres import NOT_READABLE, RECEIVERS, AttachedPostgres
 from orchestration.engines.registry import POSTGRES
+from orchestration.engines.runbooks.postgres import SYNCHRONOUS_COMMIT
 from orchestration.errors import ClusterError
-from orchestration.experiments.estimate.results import prices, waits
+from orchestration.experiments.estimate import state as states
+from orchestration.experiments.estimate.primary import WatchedPostgres
+from orchestration.experiments.estimate.results import Activity, prices, waits
 from orchestration.experiments.session import password_of
-from orchestration.findings.wording import ack_meaning, count, decimals_for, fixed
+from orchestration.findings.wording import count, decimals_for, fixed
 from orchestration.report.document import Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
@@ -24,134 +25,144 @@ from orchestration.spec.limits import format_duration
 from orchestration.system.terminal import make_console, print_json, print_note
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
     from pathlib import Path
 
-    from numpy.typing import NDArray
+    from rich.console import Console
 
     from orchestration.experiments.estimate.results import Prices, Wait
+    from orchestration.experiments.estimate.state import State
 
-# By what an acknowledgment means: the position that counts, and that of the step before it.
-POSITIONS = {"memory": ("write", "sent"), "fsync": ("flush", "write"), "apply": ("replay", "flush")}
-# One query looks many times: between two queries nothing is seen for a round trip. It ends soon
-# enough not to hold up vacuum. The function stands in the select list, where it is called for each
-# row; in FROM, PostgreSQL would call it once.
-QUERY_S, LOOK_S = 2.0, 0.001
-LOOKS = """
-SELECT (sender).pid, extract(epoch FROM at)::float8, (flushed - '0/0')::float8,
-  ((sender).{before}_lsn - '0/0')::float8, ((sender).{counted}_lsn - '0/0')::float8,
-  extract(epoch FROM (sender).{counted}_lag)::float8
-FROM (
-  SELECT at, flushed, pg_stat_get_wal_senders() AS sender
-  FROM (
-    SELECT clock_timestamp() AS at, pg_current_wal_flush_lsn() AS flushed
-    FROM generate_series(1, {number}) AS number, LATERAL pg_sleep(0.0009 + 0 * number)
-  ) AS moments
-) AS looks
-"""
+BLOCKED = (
+    "Commits are blocked, so there is nothing to estimate. Bring a synchronous standby back, or "
+    "lower k in synchronous_standby_names."
+)
+NO_STANDBY = (
+    "No standby is connected to {url}, so there is nothing to estimate. A managed service can "
+    "replicate in a way that PostgreSQL does not show. In that case, or to plan new standbys, use "
+    "`quorumeter predict`."
+)
 
 
-class WatchedPostgres(AttachedPostgres):
-    """A primary that is only read."""
-
-    opening = ""  # SELECTs alone, which wait for no lock and no standby
-
-    def standbys(self) -> dict[int, str]:
-        """The standbys' names, by the process that sends each the log."""
-        self.refuse(NOT_READABLE)
-        rows = self._ask(self.leader_url, RECEIVERS)
-        names = {pid: name for name, _, pid, _, is_standby in rows if is_standby}
-        times = Counter(names.values())  # a standby without a name of its own is a "walreceiver"
-        return {pid: f"{name} {pid}" if times[name] > 1 else name for pid, name in names.items()}
-
-    def watch(self, ack: str, duration_s: float) -> Iterator[NDArray[np.float64]]:
-        """Rows of `LOOKS` for this long, query by query."""
-        counted, before = POSITIONS[ack]
-        end_s = time.monotonic() + duration_s
-        while (left_s := end_s - time.monotonic()) > 0:
-            number = math.ceil(min(left_s, QUERY_S) / LOOK_S)
-            query = LOOKS.format(counted=counted, before=before, number=number)
-            yield np.array([*self._stream(query)], dtype=float)
-
-    def _stream(self, query: str) -> Iterator[tuple[Any, ...]]:
-        """Rows as they come: if all were read at the end, the next query would begin later."""
-        import psycopg  # noqa: PLC0415 - an extra brings it
-
-        try:
-            yield from self._connections[self.leader_url].cursor().stream(query)
-        except psycopg.Error as problem:
-            raise ClusterError(f"{self.leader_url} does not answer: {problem}") from problem
-
-
-def run(url: str, *, ack: str, duration_s: float, password_file: Path | None, is_json: bool) -> int:
-    """Watch the primary at a URL, and print the price of each k."""
+def run(
+    url: str, *, ack: str | None, duration_s: float, password_file: Path | None, is_json: bool
+) -> int:
+    """Print the state of the primary at a URL, watch it, and print the cost of each k."""
     secret = password_of(POSTGRES, "attached", password_file)
     primary = WatchedPostgres(ClusterOrder(place="attached", attach_url=url, secret=secret))
+    console = make_console(stderr=is_json)
     try:
-        names = primary.standbys()
-        if not names:
-            raise ClusterError(f"No standby follows {url}: there is no k to choose.")
-        print_note(f"Watches {', '.join(names.values())} for {duration_s:g} s.")
-        rows = np.concatenate([*primary.watch(ack, duration_s)])
-        if changed := {name for _, name in names.items() ^ primary.standbys().items()}:
-            which = ", ".join(sorted(changed))
-            raise ClusterError(f"The connection of {which} began or ended meanwhile: run it again.")
+        state = primary.state()
+        _show_state(console, state)
+        if not state.standbys:
+            raise ClusterError(NO_STANDBY.format(url=url))
+        levels = {level: name for name, level in SYNCHRONOUS_COMMIT.items()}
+        ack = ack or levels.get(state.synchronous_commit, "fsync")
+        estimate = _watch(primary, state, ack, duration_s, console)
     finally:
         primary.stop()
-    found = waits(np.stack([rows[rows[:, 0] == pid, 1:] for pid in names]))
-    commits, needed = len(found.at_s), SAMPLES_NEEDED["p50"]
-    if commits < needed:
-        if not commits:
-            raise ClusterError("No commit was seen: run it while the application writes.")
-        longer_s = found.measured_s * needed / commits
-        raise ClusterError(
-            f"{count(commits, 'commit')} in {found.measured_s:.0f} s, and a price takes {needed}: "
-            f"run it for {format_duration(longer_s)}, or while the application writes."
-        )
-    told = prices(found, [*names.values()], ack)
     if is_json:
-        print_json(to_json(told).decode())
+        print_json(to_json(estimate).decode())
     else:
-        print_document(make_console(), document(told))
+        print_document(console, document(estimate))
     return 0
 
 
+def _show_state(console: Console, state: State) -> None:
+    """Print the state; raise `ClusterError` if commits are blocked."""
+    for line in states.describe(state):
+        console.print(Text(line))
+    for line in states.warnings(state):
+        console.print(Text(line, style="yellow"))
+    if state.is_blocked:
+        raise ClusterError(BLOCKED)
+
+
+def _watch(
+    primary: WatchedPostgres, before: State, ack: str, duration_s: float, console: Console
+) -> Prices:
+    names = primary.standbys()
+    print_note(f"Watching {', '.join(names.values())} for {duration_s:g} s.")
+    with primary.sampling_sessions() as sessions:
+        first_transaction = primary.next_transaction()
+        rows = np.concatenate([*primary.watch(ack, duration_s)])
+        transactions = primary.next_transaction() - first_transaction
+    state = primary.state()
+    if state.is_blocked or len(states.warnings(state)) > len(states.warnings(before)):
+        console.print("The state has changed:")
+        _show_state(console, state)
+    if changed := {name for _, name in names.items() ^ primary.standbys().items()}:
+        which = ", ".join(sorted(changed))
+        raise ClusterError(f"{which} connected or disconnected meanwhile. Run the command again.")
+    looks = np.stack([rows[rows[:, 0] == pid, 1:] for pid in names])
+    found = waits(looks)
+    flushes, needed = len(found.at_s), SAMPLES_NEEDED["p50"]
+    if not flushes or not transactions:
+        raise ClusterError("No commit was seen. Run the command while the application writes.")
+    if flushes < needed:
+        raise ClusterError(
+            f"The primary flushed WAL {count(flushes, 'time')} in {found.measured_s:.0f} s, and an "
+            f"estimate requires {needed}. Run the command for "
+            f"{format_duration(found.measured_s * needed / flushes)}, or under more load."
+        )
+    activity = Activity(
+        commits_per_s=transactions / float(looks[0, -1, 0] - looks[0, 0, 0]),
+        lock_waits=sessions.lock_waits,
+        sessions=sessions.most,
+    )
+    return replace(prices(found, [*names.values()], ack, activity), state=state)
+
+
 def document(found: Prices) -> Document:
-    ks, standbys = found.quorums, found.standbys
-    rate_per_s, needed = found.commits / found.measured_s, SAMPLES_NEEDED["p99"]
-    longer = format_duration(needed / rate_per_s)
+    ks, standbys, state = found.quorums, found.standbys, found.state
+    needed = SAMPLES_NEEDED["p99"]
+    longer = format_duration(needed * found.measured_s / found.flushes)
+    in_force = state.k if state and state.waits and not state.is_by_priority else 0
     of_ks = [
-        Column("k", [str(one.k) for one in ks]),
+        Column("k", [f"{price.k}{' (in force)' * (price.k == in_force)}" for price in ks]),
         *_waits(ks),
-        Column("waits for", [f"{one.last} ({one.last_share:.0%})" for one in ks]),
-        Column("a client's commits/s", [f"≤ {one.commits_per_s_per_client:,.0f}" for one in ks]),
+        Column("waits for", [f"{price.last} ({price.last_share:.0%})" for price in ks]),
+        Column("commits/s per row", [f"≤ {price.commits_per_s_per_client:,.0f}" for price in ks]),
     ]
     of_standbys = [
-        Column("standby", [one.name for one in standbys]),
+        Column("standby", [standby.name for standby in standbys]),
         *_waits(standbys),
-        Column("commits it lacks", [f"{one.waiting_mean:.2g}" for one in standbys]),
-        Column("at most", [f"{one.waiting_most:,}" for one in standbys]),
+        Column("commits behind, mean", [fixed(standby.waiting_mean, 1) for standby in standbys]),
+        Column("maximum", [f"{standby.waiting_most:,}" for standby in standbys]),
     ]
     meaning = (
-        f"ms that a commit would wait for ANY k, from {count(found.commits, 'commit')} "
-        f"({rate_per_s:.3g}/s). An answer means: {ack_meaning(found.ack, POSTGRES.name)}."
+        f"Milliseconds that a commit would wait with ANY k and synchronous_commit = "
+        f"{SYNCHRONOUS_COMMIT[found.ack]}, from {count(found.commits, 'commit')} "
+        f"({found.commits / found.measured_s:,.0f} per second). A commit holds its row locks while "
+        "it waits, which limits the commits per second to any one row, and of any one client."
     )
-    lost = "With k=0 the commits that a standby lacks are lost if it takes over from the primary."
+    by_priority = state is not None and state.waits and state.is_by_priority
+    of_first = (
+        "The setting in force lists standbys by priority. Commits wait for each standby whose "
+        "state is sync, so the second table applies to them, not the first."
+    )
+    behind = "With k=0, a failover to a standby loses the commits that it is behind."
     return Document(
         name="estimate",
         sentence=found.sentence,
-        notes=[f"The p99 takes {needed:,} commits: {longer} at this rate."]
-        * (found.commits < needed),
+        notes=[
+            *[of_first] * by_priority,
+            *found.warnings,
+            *[f"A p99 requires {needed:,} WAL flushes: {longer} at this rate."]
+            * (found.flushes < needed),
+        ],
         blocks=[
             Table(columns=of_ks, caption=lambda _: meaning),
-            Table(columns=of_standbys, caption=lambda _: lost),
+            Table(columns=of_standbys, caption=lambda _: behind),
         ],
     )
 
 
 def _waits(rows: Sequence[Wait]) -> list[Column]:
-    decimals = decimals_for(one.wait_ms["p50"] for one in rows)
+    decimals = decimals_for(row.wait_ms["p50"] for row in rows)
     return [
-        Column(name, ["hangs" if one.hangs else fixed(one.wait_ms[name], decimals) for one in rows])
+        Column(
+            name, ["blocks" if row.hangs else fixed(row.wait_ms[name], decimals) for row in rows]
+        )
         for name in ("p50", "p99")
     ]

@@ -1,8 +1,10 @@
 """What each k would cost, from looks at the replication of a primary; pure.
 
 A look shows how far the logs of the primary and of its standbys are. Where the primary's position
-has moved, there was a commit, and the first look at which a standby has that position shows when
-its answer came. PostgreSQL's own figure, such as ``flush_lag``, is more exact than looks, but
+has moved, there was a flush of one or more commits, and the first look at which a standby has that
+position shows when its answer came.
+
+PostgreSQL's own figure, such as ``flush_lag``, is more exact than looks, but
 misleads alone: one answer after a stall covers many commits, and the figure is that of the newest.
 """
 
@@ -15,6 +17,7 @@ import msgspec
 import numpy as np
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
+from orchestration.experiments.estimate.state import State
 from orchestration.findings.wording import count, ms
 from orchestration.load.contract.results import new_histogram
 
@@ -30,6 +33,25 @@ GRACE_S = 1.0
 BUSY_PER_S = 20
 # A standby that has not answered a commit for this long is not slow: it does not answer.
 HANGING_S = 5.0
+# A transaction also holds its locks for its own work, so a queue forms well below the limit that
+# the wait alone sets: 150 commits/s to one row collapsed at a limit of 164.
+SAFE_SHARE_OF_ROW_LIMIT = 0.5
+# Looks tell flushes apart up to about this rate.
+RESOLVED_FLUSHES_PER_S = 100
+
+
+class Activity(NamedTuple):
+    """What the clients did meanwhile.
+
+    Attributes:
+        commits_per_s: Write transactions, including subtransactions and those rolled back.
+        lock_waits: For each sample, how many sessions were waiting for a row lock.
+        sessions: The largest number of client sessions; 0 if unknown.
+    """
+
+    commits_per_s: float
+    lock_waits: Sequence[int] = ()
+    sessions: int = 0
 
 
 class Waits(NamedTuple):
@@ -89,7 +111,9 @@ def _wait_for(
         exact_s = exact_s + max(float(np.median((middle_s - exact_s)[is_exact])), 0.0)
     wait_s = np.clip(np.where(is_exact, exact_s, middle_s), least_s, most_s)
     open_s = at_s[-1] - at_s[shown]
-    return np.where(is_open, open_s, wait_s), bool(open_s[is_open].max(initial=0.0) >= HANGING_S)
+    # A short watch cannot last `HANGING_S`; then a standby hangs if it answered nothing at all.
+    is_hanging = open_s[is_open].max(initial=0.0) >= HANGING_S or (is_open.size and is_open.all())
+    return np.where(is_open, open_s, wait_s), bool(is_hanging)
 
 
 class Wait(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,7 +124,7 @@ class Wait(msgspec.Struct, frozen=True, kw_only=True):
         wait_ms: Mean, p50, p95, p99 and maximum; None if it hangs, or for want of commits.
         waiting_mean: How many commits wait at the same time. Those that wait for a standby are lost
             if it takes over from the primary at k=0; those that wait for k=1 are lost anyway.
-        waiting_most: The same at the worst moment.
+        waiting_most: The same at the worst moment of the watch; it is not a bound for other times.
     """
 
     hangs: bool
@@ -119,7 +143,7 @@ class Price(Wait, frozen=True, kw_only=True):
     Attributes:
         last: The standby that is the k-th to answer in most commits.
         last_share: In how many.
-        commits_per_s_per_client: What a client can reach at most, if it does nothing but wait.
+        commits_per_s_per_client: The most that one client can reach, and all clients of one row.
     """
 
     k: int
@@ -129,49 +153,108 @@ class Price(Wait, frozen=True, kw_only=True):
 
 
 class Prices(msgspec.Struct, frozen=True, kw_only=True):
-    """What every write quorum would cost; ``ack`` is what a standby does before it answers."""
+    """What every write quorum would cost.
+
+    Attributes:
+        ack: What a standby does before it answers.
+        commits: The write transactions that ended while the primary was watched.
+        flushes: The WAL flushes whose waits were timed; those within a millisecond count once.
+        lock_wait_share: The fraction of samples with a session waiting for a row lock; None without
+            samples.
+        warnings: Sentences on row contention, and on clients that commit asynchronously.
+        state: The primary's settings and standbys at the end.
+    """
 
     schema: int = 1
     sentence: str
     ack: str
     measured_s: float
-    commits: int  # those within a millisecond count once
+    commits: int
+    flushes: int
+    lock_wait_share: float | None
+    warnings: list[str]
+    state: State | None = None
     quorums: list[Price]
     standbys: list[Standby]
 
 
-def prices(found: Waits, names: Sequence[str], ack: str) -> Prices:
-    """Return the price of every k from 1 on; there has to be a commit."""
-    commits = len(found.at_s)
+def prices(found: Waits, names: Sequence[str], ack: str, activity: Activity) -> Prices:
+    """Return the price of every k from 1 on; there has to be a flush."""
+    flushes = len(found.at_s)
+    commits = round(activity.commits_per_s * found.measured_s)
+    per_flush = max(commits / flushes, 1.0)
     standbys = [
-        Standby(name=name, **_described(found, wait_s, hangs=hangs))
+        Standby(name=name, **_described(found, wait_s, per_flush, hangs=hangs))
         for name, wait_s, hangs in zip(names, found.wait_s, found.is_hanging, strict=True)
     ]
     quorums = []
     # Commit by commit, since standbys are slow together where they share a link or the primary.
     for k, kth in enumerate(np.argsort(found.wait_s, axis=0, kind="stable"), 1):
         ((last, times),) = Counter(kth.tolist()).most_common(1)
-        wait_s, hangs = found.wait_s[kth, np.arange(commits)], k > found.is_hanging.count(False)
+        wait_s, hangs = found.wait_s[kth, np.arange(flushes)], k > found.is_hanging.count(False)
         quorums.append(
             Price(
                 k=k,
                 last=names[last],
-                last_share=times / commits,
+                last_share=times / flushes,
                 commits_per_s_per_client=0.0 if hangs else float(1 / wait_s.mean()),
-                **_described(found, wait_s, hangs=hangs),
+                **_described(found, wait_s, per_flush, hangs=hangs),
             )
         )
+    samples = activity.lock_waits
+    lock_wait_share = sum(map(bool, samples)) / len(samples) if samples else None
+    warnings = _contention(quorums, activity.commits_per_s, lock_wait_share)
+    # A session that waits for its flush has at most one commit in each.
+    if 0 < activity.sessions < per_flush and flushes < RESOLVED_FLUSHES_PER_S * found.measured_s:
+        warnings.append(
+            f"There were {per_flush:,.0f} commits per WAL flush, from at most {activity.sessions} "
+            "sessions. Clients probably set synchronous_commit = off, and no value of k protects "
+            "such commits."
+        )
     return Prices(
-        sentence=_sentence(quorums),
+        sentence=_sentence(quorums, found.measured_s),
         ack=ack,
         measured_s=found.measured_s,
         commits=commits,
+        flushes=flushes,
+        lock_wait_share=lock_wait_share,
+        warnings=warnings,
         quorums=quorums,
         standbys=standbys,
     )
 
 
-def _described(found: Waits, wait_s: NDArray[np.float64], *, hangs: bool) -> dict[str, Any]:
+def _contention(
+    quorums: Sequence[Price], commits_per_s: float, lock_wait_share: float | None
+) -> list[str]:
+    """Return a warning if the commit rate would be too high for one row at some k."""
+    at_risk = (
+        price
+        for price in quorums
+        if 0 < SAFE_SHARE_OF_ROW_LIMIT * price.commits_per_s_per_client < commits_per_s
+    )
+    price = next(at_risk, None)
+    if price is None:
+        return []
+    limit = (
+        f"With k={price.k}, one row allows at most {price.commits_per_s_per_client:,.0f} commits "
+        f"per second, and the application makes {commits_per_s:,.0f} in total."
+    )
+    if lock_wait_share:
+        return [
+            (
+                f"Row contention: sessions were waiting for row locks in {lock_wait_share:.1%} of "
+                f"the samples. {limit} If many of them update the same row, they will queue, and "
+                "latency will rise far more than shown here."
+            )
+        ]
+    seen = "No lock wait was seen" if lock_wait_share == 0 else "Lock waits could not be sampled"
+    return [f"{limit} {seen}, so it is not known whether many of them update the same row."]
+
+
+def _described(
+    found: Waits, wait_s: NDArray[np.float64], per_flush: float, *, hangs: bool
+) -> dict[str, Any]:
     """Return the fields of `Wait`."""
     histogram = new_histogram()
     for wait_ns in (1e9 * wait_s).astype(int).tolist():
@@ -184,20 +267,21 @@ def _described(found: Waits, wait_s: NDArray[np.float64], *, hangs: bool) -> dic
     return {
         "hangs": hangs,
         "wait_ms": wait_ms,
-        "waiting_mean": float(wait_s.sum()) / found.measured_s,
-        "waiting_most": int(np.max(np.arange(1, len(wait_s) + 1) - ended)),
+        "waiting_mean": per_flush * float(wait_s.sum()) / found.measured_s,
+        "waiting_most": round(per_flush * int(np.max(np.arange(1, len(wait_s) + 1) - ended))),
     }
 
 
-def _sentence(quorums: Sequence[Price]) -> str:
-    costs = [f"{ms(cost_ms)} with k={one.k}" for one in quorums if (cost_ms := one.wait_ms["p50"])]
-    told = [f"A commit would wait {', '.join(costs)} (p50)."] * bool(costs)
-    if hanging := [one for one in quorums if one.hangs]:
-        told.append(f"From k={hanging[0].k} on it hangs: {hanging[0].last} does not answer.")
-    lost = count(quorums[0].waiting_most, "commit")
-    return " ".join(
-        [
-            *told,
-            f"With k=0 a crash of the primary loses up to {lost}, if the foremost standby leads.",
-        ]
+def _sentence(quorums: Sequence[Price], measured_s: float) -> str:
+    costs = [f"{ms(p50)} with k={price.k}" for price in quorums if (p50 := price.wait_ms["p50"])]
+    sentences = [f"A commit would wait {', '.join(costs)} (p50)."] * bool(costs)
+    if hanging := [price for price in quorums if price.hangs]:
+        first = hanging[0]
+        sentences.append(f"With k={first.k} or more, commits would block waiting for {first.last}.")
+    behind = count(quorums[0].waiting_most, "commit")
+    sentences.append(
+        f"In these {measured_s:.0f} s, the most advanced standby was at most about {behind} "
+        "behind. That does not bound the data loss at k=0, which is far larger after a network "
+        "partition."
     )
+    return " ".join(sentences)

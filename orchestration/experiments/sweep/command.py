@@ -275,5 +275,6 @@ def request_of(manifest: dict[str, Any]) -> SweepRequest:
         request,
         attach_url=attach["leader_url"],
         reached_urls=tuple(attach["reached_urls"]),
+        replica_names=tuple(attach.get("replica_names", ())),
         links=delay_ms and (links or same_links(1, delay_ms)),
     )

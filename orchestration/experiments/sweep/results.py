@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestration.analysis.links import same_links
-from orchestration.engines.registry import ENGINES, KV, keeps_acknowledged
+from orchestration.engines.registry import ENGINES, KV, keeps_acknowledged, known
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
 from orchestration.findings.cells import Cell, RunVerdict, cells_of
@@ -226,7 +226,7 @@ def _protection(cell: Cell, followers: int, engine: str) -> str:
         kept = f"A write survives the loss of the leader{others}{while_}"
     if not followers:
         return f"{kept}."
-    if spare := followers - cell.k:
+    if spare := (known(engine) or KV).tolerated_failures(followers, cell.k):
         return f"{kept}; writes go on with up to {count(spare, 'follower')} down."
     return f"{kept}; writes stop while any follower is down."
 

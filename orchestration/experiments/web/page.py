@@ -51,7 +51,10 @@ def meaning(view: View, engine: Engine) -> tuple[str, str]:
         return "A write waits for no follower: it can be lost with the leader.", ""
     more = f" and {k - 1} more" if k > 1 else ""
     condition = "" if engine.keeps_acknowledged else ", if a node that has it leads next"
-    hints = [f"New writes stall with the loss of {count(answering - k + 1, 'more follower')}."]
+    spare = engine.tolerated_failures(followers, k) - (followers - answering)
+    if spare < 0:
+        return "Fewer than a majority of the nodes are up: writes stop.", "Bring followers back."
+    hints = [f"New writes stall with the loss of {count(spare + 1, 'more follower')}."]
     if "quorum" in engine.promotes and answering < (needed := followers - k + 1):
         hints.append(f"A safe promotion would take {needed} followers that answer.")
     if (zone := view.leader.zone) and sum(card.zone == zone for card in view.answering) >= k:

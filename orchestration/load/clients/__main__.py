@@ -51,8 +51,8 @@ def _obey(group: Group, line: bytes | None) -> None:
         case [int(number), "move", url, node]:
             group.move(url, node)
             _answer(number, None)
-        case [int(number), "await"]:
-            group.await_ack(partial(_answer, number))
+        case [int(number), "await", limit_s]:
+            group.await_ack(partial(_answer, number), limit_s)
         case [int(number), "look"]:
             group.look(partial(_answer, number))
         case [int(number), "end"]:

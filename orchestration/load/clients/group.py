@@ -253,9 +253,16 @@ class Group:
 
         self._send(self._operation(write), on_written)
 
-    def await_ack(self, answer: Callable[[int], None]) -> None:
-        """Answers with the time at which the next write is acknowledged."""
+    def await_ack(self, answer: Callable[[int | None], None], limit_s: float) -> None:
+        """Answers with the time of the next acknowledgment, or with None after the limit."""
+
+        def give_up() -> None:
+            if self._on_ack is answer:
+                self._on_ack = None
+                answer(None)
+
         self._on_ack = answer
+        self._schedule(now_ns() + round(limit_s * NS_PER_S), give_up)
 
     def look(self, answer: Callable[[Look], None]) -> None:
         """Reads the `ONCE` keys whose writes were acknowledged since the last look, and answers."""

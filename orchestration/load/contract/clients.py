@@ -5,7 +5,8 @@ line of its standard input is an order, a JSON list that begins with a number of
 to order 3 is a line ``[3, ANSWER]``.
 
 - ``[1, "move", URL, NODE]``: send all further requests to this node, and give up open ones.
-- ``[2, "await"]``: answered once the next write is acknowledged, with the time in ns.
+- ``[2, "await", SECONDS]``: answered once the next write is acknowledged, with the time in ns; or
+  with null if none is within that time.
 - ``[3, "look"]``: read the `ONCE` keys whose writes were acknowledged since the last look; answered
   by a `Look`.
 - ``[4, "end"]``: stop the load, find out the outcomes of unknown writes, and end; answered by a

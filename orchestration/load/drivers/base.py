@@ -19,6 +19,8 @@ from urllib.parse import urlsplit
 
 import httptools
 
+from orchestration.load.contract.passwords import has_password
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
     from urllib.parse import SplitResult
@@ -197,8 +199,10 @@ def parse_target(
 
     A URL with a password is refused: the password comes as the token.
     """
+    if has_password(target):
+        raise ValueError(f"The address contains a password; give one like {example}, without it")
     parts = urlsplit(target)
-    if parts.scheme not in schemes or not parts.hostname or parts.password:
+    if parts.scheme not in schemes or not parts.hostname:
         raise ValueError(
             f"{parts.hostname!r} is not a node's address; give one like {example}, without a "
             "password"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
 
 import pymysql
 
@@ -39,6 +40,7 @@ READ_TIMEOUT_S = CLIENT_TIMEOUT_S
 CONNECT_TIMEOUT_S = 5
 # Errors of the client library (CR_...): the server may have carried out the statement.
 CLIENT_ERRORS = range(2_000, 3_000)
+THREAD_COLUMNS = slice(10, 12)  # Replica_IO_Running and Replica_SQL_Running
 
 
 class MariadbDriver(PooledDriver["Connection[Any]"]):
@@ -59,7 +61,9 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
         return [f"mysql://{self._user}@{host}:{port}" for _, host, port, *_ in found if host]
 
     def _is_replica(self, connection: Connection[Any]) -> bool:
-        return bool(_show(connection, "REPLICA STATUS", "SLAVE STATUS"))
+        # A former replica keeps its status, with "No" for both of its threads.
+        status = _show(connection, "REPLICA STATUS", "SLAVE STATUS")
+        return any(row[THREAD_COLUMNS] != ("No", "No") for row in status)
 
     def _carry_out(self, connection: Connection[Any], operation: Any) -> Any:
         try:
@@ -85,7 +89,7 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
             connection: Connection[Any] = pymysql.connect(
                 host=self._address[0],
                 port=self._address[1],
-                user=self._user,
+                user=unquote(self._user),
                 password=self._password or "",
                 autocommit=True,
                 charset="utf8mb4",

@@ -10,7 +10,7 @@ import threading
 from contextlib import contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 import pymongo
 from pymongo.errors import NotPrimaryError, PyMongoError, ServerSelectionTimeoutError, WTimeoutError
@@ -52,14 +52,15 @@ class MongoDriver(Driver):
     @cached_property
     def _client(self) -> pymongo.MongoClient[Any]:
         """Made at its first use: it needs the password, and a target is checked without one."""
+        given = {name.lower(): value for name, value in parse_qsl(urlsplit(self._target).query)}
         return pymongo.MongoClient(
             self._target,
             password=self._password,
             directConnection=True,
             retryWrites=False,
             retryReads=False,
-            minPoolSize=CONNECTIONS,
-            serverSelectionTimeoutMS=CONNECT_TIMEOUT_MS,
+            minPoolSize=min(CONNECTIONS, int(given.get("maxpoolsize", 0)) or CONNECTIONS),
+            serverSelectionTimeoutMS=given.get("serverselectiontimeoutms", CONNECT_TIMEOUT_MS),
             socketTimeoutMS=CLIENT_TIMEOUT_S * 1_000,
         )
 

@@ -11,6 +11,7 @@ import threading
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
+from urllib.parse import parse_qsl, urlsplit
 
 import psycopg
 
@@ -55,12 +56,15 @@ class _Connection:
     def __init__(self, target: str, password: str | None) -> None:
         self.has_warned = False  # since the last operation began
         self.busy_since_s = math.inf
+        # By this name the clean-up tells our connections from those of others.
+        defaults: dict[str, Any] = {
+            "fallback_application_name": "quorumeter",
+            "connect_timeout": CONNECT_TIMEOUT_S,
+        }
+        for name, _ in parse_qsl(urlsplit(target).query):
+            defaults.pop(name, None)
         self.client = psycopg.connect(
-            target,
-            password=password,
-            autocommit=True,
-            prepare_threshold=0,
-            connect_timeout=CONNECT_TIMEOUT_S,
+            target, password=password, autocommit=True, prepare_threshold=0, **defaults
         )
         self.client.add_notice_handler(self._note)
 

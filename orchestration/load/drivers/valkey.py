@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import unquote
 
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import (
@@ -48,7 +49,7 @@ class ValkeyProtocol(WireProtocol):
 
     def __init__(self, target: str, token: str | None = None) -> None:
         parts, self.address = parse_target(target, ("redis", "valkey"), "valkey://host:6379")
-        user = [parts.username] if parts.username else []
+        user = [unquote(parts.username)] if parts.username else []
         # These commands come first on each connection.
         self.opening = [("AUTH", *user, token)] if token else []
         self._database = parts.path.strip("/")

@@ -84,7 +84,7 @@ def test_the_version_is_told(capsys):
         (["--followers", "99"], ["--followers", "'99'", "0 to 20"]),
         (["--delay", "9:1"], ["--delay", "'9:1'", "0:60,000"]),
         (["--seed", "-1"], ["--seed", "'-1'", "0 to 4,294,967,295"]),
-        (["--attach", "here"], ["--attach", "'here'", "http://"]),
+        (["--attach", "here"], ["--attach", "one of these forms", "http://"]),
         (["--workload", "reads"], ["--workload", "'reads'", "mixed"]),
         (["--engine", "oracle"], ["--engine", "'oracle'", "compose"]),
         (["--engine", "compose", "--followers", "3"], ["--followers", "3", "docker-compose.yml"]),
@@ -128,7 +128,7 @@ def test_a_url_that_is_none_is_refused_in_one_sentence(arguments, capsys):
     url = "http://127.0.0.1:80a"
     assert run([*arguments, url]) == 64
     told = capsys.readouterr().err
-    assert f"{arguments[-1]} was given {url!r}, but it must be the URL of a node" in told
+    assert f"{arguments[-1]} must be the URL of a node" in told
     assert told.count("\n") == 1
 
 

@@ -1,5 +1,6 @@
 """Deployments that are somebody's: used, and left as they were found."""
 
+import itertools
 import json
 import os
 import re
@@ -7,7 +8,8 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import contextmanager, suppress
+import uuid
+from contextlib import closing, contextmanager, suppress
 from urllib.parse import urlsplit
 
 import pytest
@@ -27,9 +29,10 @@ from orchestration.engines.postgres import PostgresCluster, quorum_of
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import LocalServers
 from orchestration.engines.valkey import ask
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, UsageError
 from orchestration.experiments.session import resolve
 from orchestration.load.contract.workload import PREFIX
+from orchestration.load.drivers.base import client_of
 from orchestration.spec.request import SweepRequest
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until
@@ -122,6 +125,7 @@ def test_deployment_is_left_as_it_was_found(theirs):
     before = found(cluster)
     assert cluster.quorum().followers == FOLLOWERS
     assert cluster.ack() == theirs.order.ack
+    assert "Replicas that count toward k: " in cluster.warning()
     assert cluster.leader_url in cluster.warning()
     cluster.start()
     try:
@@ -285,8 +289,10 @@ def test_readers_of_the_log_are_no_standbys(theirs, tmp_path, program):
     options = ["--directory", tmp_path]
     if program == "pg_recvlogical":
         slot = "SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"
-        options = ["--dbname=postgres", "--start", "--file=/dev/null"]
-    theirs._ask(theirs.leader_url, slot)
+        options = ["--dbname=template1", "--start", "--file=/dev/null"]
+    elsewhere = url._replace(path="/template1").geturl()
+    theirs._ask(elsewhere, slot)
+    theirs._forget(elsewhere)
     login = [f"--host={url.hostname}", f"--port={url.port}", f"--username={url.username}"]
     command = [theirs._program(program), *login, "--slot=reader", "--no-password", *options]
     with subprocess.Popen(command, env=os.environ | {"PGPASSWORD": SECRET}) as reader:
@@ -489,6 +495,258 @@ def test_leader_that_is_gone_is_an_error_of_the_comparison(theirs, monkeypatch):
     assert "it does not answer" in found.replicas[0].detail
 
 
+# --- what else uses the server --------------------------------------------------------------------
+
+
+@pytest.mark.engines("postgres")
+@pytest.mark.parametrize(
+    ("create", "drop"),
+    [
+        ("CREATE PUBLICATION everything FOR ALL TABLES", "DROP PUBLICATION everything"),
+        (
+            "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')",
+            "SELECT pg_drop_replication_slot('cdc')",
+        ),
+    ],
+    ids=["publication", "slot"],
+)
+def test_logical_replication_of_all_tables_is_refused_and_the_remedy_works(theirs, create, drop):
+    theirs._ask(theirs.leader_url, create)
+    try:
+        with pytest.raises(ClusterError, match="attach to another database") as refused:
+            attached(theirs).start()
+        assert not attached(theirs).has_place()
+        theirs._ask(theirs.leader_url, re.search(r"CREATE DATABASE \w+", str(refused.value))[0])
+        url = urlsplit(theirs.leader_url)._replace(path="/quorumeter").geturl()
+        elsewhere = attached(theirs, url, reached_urls=())
+        elsewhere.start()
+        elsewhere.stop()
+    finally:
+        theirs._ask(theirs.leader_url, drop)
+        theirs._ask(theirs.leader_url, "DROP DATABASE IF EXISTS quorumeter WITH (FORCE)")
+
+
+@contextmanager
+def dumping(theirs):
+    """A pg_dump that holds its locks until the block reads its output."""
+    big = "CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 1000)"
+    theirs._ask(theirs.leader_url, big)
+    command = [theirs._program("pg_dump"), theirs.leader_url]
+    with subprocess.Popen(command, env={"PGPASSWORD": SECRET}, stdout=subprocess.PIPE) as dump:
+        try:
+            dump.stdout.read(100_000)
+            yield
+        finally:
+            dump.stdout.read()
+    theirs._ask(theirs.leader_url, "DROP TABLE big")
+    assert dump.returncode == 0
+
+
+@pytest.mark.engines("postgres")
+def test_running_backup_is_refused_and_one_that_starts_later_is_left_alone(theirs):
+    before, cluster = seen(theirs), attached(theirs)
+    with dumping(theirs), pytest.raises(ClusterError, match="a backup is running"):
+        cluster.start()
+    cluster.start()
+    cluster.set_quorum(2)
+    with dumping(theirs), pytest.raises(ClusterError, match="still in use by pg_dump"):
+        cluster.stop()
+    assert attached(theirs).quorum().k == 1
+    later = attached(theirs)
+    later.start()
+    later.stop()
+    assert seen(theirs) == before
+
+
+@pytest.mark.engines("mariadb", "mysql")
+def test_backup_lock_fails_the_start_and_nothing_is_created_afterwards(theirs):
+    before, cluster = seen(theirs), attached(theirs)
+    theirs._ask(theirs.leader_url, "FLUSH TABLES WITH READ LOCK")
+    try:
+        with pytest.raises(ClusterError, match="Lock wait timeout"):
+            cluster.start()
+    finally:
+        theirs._ask(theirs.leader_url, "UNLOCK TABLES")
+        cluster.stop()
+    assert seen(theirs) == before
+
+
+@contextmanager
+def standby_setting(theirs, index, name, value):
+    url = theirs.nodes[index].url
+    ((old,),) = theirs._ask(url, f"SHOW {name}")
+    try:
+        theirs._ask(url, f"ALTER SYSTEM SET {name} = '{value.format(old)}'")
+        theirs._ask(url, "SELECT pg_reload_conf()")
+        yield
+    finally:
+        theirs._ask(url, f"ALTER SYSTEM SET {name} = '{old}'")
+        theirs._ask(url, "SELECT pg_reload_conf()")
+
+
+@pytest.mark.engines("postgres")
+@pytest.mark.parametrize("name", ["pgautofailover_standby_2", "stolon_5a1b"])
+def test_k_stays_if_another_program_manages_it(theirs, name):
+    with standby_setting(theirs, 2, "primary_conninfo", f"{{}} application_name={name}"):
+        wait_until(lambda: name in attached(theirs).counted(), "the standby has its new name")
+        assert "stays at k=1: pg_auto_failover or Stolon" in attached(theirs).warning()
+    wait_until(lambda: attached(theirs).counted() == ["follower1", "follower2"], "it is back")
+
+
+# --- which replicas count -------------------------------------------------------------------------
+
+
+@pytest.mark.engines("postgres")
+def test_delayed_standby_never_becomes_synchronous_unless_it_is_named(theirs):
+    before = seen(theirs)
+    with standby_setting(theirs, 2, "recovery_min_apply_delay", "1h"):
+        on_idle_server = attached(theirs, reached_urls=())
+        with pytest.raises(ClusterError, match="follower2 did not apply a commit"):
+            on_idle_server.start()
+        on_idle_server.stop()
+
+        cluster = attached(theirs, reached_urls=())
+        assert (
+            "count toward k: follower1. follower2 is left out because it applies"
+            in cluster.warning()
+        )
+        for names, chosen in ((("follower1",), cluster), (("follower1", "follower2"), None)):
+            chosen = chosen or attached(theirs, reached_urls=(), replica_names=names)  # noqa: PLW2901
+            chosen.start()
+            try:
+                chosen.set_quorum(len(names))
+                query = (
+                    "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'quorum'"
+                )
+                assert {name for (name,) in theirs._ask(theirs.leader_url, query)} == {*names}
+                assert (chosen.facts().follower_names, chosen.compare().status) == (names, "match")
+                with pytest.raises(ClusterError, match="writes would block"):
+                    chosen.set_quorum(len(names) + 1)
+            finally:
+                chosen.stop()
+    wait_until(lambda: len(attached(theirs).counted()) == FOLLOWERS, "it has caught up")
+    assert seen(theirs) == before
+
+
+def test_unknown_replica_is_refused(theirs):
+    with pytest.raises(UsageError, match="--replica"):
+        attached(theirs, replica_names=("db-9",)).warning()
+
+
+@pytest.mark.engines("mongodb")
+def test_delayed_member_is_left_out(theirs):
+    def reconfigure(**member):
+        config = theirs._ask(theirs.leader_url, {"replSetGetConfig": 1})["config"]
+        config["members"][-1] |= member
+        config["version"] += 1
+        theirs._ask(theirs.leader_url, {"replSetReconfig": config})
+
+    reconfigure(priority=0, hidden=True, secondaryDelaySecs=3600)
+    cluster = attached(theirs, reached_urls=())
+    try:
+        assert "is left out because it is delayed by 3600 s" in cluster.warning()
+        cluster.start()
+        assert (cluster.quorum().followers, cluster.compare().status) == (1, "match")
+    finally:
+        cluster.stop()
+        reconfigure(priority=1, hidden=False, secondaryDelaySecs=0)
+    wait_until(
+        lambda: attached(theirs, reached_urls=()).compare().status == "match", "it catches up", 60
+    )
+
+
+@pytest.mark.engines("valkey", "redis")
+def test_replica_that_is_never_promoted_is_left_out(theirs):
+    url = next(iter(theirs.follower_urls))
+    ask(url, "CONFIG", "SET", "replica-priority", "0")
+    try:
+        assert "is left out because its replica-priority is 0" in attached(theirs).warning()
+        assert attached(theirs).quorum().followers == 1
+    finally:
+        ask(url, "CONFIG", "SET", "replica-priority", "100")
+
+
+# --- other topologies, and other logins -----------------------------------------------------------
+
+
+def test_sentinel_is_named_as_such(require_server, tmp_path):
+    (port,) = free_ports(1)
+    (tmp_path / "sentinel.conf").write_text(f"bind 127.0.0.1\nport {port}\n")
+    command = [require_server("valkey"), tmp_path / "sentinel.conf", "--sentinel"]
+    order = ClusterOrder(place="attached", attach_url=f"valkey://127.0.0.1:{port}")
+
+    def is_told():
+        with pytest.raises(ClusterError) as refused:
+            make_cluster("valkey", order).quorum()
+        return "is a Sentinel: attach to the primary" in str(refused.value)
+
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
+        try:
+            wait_until(is_told, "the message names the Sentinel")
+        finally:
+            server.kill()
+
+
+@pytest.mark.engines("mysql")
+def test_group_replication_is_refused(theirs):
+    url = theirs.leader_url
+    theirs._ask(url, "INSTALL PLUGIN group_replication SONAME 'group_replication.so'")
+    try:
+        theirs._ask(url, "SET GLOBAL group_replication_group_name = %s", str(uuid.uuid4()))
+        with pytest.raises(ClusterError, match="member of a Group Replication cluster"):
+            attached(theirs).quorum()
+    finally:
+        theirs._ask(url, "UNINSTALL PLUGIN group_replication")
+
+
+@pytest.mark.engines("mariadb")
+def test_former_replica_is_a_primary_until_it_replicates_again(theirs):
+    url = theirs.leader_url
+    theirs._ask(url, f"CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT={free_ports(1)[0]}")
+    try:
+        assert attached(theirs).quorum().followers == FOLLOWERS
+        driver = client_of("mariadb")(url, SECRET)
+        with closing(driver._connect()) as connection:
+            assert not driver._is_replica(connection)
+            theirs._ask(url, "START SLAVE")
+            assert driver._is_replica(connection)
+        with pytest.raises(ClusterError, match="Circular replication cannot be measured"):
+            attached(theirs).quorum()
+    finally:
+        theirs._ask(url, "STOP SLAVE")
+        theirs._ask(url, "RESET SLAVE ALL")
+
+
+@pytest.mark.engines("mariadb", "mysql")
+def test_fsync_is_reported_only_if_every_replica_is_known_to_sync(theirs):
+    def set_everywhere(urls, **values):
+        for url, (name, value) in itertools.product(urls, values.items()):
+            theirs._ask(url, f"SET GLOBAL {name} = {value}")
+
+    set_everywhere([theirs.leader_url], sync_binlog=1, innodb_flush_log_at_trx_commit=1)
+    try:
+        assert attached(theirs).ack() == "memory"
+        set_everywhere(theirs.follower_urls, sync_relay_log=1)
+        assert attached(theirs).ack() == "fsync"
+        assert attached(theirs, reached_urls=()).ack() == "memory"
+    finally:
+        set_everywhere([theirs.leader_url], sync_binlog=0, innodb_flush_log_at_trx_commit=2)
+        set_everywhere(theirs.follower_urls, sync_relay_log=0)
+
+
+@pytest.mark.engines("mariadb")
+def test_user_name_is_percent_decoded(theirs):
+    theirs._ask(theirs.leader_url, f"CREATE USER 'app@shop' IDENTIFIED BY '{SECRET}'")
+    url = theirs.leader_url.replace("quorumeter@", "app%40shop@")
+    try:
+        attached(theirs, url).check()
+        client_of("mariadb")(url, SECRET)._connect().close()
+    finally:
+        theirs._ask(theirs.leader_url, "DROP USER 'app@shop'")
+
+
+# --- whole sweeps ---------------------------------------------------------------------------------
+
 SHORT = ("--k", "1", "--trials", "1", "--rate", "20", "--duration", "1", "--warmup", "0.2")
 LONG = ("--k", "1", "--trials", "1", "--rate", "20", "--duration", "60")
 
@@ -540,6 +798,8 @@ def test_killed_sweep_and_the_next_leave_all_that_is_the_owners(theirs, tmp_path
     assert "was killed: removed the " in told
     assert process.returncode in {0, 2}, told
     assert "replicas match" in told, told
+    manifest = json.loads((tmp_path / "out" / "latest" / "manifest.json").read_text())
+    assert manifest["follower_names"] == ["follower1", "follower2"]
     assert seen(theirs) == before
 
 

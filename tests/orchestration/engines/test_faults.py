@@ -65,13 +65,16 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
         cluster.start()
         cluster.set_quorum(1)
         found = FEW.get(engine.name) or faults.injectable(engine, order.ack, has_relays=True)
+        found = [fault for fault in found if fault not in {"long-isolate", "silent-follower"}]
         for number, fault in enumerate(found):
             with client_of(engine, cluster.leader_url) as client:
                 assert "committed" in client.ask("write", f"key {number}", fault)
             old = next(node for node in cluster.nodes if node.url == cluster.leader_url)
             shared += shared_memory_of(old)
             faults.begin(fault, cluster, old)
-            assert cluster.promote(engine.promotes[0]) == cluster.leader_url
+            promotion = cluster.promote(engine.promotes[0])
+            assert promotion == cluster.leader_url
+            assert engine.promotes[0] == "own" or not promotion.is_forced
             assert cluster.leader_url != old.url or fault == "crash-server"  # it may win again
             faults.end(fault, cluster, old)
             cluster.restart(old.node_id)
@@ -162,7 +165,7 @@ def test_replicas_follow_one_that_was_promoted_while_writes_went_on(
             writers = [pool.submit(write, name) for name in "abc"]
             wait_until(lambda: len(cluster.contents(old.url)) > 100, "nobody writes")
             try:
-                cluster.promote(rule)
+                assert cluster.promote(rule).is_forced  # at k=0 no replica is sure to have all
             finally:
                 has_changed.set()
             for writer in writers:

@@ -16,14 +16,15 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 import httpx
 import pytest
 
-from orchestration.engines import faults, mongodb
+from orchestration.engines import faults
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import ENGINES, KV
+from orchestration.engines.runbooks import mongodb as runbook
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -252,7 +253,8 @@ def test_reads_go_to_the_followers_that_the_leader_names(engine, cluster):
     ],
 )
 def test_write_concern_follows_from_the_url_and_k(cluster, ack, concern):
-    url = cluster.leader_url.replace(mongodb.OPTIONS["memory"], mongodb.OPTIONS[ack])
+    options = runbook.parameters(replace(cluster.policy(0), ack=ack))
+    url = urlsplit(cluster.leader_url)._replace(query=urlencode(options)).geturl()
     driver = client_class("mongodb")(url, SECRET)
     try:
         driver.prepare(2)

@@ -9,29 +9,34 @@ import shutil
 import tempfile
 from dataclasses import replace
 from functools import cache
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from matplotlib.text import Text
 from msgspec import structs
 from rich.console import Console
 
-from orchestration.analysis.links import Link
+from orchestration.cli.main import run as run_command
+from orchestration.engines.registry import find
+from orchestration.engines.runbooks.base import Policy
 from orchestration.errors import UsageError
 from orchestration.experiments.advise import report as advise_report
 from orchestration.experiments.advise.command import run
-from orchestration.experiments.advise.report import columns, document
+from orchestration.experiments.advise.report import document
 from orchestration.experiments.advise.results import Conditions, advise, parse
 from orchestration.experiments.chaos import report as chaos_report
 from orchestration.experiments.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
 from orchestration.experiments.saturate.report import read as read_search
 from orchestration.findings.cells import cells_of
 from orchestration.findings.wording import ABSENT
-from orchestration.report.document import Terms
 from orchestration.report.media import print_document, render_markdown
-from orchestration.runs.records import Run, read_run
+from orchestration.runs.records import read_run
+from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.experiments.test_chaos import cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 from tests.orchestration.report.simulated_search import goal, limited, queue, rows
@@ -75,14 +80,18 @@ def advice(require="", faults=60, **known):
     return advise([measured()], [losses(faults)], conditions)
 
 
+def columns(found):
+    return [column for table in advise_report.tables(found) for column in table.columns]
+
+
 def test_without_a_demand_the_smallest_k_that_lost_nothing_is_taken():
     """With its price beside what it buys, and the bound of a zero."""
     found = advice()
     assert found.chosen == {"kv": 1}
     sentence = advise_report.sentence(found)
-    assert sentence.startswith("Take k=1: it costs +")
-    assert "none of 60 lost leaders took an acknowledged write with it" in sentence
-    assert "(their true share could be as high as 4.9%)" in sentence
+    assert sentence.startswith("Use k=1. This is the smallest measured write quorum that keeps")
+    assert "It adds 13 ms to median latency compared with k=0." in sentence
+    assert "0 of 60 failovers lost data (95% upper bound: 4.9% per failover)" in sentence
 
 
 def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
@@ -94,7 +103,7 @@ def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
     page = document(advise([run], [losses(60)], Conditions(**KNOWN)), "")
     texts = [text.get_text() for text in page.charts[0].draw().findobj(Text)]
     assert {"k=0", "k=1", "k=2", "k=3"} <= {*texts}
-    prices = {column.heading: column.texts for column in page.tables[0].columns}["more at p50, ms"]
+    prices = {column.heading: column.texts for column in page.tables[0].columns}["added p50, ms"]
     assert prices[0].strip("+0.") == ""
 
 
@@ -102,7 +111,7 @@ def test_few_faults_are_no_yes():
     """What did not happen in three faults may happen in the fourth."""
     for faults, tone in ((10, "doubtful"), (60, "good")):
         (judgement,) = document(advice(faults=faults), "").judgements
-        assert (judgement.text, judgement.tone) == (f"in {faults} of {faults} faults", tone)
+        assert (judgement.text, judgement.tone) == (f"{faults} of {faults}", tone)
     few = advice(faults=3)
     assert not few.chosen
     assert any("--resume FOLDER --kills 6" in why for one in few.options for why in one.why)
@@ -111,7 +120,7 @@ def test_few_faults_are_no_yes():
 def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
     """A dash would leave open which of the two it is."""
     found = advise([measured()], [losses(60)], Conditions(**KNOWN))
-    prices = {column.heading: column.texts for column in columns(found)}["more at p50, ms"]
+    prices = {column.heading: column.texts for column in columns(found)}["added p50, ms"]
     assert prices[0].strip("0.") == ""
     unpriced = [
         structs.replace(one, price=None, added_ms=None) if one.k == 2 else one
@@ -119,7 +128,7 @@ def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
     ]
     prices = {
         column.heading: column.texts for column in columns(structs.replace(found, options=unpriced))
-    }["more at p50, ms"]
+    }["added p50, ms"]
     assert prices[2] == "not measured"
 
 
@@ -174,11 +183,15 @@ def test_demand_that_cannot_be_read_is_refused_with_an_example(text):
         parse(text, "--require")
 
 
-def test_page_says_what_it_is_not_about():
-    """The terminal does, too, beside the losses."""
-    page = document(advice(), "")
-    assert "Power cuts" in memo_of(advice())[1]["Not tried"]
-    assert "not power cuts" in page.tables[0].caption(page.tables[0].columns)
+def test_memo_has_its_sections_in_order_and_no_table_has_more_than_five_columns():
+    memo = memo_of(advice())
+    assert [*memo.sections] == [
+        *("Recommendation", "Configuration", "Verification", "Added latency", "Data loss (RPO)"),
+        *("Downtime (RTO)", "Failover", "Rollback", "Not tested", "How to repeat", "Evidence"),
+    ]
+    assert "power failures" in memo["Not tested"]
+    page = document(with_rates("loss_events/yr<0.1"), "")
+    assert max(len(table.columns) for table in page.tables) == 5
 
 
 def test_losses_that_no_fault_explains_are_no_small_risk():
@@ -231,14 +244,14 @@ def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
     found = advise(*runs, Conditions(**demand))
     assert [one.answer for one in found.options] == ["unknown", "missed", "missed", "missed"]
     shown = document(found, "").tables
-    assert any("not tried" in text for table in shown for row in table.rows for text in row)
+    assert any("not tested" in text for table in shown for row in table.rows for text in row)
 
 
 def test_larger_k_that_would_do_too_says_what_speaks_for_it():
     """The smallest is no order: another node may be lost with a larger one."""
     page = document(advice(), "")
     told = [text for table in page.tables for row in table.rows for text in row]
-    assert any(text.startswith("possible too, for +") for text in told)
+    assert any(text.startswith("also possible, for +") for text in told)
 
 
 STORES = {
@@ -289,7 +302,7 @@ def test_demand_on_the_rate_is_held_to_what_is_known(require, answers):
     assert re.fullmatch(r"rate>=\d+/s: not even 2\d.\d/s meet p99 < 50ms", found.options[2].why[0])
     assert found.options[3].why == [f"{require}: not known, because the load ended"]
     (why,) = advice(require).options[0].why
-    assert why == f"{require}: not measured, run `quorumeter saturate` with this k"
+    assert why == f"{require}: not measured; run `quorumeter saturate` with this k"
 
 
 def test_k_that_does_not_sustain_the_users_rate_is_out():
@@ -349,12 +362,12 @@ def test_second_search_of_an_engine_is_refused(tmp_path):
         write_search(tmp_path / name, found, rows(found, STORES), **changes)
         for name, changes in (("a", {}), ("b", {}), ("mixed", {"scenario": {"workload": "mixed"}}))
     ]
-    for given, problem in (
+    for folders, problem in (
         (paths[:2], "give the one whose objective"),
         (paths[2:], "counts reads"),
     ):
         with pytest.raises(UsageError, match=problem):
-            run(given, tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+            run(folders, tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
 
 
 def write_losses(folder, count=1, **plan):
@@ -378,11 +391,11 @@ def test_k_whose_price_is_not_known_is_half_an_answer(tmp_path, capsys):
     write_losses(tmp_path / "chaos" / "1", 60)
     assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True) == 2
     told = capsys.readouterr().err
-    assert "Take k=1: none of 60 lost leaders" in told
-    assert "What it costs is not known" in told
+    assert "Use k=1." in told
+    assert "Its added latency is not known" in told
     demand = KNOWN | {"requirements": parse("further_losses>=0", "--require")}
     assert run([], tmp_path, Conditions(**demand), is_quiet=True, is_json=False) == 0
-    assert "What it costs is not known" in " ".join(capsys.readouterr().out.split())
+    assert "Its added latency is not known" in " ".join(capsys.readouterr().out.split())
 
 
 SPECIAL: tuple[dict[str, Any], ...] = (
@@ -456,9 +469,9 @@ def test_a_loss_is_told_for_each_kind_of_fault():
         column.heading: column.texts[0]
         for column in columns(advise([], [summary], Conditions(**KNOWN)))
     }
-    assert shown["writes lost each time"] == "crash 9, at most 9; isolate 3,000, at most 3,000"
-    assert "isolate writes are lost" in shown["outage"]
-    assert "losses a year" not in shown
+    assert shown["writes lost"] == "crash 9, at most 9; isolate 3,000, at most 3,000"
+    assert "isolate writes are lost" in shown["downtime"]
+    assert "loss events per year" not in shown
 
 
 def test_a_violation_of_k_0_alone_is_no_bad_news():
@@ -467,94 +480,90 @@ def test_a_violation_of_k_0_alone_is_no_bad_news():
     assert losses(10).verdict == "violated"
 
 
-def placed(zones, engine="postgres", settings=(), ack="fsync"):
-    """Advice on an engine whose followers stand in these zones, the nearest first."""
-    links = tuple(
-        Link(((0.0, float(at)), (1.0, 2.0 * at)), zone=zone) for at, zone in enumerate(zones, 1)
-    )
-    run, followers = measured(len(zones)), len(zones)
-    manifest = structs.replace(
-        run.manifest, engine=engine, ack=ack, scenario={"settings": [*settings]}
-    )
-    rows = [structs.replace(row, links=links) for row in run.rows]
-    tried = losses(60, engine=engine, ack=ack, followers=followers)
-    tried = structs.replace(tried, command=["quorumeter", "chaos", "--kills", "60"])
-    return advise([Run(manifest, rows)], [tried], Conditions(**KNOWN))
-
-
-def memo_of(found):
-    """The setting, and what the memo says by its headings."""
-    page = document(found, "")
-    (terms,) = (block.terms for block in page.blocks if isinstance(block, Terms))
-    return page.next_command, terms
-
-
-def test_memo_names_the_followers_elsewhere_for_each_node_that_may_lead():
-    """A leader in zone b has other neighbours than one in zone a."""
-    setting, terms = memo_of(placed("abc"))
-    assert setting.splitlines() == [
-        "# while leader (zone a) leads",
-        "synchronous_standby_names = 'FIRST 1 (follower2, follower3, follower1)'",
-        "# while follower1 (zone a) leads",
-        "synchronous_standby_names = 'FIRST 1 (follower2, follower3, leader)'",
-        "# while follower2 (zone b) leads",
-        "synchronous_standby_names = 'ANY 1 (follower1, follower2, follower3, leader)'",
-        "# while follower3 (zone c) leads",
-        "synchronous_standby_names = 'ANY 1 (follower1, follower2, follower3, leader)'",
-        "synchronous_commit = on",
+def test_each_server_waits_for_the_standbys_outside_its_own_zone():
+    memo = memo_for("postgres", followers=3, zones="abc")
+    pastes = memo.pastes("Configuration")
+    assert [(text, code.splitlines()[0].partition(" = ")[2]) for text, code in pastes] == [
+        ("Run this on `primary` and `standby1`.", """'ANY 1 ("standby2", "standby3")';"""),
+        (
+            "Run this on `standby2` and `standby3`.",
+            """'ANY 1 ("primary", "standby1", "standby2", "standby3")';""",
+        ),
     ]
-    assert "on a follower elsewhere" in terms["If its zone is lost"]
-    assert "`application_name`" in terms["Before you paste it"]
+    assert "`application_name`" in memo["Configuration"]
+    assert "survives the loss of the primary's zone, a" in memo["Data loss (RPO)"]
+    assert "Both standbys outside the primary's zone must be reachable" in memo["Failover"]
 
 
 def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
     """Not that of k=1, at which the leader's neighbour answers."""
-    found = placed("abc")
-    assert "With k=2 a write takes" in memo_of(found)[1]["What it costs"]
-    assert f"for about +{found.options[2].added_ms:.1f} ms" in document(found, "").sentence
+    found = advice_for("postgres", followers=3, zones="abc")
+    assert "those of k=2" in memo_of(found)["Added latency"]
+    assert f"It adds about {found.options[2].added_ms:.0f} ms" in advise_report.sentence(found)
     unmeasured = structs.replace(found, options=found.options[:2])
-    assert memo_of(unmeasured)[1]["What it costs"] == "Not known."
-    assert "at a price that was not measured" in document(unmeasured, "").sentence
+    assert "It is not known" in memo_of(unmeasured)["Added latency"]
 
 
-def test_memo_has_the_write_concern_and_the_settings_that_were_tried():
-    """`w: 2` is the same k as `majority`, but takes twice as long."""
-    found = placed("bcd", "mongodb", ["electionTimeoutMillis=1000"], ack="majority")
-    setting, terms = memo_of(found)
-    assert setting == 'w: "majority"'
-    assert "faults with electionTimeoutMillis" in terms["Not tried"]
-    found.fault_settings["mongodb"] = ("electionTimeoutMillis=1000",)
-    assert "faults with" not in memo_of(found)[1]["Not tried"]
+@pytest.mark.parametrize(
+    ("engine", "default", "line"),
+    [
+        ("postgres", "fsync", "synchronous_commit = 'on'"),
+        ("patroni", "fsync", 'synchronous_commit: "on"'),
+        ("mysql", "fsync", "innodb_flush_log_at_trx_commit = 1"),
+        ("mariadb", "fsync", "innodb_flush_log_at_trx_commit = 1"),
+        ("mongodb", "majority", "w=majority"),
+    ],
+)
+def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, default, line):
+    memo = memo_for(engine, ack="memory")
+    assert line in memo["Configuration"]
+    (commands,) = memo.code("Measured with less")
+    assert commands.splitlines() == [
+        f"quorumeter sweep --engine {engine} --ack {default}",
+        f"quorumeter chaos --engine={engine} --ack {default}",
+    ]
+    for command in commands.splitlines():
+        assert run_command([*command.split()[1:], "--dry-run"]) == 0
+    assert "Measured with less" not in memo_for(engine, ack=default).sections
 
 
-def test_advice_knows_the_settings_of_the_run_with_faults():
-    found = advise([measured()], [losses(60, settings=("a=b",))], Conditions(**KNOWN))
-    assert found.fault_settings == {"kv": ("a=b",)}
+def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
+    found = advice_for("postgres")
+    limit = f"about {1_000 / found.options[1].price.cost_ms.mean:.0f} commits per second"
+    assert limit in memo_of(found)["Added latency"]
+    assert "row" not in memo_for("valkey")["Added latency"]
+
+
+def test_memo_says_which_settings_the_failovers_did_not_have():
+    found = advice_for("postgres", settings=["synchronous_standbys=FIRST"])
+    assert "= 'FIRST 1 (" in memo_of(found)["Configuration"]
+    assert "`wal_sender_timeout`" in memo_of(found)["Downtime (RTO)"]
+    assert "FIRST" not in memo_of(found)["Not tested"]
+    found.fault_settings.clear()
+    assert "failovers with `synchronous_standbys=FIRST`" in memo_of(found)["Not tested"]
 
 
 def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
-    run = read_run(write_run(tmp_path, trials))
-    found = advise([run], [losses(10)], Conditions(**KNOWN))
-    (table, *_) = document(found, "").tables
-    assert next(one for one in table.columns if "p99" in one.heading).texts[1] == "not resolved"
-    assert "`--kills 60`" in memo_of(found)[1]["If the leader is lost"]
-    cost = memo_of(found)[1]["What it costs"]
-    assert ("ms at p99" in cost, "At p99 the trials differ" in cost) == (False, True)
+    found = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
+    assert next(one for one in columns(found) if "p99" in one.heading).texts[1] == "not significant"
+    assert "--kills 60`" in memo_of(found)["Data loss (RPO)"]
+    assert "p99 latency is not statistically significant" in memo_of(found)["Added latency"]
 
 
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
     """The first k that leaves the leader's zone is chosen, although k=1 has lost nothing here."""
-    found = placed("abc", "kv")
-    setting, terms = memo_of(found)
-    assert setting.splitlines() == ["WRITE_QUORUM=2", "DATA_DIR=..."]
-    told = advise_report.sentence(found)
-    assert told.startswith("Take k=2, so that no write is in zone a alone: ")
-    (why,) = found.options[1].why
-    assert why.endswith("may be lost with the leader's zone, a")
-    assert terms["What it costs"].startswith("With k=2 ")
-    assert "with 1 of 3 down" in terms["If followers reboot"]
+    found = advice_for("kv", followers=3, zones="abc")
+    assert memo_of(found).code("Configuration")[0] == "WRITE_QUORUM=2"
+    assert "every acknowledged write outside the leader's zone" in advise_report.sentence(found)
+    assert found.options[1].why == ["all copies of a write can be in zone a"]
+
+
+def test_memo_says_under_which_leaders_the_zone_guarantee_ends():
+    memo = memo_for("kv", followers=4, zones="abbb")
+    assert "no longer holds after a failover to `follower2` or" in memo["Data loss (RPO)"]
+    assert "Too few are left after the loss of zone b" in memo["Downtime (RTO)"]
 
 
 @pytest.mark.parametrize(
@@ -568,54 +577,86 @@ def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
     ],
 )
 def test_a_larger_k_is_chosen_only_where_it_helps(zones, engine, k):
-    found = placed(zones, engine)
+    found = advice_for(engine, followers=len(zones), zones=zones)
     assert found.chosen == {engine: k}
     if engine == "mariadb":
-        assert "can be lost" in memo_of(found)[1]["If its zone is lost"]
+        assert "can be lost if the primary's whole zone" in memo_of(found)["Data loss (RPO)"]
+
+
+@given(st.lists(st.sampled_from(["a", "b", "c", ""]), min_size=2, max_size=6), st.data())
+def test_guarantees_hold_for_every_set_of_followers_that_can_acknowledge(zones, data):
+    leader, *followers = names = [f"n{number}" for number in range(len(zones))]
+    policy = Policy(
+        engine=find(data.draw(st.sampled_from(["postgres", "valkey"]))),
+        k=data.draw(st.integers(1, len(followers))),
+        followers=len(followers),
+        ack="fsync",
+        zones=dict(zip(names, zones, strict=True)),
+    )
+    candidates = policy.wait.among or followers
+    quorums = [set(nodes) for nodes in combinations(candidates, policy.k)]
+    in_zone = {name for name in followers if policy.zones[name] == zones[0] != ""}
+    assert policy.survives_zone_of(leader) == all(quorum - in_zone for quorum in quorums)
+
+    def always_has_every_write(number):
+        return all(quorum & {*up} for quorum in quorums for up in combinations(candidates, number))
+
+    assert always_has_every_write(policy.needed_for_failover)
+    assert not always_has_every_write(policy.needed_for_failover - 1)
 
 
 def test_memo_claims_no_more_than_was_seen_or_follows():
     """Without zones it says when they matter; k=1 keeps nothing if a follower is lost as well."""
-    setting, terms = memo_of(advice())
-    assert setting == "WRITE_QUORUM=1"
-    assert terms["If the leader is lost"].startswith("Seen in runs with faults: none of 60 lost")
-    assert terms["If its zone is lost"].startswith("With each node in a zone of its own")
-    assert "can be lost" in terms["If the leader and a follower are lost"]
-    assert "your links decide" in memo_of(advice("p50<5ms"))[1]["If the leader is lost"]
-    _, terms = memo_of(advice("further_losses>=1"))
-    assert "another follower has each" in terms["If the leader and a follower are lost"]
+    text = memo_of(advice())["Data loss (RPO)"]
+    assert "survives the loss of the leader. The runs named no zones." in text
+    assert "any failover can lose" in memo_of(advice("p50<5ms"))["Data loss (RPO)"]
+    assert "together with 1 follower" in memo_of(advice("further_losses>=1"))["Data loss (RPO)"]
+
+
+def test_engine_without_a_runbook_is_advised_from_its_manual():
+    assert memo_for("etcd").code("Configuration") == ["members: 3"]
 
 
 def test_without_a_decision_there_is_no_setting():
     """The page names the run that is missing."""
     for found in (advice(faults=3), advise([measured()], [], Conditions(**KNOWN))):
-        page = document(found, "")
-        assert page.next_command is None
-        assert not any(isinstance(block, Terms) for block in page.blocks)
-        assert "`quorumeter chaos" in render_markdown(page, has_charts=False)
+        assert "Configuration" not in memo_of(found).sections
+        assert "`quorumeter chaos" in render_markdown(document(found, ""), has_charts=False)
 
 
-def test_certain_standbys_stay_certain_in_the_advice():
-    """They were measured, not the fastest ones."""
-    setting, terms = memo_of(placed(["", "", ""], settings=["synchronous_standbys=FIRST"]))
-    assert "= 'FIRST 1 (follower1, follower2, follower3)'" in setting
-    assert "faults with synchronous_standbys=FIRST" in terms["Not tried"]
-
-
-def test_both_latencies_have_intervals():
-    """Also where a terminal is narrow."""
+def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
+    """Also where it is narrow."""
     output = io.StringIO()
     print_document(Console(file=output, width=60), document(advice(), ""))
     assert output.getvalue().count("±") >= 6
+    assert "\nWRITE_QUORUM=1\n" in output.getvalue()
 
 
-def test_memo_says_what_lost_zones_have_shown():
-    rounds = [lost_leader(number, k=2, fault="zone") for number in range(60)]
-    run = run_of(rounds, cluster(k=2))
-    run.manifest.plan = replace(run.manifest.plan, quorums=(2,))
-    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+def with_rounds(rounds, k, require=""):
+    run = run_of(rounds, cluster(k=k))
+    run.manifest.plan = replace(run.manifest.plan, quorums=(k,))
+    requirements = parse(require, "--require") if require else ()
+    conditions = Conditions(**KNOWN | {"requirements": requirements})
+    return advise([measured()], [summarise(run)], conditions)
+
+
+def test_page_shows_zone_failures_and_forced_promotions():
+    rounds = [lost_leader(n, k=2, fault="zone", is_refused=n < 15) for n in range(60)]
+    found = with_rounds(rounds, 2)
     shown = [text.get_text() for text in advise_report.draw_frontier(found, "").findobj(Text)]
-    assert any("or with their zone" in " ".join(text.split()) for text in shown)
-    _, terms = memo_of(found)
-    assert "Seen: 0 of 60 lost zones took acknowledged writes" in terms["If its zone is lost"]
-    assert "zone" not in terms["Not tried"]
+    assert any("include zone failures" in text for text in shown)
+    assert "k=2: 25% forced" in shown
+    assert {column.heading: column.texts for column in columns(found)}["forced promotions"][
+        2
+    ] == "15 of 60"
+    memo = memo_of(found)
+    assert "60 followed a zone failure, and 0 of those lost data" in memo["Data loss (RPO)"]
+    assert "zone failures" not in memo["Not tested"]
+
+
+def test_blocked_writes_are_not_reported_as_a_downtime():
+    rounds = [lost_leader(number, fault="zone", is_blocked=True) for number in range(60)]
+    downtime = memo_of(with_rounds(rounds, 1))["Downtime (RTO)"]
+    assert downtime.strip().startswith("After a zone failure, writes did not resume until")
+    required = with_rounds(rounds, 1, "outage<60s")
+    assert required.options[1].why == ["outage<60s: writes did not resume without an operator"]

@@ -1,9 +1,12 @@
 """The price of each k from looks at a cluster: simulated, recorded, and of real servers."""
 
+import itertools
 import json
 import lzma
 import re
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -14,13 +17,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.cli.main import run
-from orchestration.engines import faults
+from orchestration.engines import faults, postgres
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import POSTGRES
 from orchestration.experiments.estimate import results
-from orchestration.experiments.estimate.command import WatchedPostgres, document
-from orchestration.experiments.estimate.results import Waits, prices, waits
+from orchestration.experiments.estimate.command import document
+from orchestration.experiments.estimate.primary import WatchedPostgres
+from orchestration.experiments.estimate.results import Activity, Waits, prices, waits
+from orchestration.experiments.estimate.state import StandbyState, State, describe
 
+UNKNOWN = Activity(commits_per_s=0.0)
 RECORDED = Path(__file__).parent / "looks"
 
 
@@ -44,7 +50,7 @@ def recorded(name):
 )
 def test_estimate_is_what_a_sweep_measured(name, measured_ms):
     """A sweep of the recorded clusters: the p50 at k less that at k=0."""
-    found = prices(waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync")
+    found = prices(waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync", UNKNOWN)
     estimated = [one.wait_ms["p50"] for one in found.quorums]
     assert estimated == pytest.approx(measured_ms, rel=0.1, abs=0.5)
 
@@ -119,7 +125,7 @@ def test_price_is_that_of_the_kth_answer_to_each_commit(cluster):
     answers = answers + 0.5  # at no commit's own moment
     at_s, wait_s = commits / 1e6, (answers - commits) / 1e6
     names = [f"s{number}" for number in range(len(answers))]
-    found = prices(Waits(10.0, at_s, wait_s, [False] * len(names)), names, "fsync")
+    found = prices(Waits(10.0, at_s, wait_s, [False] * len(names)), names, "fsync", UNKNOWN)
     for one in found.quorums:
         kth_ms = [sorted(column)[one.k - 1] * 1_000 for column in wait_s.T]
         assert one.wait_ms["mean"] == pytest.approx(np.mean(kth_ms), rel=0.002)
@@ -148,17 +154,55 @@ def test_standby_without_an_answer_has_no_price():
     looks = np.array(
         [[look(commits, one, at) for at in moments] for one in (commits + 2_000, never)]
     )
-    found = prices(waits(looks), ["near", "gone"], "fsync")
+    found = prices(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
     assert [one.hangs for one in found.quorums] == [False, True]
     assert found.quorums[1].wait_ms["p50"] is None
-    assert found.sentence == (
-        "A commit would wait 2.00 ms with k=1 (p50). From k=2 on it hangs: gone does not answer. "
-        "With k=0 a crash of the primary loses up to 1 commit, if the foremost standby leads."
+    assert found.sentence.startswith(
+        "A commit would wait 2.00 ms with k=1 (p50). With k=2 or more, commits would block waiting "
+        "for gone. In these 9 s, the most advanced standby was at most about 1 commit behind."
     )
     columns = {column.heading: column.texts for column in document(found).tables[0].columns}
-    assert columns["p50"] == ["2.00", "hangs"]
-    nobody = prices(waits(looks[1:]), ["gone"], "fsync")
-    assert nobody.sentence.startswith("From k=1 on it hangs: gone does not answer.")
+    assert columns["p50"] == ["2.00", "blocks"]
+    nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
+    assert nobody.sentence.startswith("With k=1 or more, commits would block")
+
+
+@pytest.mark.parametrize(
+    ("commits_per_s", "lock_waits", "warning"),
+    [
+        (60, [1, 0], None),
+        (150, [1, 0], "Row contention: sessions were waiting for row locks in 50.0%"),
+        (150, [0, 0], "No lock wait was seen, so it is not known"),
+        (150, [], "Lock waits could not be sampled, so it is not known"),
+    ],
+)
+def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
+    """A wait of 6 ms allows 167 commits per second."""
+    timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.006), [False])
+    found = prices(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
+    assert [warning in text for text in found.warnings] == [True] * bool(warning)
+
+
+@pytest.mark.parametrize(
+    ("setting", "level", "standbys", "archivers", "words"),
+    [
+        ("", "on", "async async", "", "Commits wait for no standby"),
+        ("ANY 1 (*)", "local", "quorum quorum", "", "Commits wait for no standby"),
+        ("ANY 1 (*)", "on", "quorum quorum", "", "continue if 1 of the synchronous standbys fails"),
+        ("FIRST 1 (*)", "on", "sync async", "", "will block if one more"),
+        ("ANY 2 (*)", "on", "quorum async", "", "They need 2 standbys; connected: 1."),
+        ("ANY 1 (*)", "on", "quorum", "quorum", "other than a standby can acknowledge"),
+        ("ANY 2 (*)", "on", "quorum quorum", "quorum", "is on at least 1 standby"),
+    ],
+)
+def test_state_says_what_the_cluster_survives(setting, level, standbys, archivers, words):
+    state = State(
+        synchronous_standby_names=setting,
+        synchronous_commit=level,
+        standbys=[StandbyState(name="s", sync_state=one) for one in standbys.split()],
+        other_receivers=[StandbyState(name="a", sync_state=one) for one in archivers.split()],
+    )
+    assert words in describe(state)[-1]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -222,7 +266,7 @@ def estimate(cluster, monkeypatch, capfd):
         monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
         code = run(["estimate", url, "--json", "--duration", "4s", *options])
         out, err = capfd.readouterr()
-        return code, json.loads(out) if out else None, err
+        return code, json.loads(out) if out else None, " ".join(err.split())
 
     return estimate
 
@@ -258,9 +302,8 @@ def test_price_takes_commits(estimate):
     code, found, said = estimate()
     assert (code, found) == (2, None)
     # The server itself writes to its log now and then.
-    assert re.search(
-        r"(\d commits? in \d s, and a price takes 20|No commit was seen): run it ", said
-    )
+    assert "Run the command " in said
+    assert "Connected standbys: follower1 (async)" in said
 
 
 def test_standby_is_no_primary(cluster, estimate):
@@ -296,7 +339,7 @@ def test_standby_that_reconnects_spoils_the_estimate(cluster, estimate, monkeypa
     monkeypatch.setattr(WatchedPostgres, "watch", watch_and_cut)
     code, _, said = estimate()
     assert code == 2
-    assert "The connection of follower2 began or ended meanwhile: run it again." in said
+    assert "follower2 connected or disconnected meanwhile." in said
 
 
 @pytest.mark.usefixtures("writer")
@@ -311,7 +354,7 @@ def test_frozen_standby_is_named(cluster, estimate, monkeypatch):
         faults.end("pause", cluster, frozen)
     assert code == 0
     assert [one["hangs"] for one in found["quorums"]] == [False, False, True]
-    assert "From k=3 on it hangs: follower3 does not answer." in found["sentence"]
+    assert "With k=3 or more, commits would block waiting for follower3." in found["sentence"]
 
 
 def test_without_a_standby_there_is_no_k(cluster, estimate):
@@ -325,13 +368,117 @@ def test_without_a_standby_there_is_no_k(cluster, estimate):
         for node in cluster.nodes[1:]:
             cluster.isolate(node.node_id, is_on=False)
     assert code == 2
-    assert "No standby follows" in said
+    assert "No standby is connected" in said
+    assert "A managed service can replicate" in said
+
+
+@contextmanager
+def in_force(cluster, url=None, **settings):
+    url = url or cluster.leader_url
+
+    def change(statement, expected):
+        cluster._ask(url, f"ALTER SYSTEM {statement}")
+        cluster._ask(url, "SELECT pg_reload_conf()")
+        wait_until(lambda: cluster._ask(url, f"SHOW {name}") == expected, "no reload")
+
+    originals = {name: cluster._ask(url, f"SHOW {name}") for name in settings}
+    try:
+        for name, value in settings.items():
+            change(f"SET {name} = '{value}'", [(value,)])
+        yield
+    finally:
+        for name, original in originals.items():
+            change(f"RESET {name}", original)
+
+
+@pytest.mark.usefixtures("writer")
+def test_blocked_commits_are_named_and_fail_the_command(cluster, estimate):
+    with in_force(cluster, synchronous_standby_names='ANY 2 (follower1, "db-9")'):
+        waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+        wait_until(lambda: bool(cluster._ask(cluster.leader_url, waiting)), "no commit waits")
+        code, found, said = estimate()
+    assert (code, found) == (2, None)
+    assert said.startswith("In force: synchronous_standby_names = 'ANY 2 (follower1, \"db-9\")'")
+    assert "Commits are blocked. Sessions waiting for a standby: 1." in said
+    assert "db-9 is listed, but is not connected." in said
+
+
+@pytest.mark.usefixtures("writer")
+def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, estimate, monkeypatch):
+    monkeypatch.setattr(postgres, "DELAYED_S", 2.0)
+    url = f"{cluster.leader_url}?options=-c%20synchronous_commit%3Dremote_apply"
+    with (
+        in_force(cluster, synchronous_standby_names="ANY 1 (follower1, follower2)"),
+        in_force(cluster, cluster.nodes[3].url, recovery_min_apply_delay="1h"),
+    ):
+        code, found, said = estimate(url=url)
+    assert (code, found["ack"]) == (0, "apply")
+    assert [price["hangs"] for price in found["quorums"]] == [False, False, True]
+    assert "Commits continue if 1 of the synchronous standbys fails." in said
+    assert re.search(r"follower3 applies WAL at least \d+ s late", said)
+
+
+@contextmanager
+def committing(cluster, statement, *, clients=1, options=""):
+    """Clients that commit as fast as they can; yields the count of their commits so far."""
+    import psycopg  # noqa: PLC0415 - an extra brings it
+
+    is_over, commits = threading.Event(), itertools.count()
+
+    def commit():
+        with psycopg.connect(
+            cluster.leader_url, password=SECRET, autocommit=True, options=options
+        ) as connection:
+            while not is_over.wait(0.001):
+                connection.execute(statement)
+                next(commits)
+
+    with ThreadPoolExecutor(clients) as pool:
+        done = [pool.submit(commit) for _ in range(clients)]
+        try:
+            yield commits
+        finally:
+            is_over.set()
+    for client in done:
+        client.result()
+
+
+def test_asynchronous_commits_are_counted_and_named(cluster, estimate):
+    insert = "INSERT INTO quorumeter.kv VALUES (gen_random_uuid(), '')"
+    cluster._ask(cluster.leader_url, "ALTER DATABASE template1 SET synchronous_commit = off")
+    try:
+        with committing(cluster, insert, options="-c synchronous_commit=off") as commits:
+            code, found, said = estimate("--duration", "7s")
+    finally:
+        cluster._ask(cluster.leader_url, "ALTER DATABASE template1 RESET synchronous_commit")
+    assert code == 0, said
+    assert 5 * found["flushes"] < found["commits"] <= next(commits)
+    assert found["quorums"][0]["waiting_most"] > 5
+    assert "Clients probably set synchronous_commit = off" in found["warnings"][-1]
+    assert "synchronous_commit is off in database template1" in said
+
+
+def test_contended_row_is_a_warning(cluster, estimate):
+    upsert = (
+        "INSERT INTO quorumeter.kv VALUES ('hot', '') ON CONFLICT (key) DO UPDATE SET value = ''"
+    )
+    with committing(cluster, upsert, clients=8):
+        code, found, _ = estimate()
+    assert code == 0
+    assert found["warnings"][0].startswith("Row contention")
+    assert found["quorums"][0]["commits_per_s_per_client"] <= 1_000 / DELAY_MS
+
+
+@pytest.mark.usefixtures("writer")
+def test_statement_timeout_is_respected(cluster, estimate):
+    code, _, said = estimate(url=f"{cluster.leader_url}?options=-c%20statement_timeout%3D1s")
+    assert code == 0, said
 
 
 def test_standbys_without_a_name_are_told_apart(monkeypatch):
     """Each calls itself "walreceiver" then."""
-    rows = [(name, 0, pid, False, True) for pid, name in enumerate(["walreceiver"] * 2 + ["s3"])]
-    monkeypatch.setattr(WatchedPostgres, "refuse", lambda *_: None)
+    names = enumerate(["walreceiver"] * 2 + ["s3"])
+    rows = [(name, pid, "async", True, 0, 0, None) for pid, name in names]
     monkeypatch.setattr(WatchedPostgres, "_ask", lambda *_: rows)
     primary = WatchedPostgres(ClusterOrder(place="attached", attach_url="postgresql://db1.example"))
     assert [*primary.standbys().values()] == ["walreceiver 0", "walreceiver 1", "s3"]
@@ -344,5 +491,5 @@ def test_url_that_is_not_that_of_a_primary_is_refused(url, capfd):
     """Without a word of it, since it may hold a password."""
     assert run(["estimate", url]) == 64
     said = capfd.readouterr().err
-    assert "postgresql://" in said or "leave it out" in said
+    assert "postgresql://" in said or "QUORUMETER_PASSWORD" in said
     assert "hidden" not in said

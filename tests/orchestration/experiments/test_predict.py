@@ -5,7 +5,7 @@ import json
 import pytest
 from click.testing import CliRunner
 
-from orchestration.cli.main import cli
+from orchestration.cli.main import cli, run
 
 
 def predicted(*options):
@@ -37,3 +37,9 @@ def test_forecast_needs_no_zones_and_few_followers():
     """Of a single follower none survives a fault that takes it, too."""
     (one,) = predicted("--followers", "1", "--k", "1", "--delay", "5")
     assert one["lost"] == {"leader": 0.0, "leader and one more": None}
+
+
+def test_one_row_is_limited_by_the_mean_wait(capsys):
+    assert run(["predict", "--delay", "1,5", "--json"]) == 0
+    limits = [quorum["commits_per_s_per_row"] for quorum in json.loads(capsys.readouterr().out)]
+    assert limits == [None, pytest.approx(1_000, rel=0.01), pytest.approx(200, rel=0.01)]

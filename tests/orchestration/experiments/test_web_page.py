@@ -111,3 +111,9 @@ def test_oldest_rows_give_way():
         board.add(second(1), 3 * rate + 2)
         board.add(second(1), 3 * rate + 3)
     assert board.state(999)["tried"][-1][2] == "2/s"
+
+
+def test_mongodb_needs_a_majority_whatever_k_is():
+    mongodb = find("mongodb")
+    assert "loss of 2 more followers" in meaning(view(1), mongodb)[1]
+    assert "majority" in meaning(view(1, "Uuff"), mongodb)[0]

@@ -153,12 +153,12 @@ def test_nats_needs_its_stream():
 @pytest.mark.parametrize("target", ["nats://:secret@host", "http://host", "nats://"])
 def test_a_target_of_nats_is_an_address_without_a_password(target):
     """A password in it would end up in command lines and files; the message has none."""
-    with pytest.raises(ValueError, match="is not a node's address") as caught:
+    with pytest.raises(ValueError, match="give one like") as caught:
         nats.NatsProtocol(target)
     assert "secret" not in str(caught.value)
 
 
 def test_a_target_of_etcd_is_an_address():
     """Without TLS, which this client does not speak."""
-    with pytest.raises(ValueError, match="is not a node's address"):
+    with pytest.raises(ValueError, match="give one like"):
         etcd.EtcdProtocol("https://host")

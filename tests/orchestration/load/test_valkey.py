@@ -188,7 +188,7 @@ def test_replicas_are_named_as_they_can_be_asked():
 @pytest.mark.parametrize("target", ["http://127.0.0.1:1", "valkey://", "redis://:secret@host"])
 def test_a_target_is_an_address_without_a_password(target):
     """A password in it would end up in command lines and files; the message has none."""
-    with pytest.raises(ValueError, match="is not a node's address") as caught:
+    with pytest.raises(ValueError, match="like valkey://host:6379") as caught:
         ValkeyProtocol(target)
     assert "secret" not in str(caught.value)
 

@@ -25,7 +25,7 @@ from orchestration.experiments.kind import kind_of
 from orchestration.report import charts
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
-from tests.orchestration.experiments import test_advise
+from tests.orchestration.engines.runbooks.memos import advice_for
 from tests.orchestration.report import simulated, simulated_search
 
 if TYPE_CHECKING:
@@ -164,7 +164,7 @@ def _recorded(name: str, folder: Path) -> dict[str, str]:
 
 def _advise(_: Path) -> dict[str, str]:
     """The memo on PostgreSQL with a standby in the primary's own zone."""
-    page = document_of_advice(test_advise.placed("abc"), "")
+    page = document_of_advice(advice_for("postgres", followers=3, zones="abc"), "")
     return {"summary.md": render_markdown(page, has_charts=False), **_printed(page)}
 
 

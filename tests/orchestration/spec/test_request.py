@@ -130,7 +130,7 @@ def test_spawn_cluster_false_attaches_to_the_leader_that_is_named():
 def test_url_that_is_none_is_refused_by_the_name_of_its_variable(variable):
     """Nobody is asked at it."""
     environment = {"SPAWN_CLUSTER": "false", variable: "http://a:1b"}
-    with pytest.raises(UsageError, match=f"{variable} was given 'http://a:1b'"):
+    with pytest.raises(UsageError, match=f"{variable} must be the URL of a node"):
         with_environment(SweepRequest(workload="seed"), environment)
 
 

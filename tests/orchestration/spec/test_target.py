@@ -3,7 +3,8 @@
 import pytest
 
 from orchestration.errors import UsageError
-from orchestration.spec.request import SweepRequest, parse_target
+from orchestration.spec.request import SweepRequest
+from orchestration.spec.target import parse_target
 
 
 @pytest.mark.parametrize(
@@ -53,3 +54,47 @@ def test_password_in_a_url_is_refused_and_not_repeated(url):
     with pytest.raises(UsageError, match="QUORUMETER_PASSWORD") as refused:
         parse_target(url, "--attach")
     assert "ret" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("url", "remedy"),
+    [
+        ("mysql://app@db1?ssl-mode=VERIFY_IDENTITY", "TLS is supported only for"),
+        ("mysql://app@db1?ssl_ca=ca.pem", "TLS is supported only for"),
+        ("rediss://cache", "TLS is supported only for"),
+        ("mysql://app@db1?connectTimeout=3", "connectTimeout is not supported"),
+        ("postgresql://app@db1/shop?schema=public", "schema is not supported"),
+        ("valkey://cache?db=3", "db is not supported"),
+        ("mongodb://db1/?w=twoDC", "only as w=majority"),
+        ("mongodb://db1/?journal=true;w=2", "only as w=majority"),
+        ("mongodb://db1/?retryWrites=true", "only as retryWrites=false"),
+        ("mongodb://db1,db2/?replicaSet=rs0", "one server, the primary"),
+        ("postgresql://db1:5432,db2:5432/shop", "one server, the primary"),
+        ("postgresql:///?service=shop", "one server, the primary"),
+        ("mongodb+srv://cluster.example", "name the primary itself"),
+        ("redis+sentinel://cache", "name the primary itself"),
+        ("postgresql+psycopg2://app@db1/shop", "postgresql://USER@HOST"),
+        ("host=db1 user=app", "postgresql://USER@HOST"),
+    ],
+)
+def test_what_would_not_be_honoured_is_refused_with_the_remedy(url, remedy):
+    with pytest.raises(UsageError, match=remedy) as refused:
+        parse_target(url, "--attach")
+    assert "db1" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://app@db1:5432/shop?sslmode=verify-full&passfile=/etc/pgpass",
+        "postgresql://app@[::1]:5432/shop?options=-c%20statement_timeout%3D5s",
+        "postgresql://app@%2Fvar%2Frun%2Fpostgresql/shop",
+        "postgresql://db1,db2/shop?port=5432,5433",
+        "mysql://app%40shop@db1:3306?ssl-mode=DISABLED",
+        "mongodb://db1:27017/?directConnection=true&serverSelectionTimeoutMS=2000&appName=mongosh",
+        "mongodb://app@db1/?w=majority&tls=true&authsource=admin",
+        "valkey://cache:6379/3?wait=aof",
+    ],
+)
+def test_url_that_is_honoured_is_accepted(url):
+    assert parse_target(url, "--attach") == url

@@ -50,9 +50,7 @@ def test_a_url_of_a_node_is_taken_without_a_slash_at_its_end(url, end):
 )
 def test_what_is_no_url_of_a_node_is_refused(text):
     """Nobody could be asked there: each of these would fail within a library, in its words."""
-    with pytest.raises(
-        UsageError, match=r"^--node was given .* the URL of a node, such as http://"
-    ):
+    with pytest.raises(UsageError, match=r"^--node must be the URL of a node, such as http://"):
         network.parse_url(text, "--node")
 
 

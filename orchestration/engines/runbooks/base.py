@@ -1,0 +1,174 @@
+"""What every engine's runbook is made of.
+
+A runbook module has two functions. ``parameters`` returns the engine's settings for a `Policy`.
+Local clusters are configured from it, and ``runbook`` prints the same settings for an operator.
+`tests/orchestration/engines/runbooks` executes every step on servers with default settings.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from importlib import import_module
+
+from orchestration.engines.registry import Engine
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wait:
+    """Whose acknowledgments a write waits for.
+
+    Attributes:
+        k: how many followers.
+        among: the names of the followers that count; empty if all do.
+    """
+
+    k: int
+    among: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """The replication that a cluster is to have.
+
+    Attributes:
+        k: the write quorum.
+        followers: how many followers the cluster has.
+        ack: when a follower acknowledges a write, a key of `Engine.acks`.
+        settings: the values of ``--set``.
+        names: of the servers, as far as they are known.
+        has_real_names: whether the names are those of the user's own servers.
+        zones: the zone of each server by name, the present leader first; empty if none are known.
+    """
+
+    engine: Engine
+    k: int
+    followers: int
+    ack: str
+    settings: Mapping[str, str] = field(default_factory=dict)
+    names: tuple[str, ...] = ()
+    has_real_names: bool = False
+    zones: Mapping[str, str] = field(default_factory=dict)
+
+    def setting(self, name: str) -> str:
+        """The value of one of `Engine.settings`."""
+        return self.settings.get(name) or next(iter(self.engine.settings[name]))
+
+    def outside_zone_of(self, leader: str) -> tuple[str, ...]:
+        """The servers that do not share the zone of this one; a server without a zone is alone."""
+        zone = self.zones[leader]
+        return tuple(
+            name for name, at in self.zones.items() if name != leader and (at != zone or not at)
+        )
+
+    def wait_of(self, leader: str) -> Wait:
+        """What writes wait for while this server leads, so that they survive the loss of its zone.
+
+        Followers in the leader's zone acknowledge first and fail together with it. If there are k
+        or more of them, an engine that takes names waits only for followers in other zones.
+        """
+        outside = self.outside_zone_of(leader) if leader in self.zones else ()
+        is_kept_in_zone = 0 < self.k <= self.followers - len(outside)
+        if self.engine.takes_names and is_kept_in_zone and self.k <= len(outside):
+            return Wait(k=self.k, among=outside)
+        return Wait(k=self.k)
+
+    @property
+    def wait(self) -> Wait:
+        """What writes wait for under the present leader."""
+        return self.wait_of(next(iter(self.zones), ""))
+
+    @property
+    def candidates(self) -> int:
+        """How many followers count toward k under the present leader."""
+        return len(self.wait.among) or self.followers
+
+    @property
+    def needed_for_failover(self) -> int:
+        """How many candidates include one with every acknowledged write, whichever they are."""
+        return min(self.candidates - self.k + 1, self.candidates)
+
+    def survives_zone_of(self, leader: str) -> bool:
+        """Whether every acknowledged write is outside this leader's zone."""
+        inside = self.followers - len(self.outside_zone_of(leader))
+        return bool(self.wait_of(leader).among) or self.k > inside
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An instruction, and the text to paste for it.
+
+    Attributes:
+        text: what to do and where, in Markdown.
+        code: valid as it stands, except for addresses in capitals that the text says to fill in.
+        language: of the code, for syntax highlighting.
+        servers: the names of the servers that it is for, if that differs by name.
+    """
+
+    text: str
+    code: str = ""
+    language: str = ""
+    servers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Runbook:
+    """What an operator needs to apply a `Policy`.
+
+    Attributes:
+        conditions: sentences on when an acknowledged write is on fewer than k followers after all.
+        too_few: a sentence on what happens to writes while too few followers are reachable.
+        downtime_notes: sentences on what makes a real failover slower than the measured ones.
+        untested: where the configuration differs from that of the runs, as noun phrases.
+    """
+
+    configuration: tuple[Step, ...]
+    verification: tuple[Step, ...] = ()
+    failover: tuple[Step, ...] = ()
+    rollback: tuple[Step, ...] = ()
+    conditions: tuple[str, ...] = ()
+    too_few: str = ""
+    downtime_notes: tuple[str, ...] = ()
+    untested: tuple[str, ...] = ()
+
+
+def fence_old_leader(policy: Policy) -> Step:
+    leader = policy.engine.leader_noun
+    return Step(f"Make sure that the old {leader} is stopped and cannot restart by itself.")
+
+
+def reach_followers(policy: Policy) -> str:
+    """Return the sentence on how many followers a failover without data loss needs."""
+    noun, wait = policy.engine.follower_noun, policy.wait
+    if not policy.k:
+        return f"With k=0 no {noun} is guaranteed to have every acknowledged write."
+    needed, candidates = policy.needed_for_failover, policy.candidates
+    which = f"At least {needed} of the {candidates} {noun}s"
+    if needed == candidates:
+        which = {1: f"The {noun}", 2: f"Both {noun}s"}.get(needed, f"All {needed} {noun}s")
+    where = f" outside the {policy.engine.leader_noun}'s zone" if wait.among else ""
+    return f"{which}{where} must be reachable; otherwise a promotion can lose acknowledged writes."
+
+
+def runbook_of(policy: Policy) -> Runbook:
+    if not policy.engine.runbook:
+        return _from_manual(policy)
+    runbook: Runbook = import_module(policy.engine.runbook).runbook(policy)
+    return runbook
+
+
+def _from_manual(policy: Policy) -> Runbook:
+    """The runbook of an engine that has only an `Engine.manual`."""
+    engine, k = policy.engine, policy.k
+    manual = engine.manual
+    values = {name: policy.setting(name) for name in engine.settings}
+    names = ", ".join(policy.wait.among or policy.names)
+    lines = [
+        manual.setting.format(k=k, w=k + 1, members=2 * k + 1, names=names, **values),
+        manual.by_ack.get(policy.ack, "").format(k=k),
+    ]
+    code = "\n".join(filter(None, lines)) if k else manual.at_k0
+    return Runbook(
+        configuration=(Step(f"Apply this setting. {manual.names}".strip(), code),),
+        failover=(Step(manual.next_leader),),
+        rollback=(Step(f"Restore the previous value. {manual.change}".strip()),),
+        too_few=f"With more down, {manual.too_few}.",
+    )

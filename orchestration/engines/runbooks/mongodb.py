@@ -1,0 +1,65 @@
+"""MongoDB: the write concern, which clients send with each write."""
+
+from urllib.parse import urlencode
+
+from orchestration.engines.runbooks.base import Policy, Runbook, Step
+
+WAIT_TIMEOUT_MS = 5_000
+
+
+def parameters(policy: Policy) -> dict[str, str | int]:
+    """The options of a connection string; ``w`` counts the primary."""
+    if policy.ack == "majority":
+        # Without this read concern, reads return writes that can still be rolled back.
+        concern: dict[str, str | int] = {"w": "majority", "readConcernLevel": "majority"}
+    else:
+        concern = {"w": policy.k + 1, "journal": str(policy.ack == "fsync").lower()}
+    return concern | {"wtimeoutMS": WAIT_TIMEOUT_MS}
+
+
+def runbook(policy: Policy) -> Runbook:
+    members = policy.followers + 1
+    majority = members // 2 + 1
+    election_ms = policy.setting("electionTimeoutMillis")
+    return Runbook(
+        configuration=(
+            Step(
+                "Add these options to the connection string of every client. The servers need no "
+                "change.",
+                urlencode(parameters(policy)),
+            ),
+        ),
+        verification=(
+            Step(
+                f"In `mongosh`, check that `writeMajorityCount` is {majority}, and that at least "
+                f"{policy.k} of the `members` have the `stateStr` `SECONDARY`.",
+                'db.adminCommand({"replSetGetStatus": 1})',
+                "javascript",
+            ),
+        ),
+        conditions=(
+            (
+                "This holds for clients that use this write concern. A write that reports a write "
+                "concern error is not undone, but can be rolled back later."
+            ),
+        ),
+        too_few=f"With more down, writes report an error after at most {WAIT_TIMEOUT_MS // 1_000} "
+        f"s. With fewer than {majority} members reachable, the primary also steps down.",
+        downtime_notes=(
+            f"The runs used `electionTimeoutMillis: {election_ms}`; the default is 10000.",
+        )
+        * (election_ms != "10000"),
+        failover=(
+            Step(
+                f"The members elect a new primary by themselves if {majority} of the {members} can "
+                "reach each other. Clients find it if their connection string names the replica "
+                "set."
+            ),
+        ),
+        rollback=(
+            Step(
+                "Remove the options. Clients then use the server's default write concern, which is "
+                '`w: "majority"` since MongoDB 5.0 in a replica set without arbiters.'
+            ),
+        ),
+    )

@@ -1,0 +1,74 @@
+"""Valkey and Redis: clients wait for replicas with WAIT or WAITAOF."""
+
+from orchestration.engines.runbooks.base import (
+    Policy,
+    Runbook,
+    Step,
+    fence_old_leader,
+    reach_followers,
+)
+
+WAIT_TIMEOUT_MS = 5_000
+RECEIVED = "slave_read_repl_offset"
+
+
+def parameters(policy: Policy) -> dict[str, str]:
+    """The directives of every server; acknowledgments from memory need none."""
+    return {} if policy.ack == "memory" else {"appendonly": "yes", "appendfsync": "always"}
+
+
+def runbook(policy: Policy) -> Runbook:
+    directives = parameters(policy)
+    command, number = (
+        ("WAITAOF 1", "second number") if policy.ack == "waitaof" else ("WAIT", "reply")
+    )
+    # Adding appendonly to the file and restarting would start the server without its data.
+    commands = [f"CONFIG SET {name} {value}" for name, value in directives.items()]
+    configure = Step(
+        "Run this on every server. No restart is needed.", "\n".join([*commands, "CONFIG REWRITE"])
+    )
+    wait = Step(
+        "Have each client send this after a write, on the same connection and outside `MULTI`. The "
+        f"write counts as acknowledged only if the {number} is at least {policy.k}.",
+        f"{command} {policy.k} {WAIT_TIMEOUT_MS}",
+    )
+    no_wait = Step("Clients need no `WAIT`; replication is asynchronous by default.")
+    undo = Step(
+        "On every server, restore the defaults; if you had other values, set those.",
+        "CONFIG SET appendonly no\nCONFIG SET appendfsync everysec\nCONFIG REWRITE",
+    )
+    restart = (
+        "The primary must not restart by itself after a crash. Without an append-only file it "
+        "comes back empty, or with an old snapshot, and the replicas copy that state."
+    )
+    sentinel = (
+        "The failover must follow the steps below. Sentinel does not guarantee that: it prefers a "
+        "lower `replica-priority`, and promotes a replica even if it cannot reach the others."
+    )
+    return Runbook(
+        configuration=(*[configure] * bool(directives), wait if policy.k else no_wait),
+        verification=(
+            Step(
+                f"On the primary, check that at least {policy.k} of the replicas have "
+                "`state=online`.",
+                "INFO replication",
+            ),
+        ),
+        conditions=(*[restart] * (not directives), sentinel),
+        too_few=f"With more down, the command returns a number below {policy.k} after "
+        f"{WAIT_TIMEOUT_MS // 1_000} s. The write stays on the primary.",
+        failover=(
+            fence_old_leader(policy),
+            Step(
+                f"{reach_followers(policy)} On each reachable replica, read `{RECEIVED}`.",
+                "INFO replication",
+            ),
+            Step("Promote the replica with the highest offset.", "REPLICAOF NO ONE"),
+            Step(
+                "Point each other replica at the new primary. Fill in its host and port. If too "
+                "few replicas are left, clients must wait for fewer until you add one.",
+                "REPLICAOF NEW_HOST NEW_PORT",
+            ),
+        ),
+        rollback=(Step("Stop sending the command after writes."), *[undo] * bool(directives)),
+    )

@@ -1,0 +1,144 @@
+"""The replication in force on a PostgreSQL primary, and what it survives right now; pure."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from orchestration.engines.postgres import quorum_of
+from orchestration.findings.wording import count
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+WITHOUT_WAIT = ("off", "local")
+_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
+
+
+class StandbyState(msgspec.Struct, frozen=True, kw_only=True):
+    """A connected standby.
+
+    Attributes:
+        sync_state: As in ``pg_stat_replication``; "async" if commits never wait for it.
+        apply_delay_s: How long it holds WAL before it applies it; None unless that is seconds.
+    """
+
+    name: str
+    sync_state: str
+    apply_delay_s: float | None = None
+
+
+class State(msgspec.Struct, frozen=True, kw_only=True):
+    """The primary's settings, and its standbys.
+
+    Attributes:
+        synchronous_commit: Its value for a new session of this user in this database.
+        overrides: Other values of it, such as "off for role app".
+        other_receivers: The names of WAL receivers that are not standbys, such as pg_receivewal.
+        blocked_commits: How many commits were waiting for standbys and did not finish.
+    """
+
+    synchronous_standby_names: str
+    synchronous_commit: str
+    overrides: list[str] = []
+    standbys: list[StandbyState]
+    other_receivers: list[StandbyState] = []
+    blocked_commits: int = 0
+
+    @property
+    def k(self) -> int:
+        return quorum_of(self.synchronous_standby_names)
+
+    @property
+    def is_by_priority(self) -> bool:
+        return bool(self.k) and not self.synchronous_standby_names.strip().upper().startswith("ANY")
+
+    @property
+    def missing(self) -> list[str]:
+        """The listed standbys that are not connected; PostgreSQL ignores case in these names."""
+        connected = {receiver.name.lower() for receiver in (*self.standbys, *self.other_receivers)}
+        listed = listed_names(self.synchronous_standby_names)
+        return [name for name in listed if name != "*" and name.lower() not in connected]
+
+    @property
+    def candidates(self) -> int:
+        """How many connected receivers can acknowledge a commit."""
+        return _synchronous(self.standbys) + _synchronous(self.other_receivers)
+
+    @property
+    def waits(self) -> bool:
+        return self.k > 0 and self.synchronous_commit not in WITHOUT_WAIT
+
+    @property
+    def is_blocked(self) -> bool:
+        return self.blocked_commits > 0 or (self.waits and self.candidates < self.k)
+
+
+def _synchronous(receivers: list[StandbyState]) -> int:
+    return sum(receiver.sync_state != "async" for receiver in receivers)
+
+
+def listed_names(setting: str) -> list[str]:
+    """Return the names in 'ANY 1 ("db-2", db3)' or in 'db2, db3'."""
+    inside = re.fullmatch(
+        r"\s*(?:ANY|FIRST)?\s*\d+\s*\((.*)\)\s*", setting, re.IGNORECASE | re.DOTALL
+    )
+    matches = _NAME.findall(inside[1] if inside else setting)
+    return [bare or quoted.replace('""', '"') for quoted, bare in matches]
+
+
+def describe(state: State) -> list[str]:
+    """Return a line on the settings, one on the standbys, and one on what the cluster survives."""
+    standbys = ", ".join(f"{standby.name} ({standby.sync_state})" for standby in state.standbys)
+    return [
+        (
+            f"In force: synchronous_standby_names = '{state.synchronous_standby_names}', "
+            f"synchronous_commit = {state.synchronous_commit}."
+        ),
+        f"Connected standbys: {standbys or 'none'}.",
+        " ".join(_survival(state)),
+    ]
+
+
+def _survival(state: State) -> Iterator[str]:
+    if state.is_blocked:
+        yield "Commits are blocked."
+        if state.blocked_commits:
+            yield f"Sessions waiting for a standby: {state.blocked_commits}."
+        if state.candidates < state.k:
+            yield f"They need {count(state.k, 'standby')}; connected: {state.candidates}."
+        return
+    if not state.waits:
+        yield "Commits wait for no standby, so a failover can lose acknowledged commits."
+        return
+    # A receiver that cannot be promoted may have given one of the acknowledgments.
+    copies = state.k - _synchronous(state.other_receivers)
+    if copies > 0:
+        standbys = count(copies, "standby")
+        yield f"Each new commit is on at least {standbys}, and survives the loss of the primary."
+    else:
+        yield "A WAL receiver other than a standby can acknowledge commits, which risks data loss."
+    spare = state.candidates - state.k
+    if spare:
+        yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
+    else:
+        yield "Commits will block if one more synchronous standby fails."
+
+
+def warnings(state: State) -> list[str]:
+    found = [f"{name} is listed, but is not connected." for name in state.missing]
+    found += [
+        f"{standby.name} applies WAL at least {standby.apply_delay_s:.0f} s late, and may be a "
+        "delayed standby. It is slow to promote, and with remote_apply commits wait for the delay."
+        for standby in state.standbys
+        if standby.apply_delay_s
+    ]
+    if state.synchronous_commit in WITHOUT_WAIT:
+        found.append(
+            f"With synchronous_commit = {state.synchronous_commit}, no value of k takes effect."
+        )
+    if state.overrides:
+        found.append(f"synchronous_commit is {', '.join(state.overrides)}.")
+    return found

@@ -1,0 +1,95 @@
+"""The memo that `quorumeter advise` writes for a policy, read back from its Markdown."""
+
+import re
+import tempfile
+import textwrap
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec import structs
+
+from orchestration.analysis.links import Link
+from orchestration.experiments.advise.report import document
+from orchestration.experiments.advise.results import Conditions, advise, parse
+from orchestration.experiments.chaos.results import summarise
+from orchestration.report.media import render_markdown
+from orchestration.runs.records import Run, read_run
+from tests.orchestration.experiments.test_chaos import cluster, lost_leader, run_of
+from tests.orchestration.report.simulated import sweep, write_run
+
+_BLOCK = re.compile(r"([^\n]+)\n\n( *```\w*\n.*?\n *```)", re.DOTALL)
+
+
+class Paste(NamedTuple):
+    """A block of code, and the paragraph before it."""
+
+    instruction: str
+    code: str
+
+
+class Memo:
+    def __init__(self, markdown):
+        _, *parts = re.split(r"^## (.+)\n", markdown, flags=re.MULTILINE)
+        self.sections = dict(zip(parts[::2], parts[1::2], strict=True))
+
+    def __getitem__(self, heading):
+        return self.sections[heading]
+
+    def pastes(self, heading):
+        return [
+            Paste(instruction, "\n".join(textwrap.dedent(block).splitlines()[1:-1]))
+            for instruction, block in _BLOCK.findall(self[heading])
+        ]
+
+    def code(self, heading):
+        return [paste.code for paste in self.pastes(heading)]
+
+
+def advice_for(engine, *, k=1, followers=2, ack="fsync", names=(), zones="", settings=()):
+    """Advice from simulated runs in which 60 failovers lost nothing at k and above."""
+    links = tuple(
+        Link(((0.0, float(at)), (1.0, 2.0 * at)), zone=zone) for at, zone in enumerate(zones, 1)
+    )
+    quorums = tuple(range(followers + 1))
+    with tempfile.TemporaryDirectory() as folder:
+        manifest = {
+            "engine": engine,
+            "ack": ack,
+            "followers": followers,
+            "follower_names": list(names),
+            "scenario": {"settings": list(settings)},
+            "command": ["quorumeter", "sweep", "--engine", engine, "--ack", ack],
+        }
+        rows = sweep(quorums, n=followers, writes=100)
+        measured = read_run(write_run(Path(folder), rows, **manifest))
+    measured = Run(measured.manifest, [structs.replace(row, links=links) for row in measured.rows])
+    rounds = [lost_leader(number, k=each, part=each) for each in quorums for number in range(60)]
+    faults = run_of(rounds, *(cluster(k=each, part=each) for each in quorums))
+    faults.manifest.plan = replace(
+        faults.manifest.plan,
+        engine=engine,
+        ack=ack,
+        followers=followers,
+        quorums=quorums,
+        settings=tuple(settings),
+    )
+    faults.manifest.command = ["quorumeter", "chaos", f"--engine={engine}", f"--ack={ack}"]
+    requirements = parse(f"further_losses>={k - 1}", "--require") if k > 1 else ()
+    conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=requirements)
+    return advise([measured], [summarise(faults)], conditions)
+
+
+def memo_of(advice):
+    return Memo(render_markdown(document(advice, ""), has_charts=False))
+
+
+def memo_for(engine, **policy):
+    return memo_of(advice_for(engine, **policy))
+
+
+def filled_in(code, **values):
+    for placeholder, value in values.items():
+        assert placeholder in code
+        code = code.replace(placeholder, str(value))
+    return code

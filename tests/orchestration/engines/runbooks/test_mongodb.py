@@ -1,0 +1,76 @@
+"""The memo for MongoDB, added to a client's connection string."""
+
+import json
+import re
+
+import pymongo
+import pytest
+from pymongo.errors import NotPrimaryError, WriteConcernError
+
+from orchestration.engines.cluster import wait_until
+from orchestration.engines.runbooks.mongodb import WAIT_TIMEOUT_MS
+from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
+from tests.orchestration.engines.runbooks.stock import HOST, SECRET
+
+
+def test_memo_works_from_configuration_to_rollback(start_stock):
+    servers = start_stock("mongodb")
+    memo = memo_for("mongodb", ack="majority")
+    (options,) = memo.code("Configuration")
+    hosts = ",".join(f"{HOST}:{servers.port(index)}" for index in range(3))
+    url = f"mongodb://quorumeter:{SECRET}@{hosts}/?replicaSet=quorumeter&retryWrites=false"
+
+    def primary():
+        wait_until(servers.is_whole, "the members do not follow", 90)
+        return [node.url for node in servers.nodes].index(servers.leader_url)
+
+    for index in (1, 2):
+        servers.crash(index)
+        servers.boot(index)
+    first = primary()
+    one, other = {0, 1, 2} - {first}
+    with pymongo.MongoClient(f"{url}&{options}") as client:
+        ((instruction, call),) = memo.pastes("Verification")
+        status = client.admin.command(
+            json.loads(re.fullmatch(r"db\.adminCommand\((.*)\)", call)[1])
+        )
+        assert f"`writeMajorityCount` is {status['writeMajorityCount']}," in instruction
+        assert [member["stateStr"] for member in status["members"]].count("SECONDARY") == 2
+
+        keys = client.shop.keys
+        servers.crash(one)
+        keys.insert_one({"_id": "one down"})
+        assert f"an error after at most {WAIT_TIMEOUT_MS // 1_000} s" in memo["Downtime (RTO)"]
+        servers.crash(other)
+        with pytest.raises((WriteConcernError, NotPrimaryError)):
+            keys.insert_one({"_id": "two down"})
+        wait_until(lambda: not servers.leads(servers.url(first)), "the primary stays")
+        servers.boot(one)
+        servers.boot(other)
+        second = primary()
+
+    with pymongo.MongoClient(f"{url}&{options}") as client:
+        client.shop.keys.insert_many([{"_id": number} for number in range(50)])
+        servers.crash(second)
+        servers.promote("own")
+    with pymongo.MongoClient(f"{url}&{options}") as client:
+        client.shop.keys.insert_one({"_id": "later"})
+        assert {key["_id"] for key in client.shop.keys.find()} >= {"one down", *range(50), "later"}
+    with pymongo.MongoClient(url) as client:
+        assert '`w: "majority"`' in memo["Rollback"]
+        assert client.admin.command("getDefaultRWConcern")["defaultWriteConcern"]["w"] == "majority"
+
+
+def test_less_than_a_majority_is_never_recommended():
+    advice = advice_for("mongodb", followers=4, ack="memory")
+    assert advice.chosen == {"mongodb": 2}
+    assert "less than a majority" in advice.options[1].why[0]
+    memo = memo_of(advice)
+    assert memo.code("Configuration")[0].startswith("w=majority&")
+    assert "continue with 2 of the 4 secondaries down" in memo["Downtime (RTO)"]
+    assert [option.goods.followers_may_fail for option in advice.options] == [2, 2, 2, 1, 0]
+
+
+def test_majority_within_one_zone_is_not_said_to_survive_that_zone():
+    memo = memo_for("mongodb", followers=4, ack="majority", zones="aabb")
+    assert "can be lost if the primary's whole zone, a, fails" in memo["Data loss (RPO)"]

@@ -1,0 +1,68 @@
+"""The memo for Patroni, applied with patronictl to a cluster with Patroni's default timing."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from orchestration.engines.registry import PATRONI
+from tests.cluster.nodes import wait_until
+from tests.orchestration.engines.runbooks.memos import memo_for
+from tests.orchestration.engines.runbooks.stock import blocked
+from tests.orchestration.engines.runbooks.test_postgres import SETTINGS, synchronous
+
+CYCLES_S = 90
+
+
+def test_memo_works_from_configuration_to_rollback(start_stock, require_server, tmp_path):
+    control_program = Path(require_server("patroni")).with_name("patronictl")
+    servers = start_stock("patroni", control_program=control_program)
+    memo = memo_for("patroni")
+    strict = memo_for("patroni", settings=["synchronous_mode=strict"])
+    original = servers.sql(0, SETTINGS)
+
+    def apply(pasted):
+        (tmp_path / "memo.yml").write_text(*pasted)
+        servers.patronictl("edit-config", "--apply", tmp_path / "memo.yml", "--force")
+
+    apply(memo.code("Configuration"))
+    servers.patronictl("restart", "quorumeter", "--force")
+    wait_until(lambda: len(synchronous(servers, 0, memo)) == 2, "both standbys count", CYCLES_S)
+    # Patroni promotes only a standby that it has recorded as synchronous.
+    wait_until(
+        lambda: (
+            [m["role"] for m in servers._api("GET", "cluster")["members"]].count("quorum_standby")
+            == 2
+        ),
+        "Patroni knows its quorum",
+        CYCLES_S,
+    )
+    acknowledged = [f"key {number}" for number in range(50)]
+    servers.write(0, *acknowledged)
+
+    servers.crash(0)
+    new = [node.url for node in servers.nodes].index(servers.promote("own"))
+    servers.write(new, "one standby")
+    assert servers.contents(servers.url(new)).keys() == {*acknowledged, "one standby"}
+
+    assert "commits succeed on the primary alone" in memo["Data loss (RPO)"]
+    servers.crash(3 - new)
+    servers.write(new, "alone")
+
+    assert "With no standby left, commits block" in strict["Downtime (RTO)"]
+    apply(strict.code("Configuration"))
+    wait_until(lambda: servers.sql(new, SETTINGS) != original, "strict mode is on", CYCLES_S)
+    with blocked(servers.write, new, "strict"):
+        apply(strict.code("Rollback"))
+    assert servers.sql(new, SETTINGS) == original
+
+
+@pytest.mark.parametrize("mode", PATRONI.settings["synchronous_mode"])
+def test_every_mode_is_valid_yaml_with_a_value_that_patroni_knows(mode):
+    (code,) = memo_for("patroni", settings=[f"synchronous_mode={mode}"]).code("Configuration")
+    assert yaml.safe_load(code) == {
+        "synchronous_mode": "quorum" if "quorum" in mode else True,
+        "synchronous_mode_strict": "strict" in mode,
+        "synchronous_node_count": 1,
+        "postgresql": {"parameters": {"synchronous_commit": "on"}},
+    }

@@ -1,0 +1,87 @@
+"""The memos for Valkey and Redis, sent to the servers command by command."""
+
+from functools import partial
+
+import pytest
+
+from orchestration.engines import valkey
+from orchestration.engines.cluster import wait_until
+from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
+from tests.orchestration.engines.runbooks.stock import HOST
+
+
+@pytest.fixture(autouse=True)
+def _patient_client(monkeypatch):
+    """WAIT takes as long as the client's usual timeout."""
+    monkeypatch.setattr(valkey, "ANSWER_TIMEOUT_S", 30.0)
+
+
+def send(servers, index, script):
+    return valkey.ask_all(servers.url(index), [line.split() for line in script.splitlines()])[-1]
+
+
+def field(info, name):
+    return info.decode().partition(f"{name}:")[2].split()[0]
+
+
+@pytest.mark.parametrize(
+    ("engine", "ack"), [("valkey", "memory"), ("valkey", "waitaof"), ("redis", "fsync")]
+)
+def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
+    servers = start_stock(engine)
+    memo = memo_for(engine, ack=ack)
+    *configuration, wait = memo.code("Configuration")
+    (verification,) = memo.code("Verification")
+    original = send(servers, 0, "CONFIG GET append*")
+
+    def write(index, key):
+        """Returns how many replicas acknowledged the write."""
+        reply = send(servers, index, f"SET {key} x\n{wait}")
+        return reply[1] if ack == "waitaof" else reply
+
+    def has_saved(index):
+        return servers._info(servers.url(index))["aof_rewrite_in_progress"] == "0"
+
+    def online(index):
+        return send(servers, index, verification).count(b"state=online")
+
+    for index in range(3):
+        for script in configuration:
+            send(servers, index, script)
+        wait_until(partial(has_saved, index), "the append-only file is not written")
+        servers.reboot(index)
+    wait_until(lambda: online(0) == 2, "the replicas are not back")
+
+    servers.crash(1)
+    wait_until(lambda: write(0, "one-down") == 1, "no replica acknowledges")
+    assert "returns a number below 1 after 5 s. The write stays" in memo["Downtime (RTO)"]
+    servers.crash(2)
+    assert (write(0, "two-down"), send(servers, 0, "GET two-down")) == (0, b"x")
+    servers.boot(2)
+    wait_until(lambda: write(0, "acknowledged") == 1, "no replica acknowledges")
+
+    servers.crash(0)
+    servers.boot(1)
+    compare, promote, repoint = memo.code("Failover")
+    new = max(
+        (1, 2), key=lambda at: int(field(send(servers, at, compare), "slave_read_repl_offset"))
+    )
+    send(servers, new, promote)
+    send(servers, 3 - new, filled_in(repoint, NEW_HOST=HOST, NEW_PORT=servers.port(new)))
+    wait_until(lambda: write(new, "later") == 1, "no replica acknowledges")
+    assert servers.contents(servers.url(new)).keys() >= {"one-down", "acknowledged", "later"}
+
+    for script in memo.code("Rollback"):
+        send(servers, new, script)
+    servers.reboot(new)
+    assert sorted(send(servers, new, "CONFIG GET append*")) == sorted(original)
+
+
+def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(start_stock):
+    servers = start_stock("valkey", followers=1)
+    memo = memo_for("valkey", ack="memory", followers=1)
+    assert "must not restart by itself" in memo["Data loss (RPO)"]
+    assert send(servers, 0, "\n".join(["SET key x", *memo.code("Configuration")])) == 1
+    servers.crash(0)
+    servers.boot(0)
+    wait_until(lambda: send(servers, 1, "GET key") is None, "the replica keeps the write")
