@@ -61,3 +61,10 @@ def nearest_first(links: Sequence[Link]) -> list[int]:
 def range_of(links: Sequence[Link]) -> tuple[float, float]:
     """Return the least and the longest delay of any of these links."""
     return min(link.min_ms for link in links), max(link.max_ms for link in links)
+
+
+def zones_of_nodes(links: Sequence[Link]) -> dict[str, str]:
+    """Return the zone of each node, the leader's first and the nearest followers next."""
+    zone, _ = leaders_zone(links)
+    found = {f"follower{index + 1}": links[index].zone for index in nearest_first(links)}
+    return {"leader": zone} | found if zone else {}

@@ -72,6 +72,7 @@ class Facts(NamedTuple):
             a relay.
         links: one for each follower, where they differ.
         follower_names: the names of an existing cluster's followers that count, if it has names.
+        left_out_names: its other followers, if they can acknowledge writes all the same.
     """
 
     ack: str
@@ -82,6 +83,7 @@ class Facts(NamedTuple):
     relay_ms: float | None = None
     links: tuple[Link, ...] = ()
     follower_names: tuple[str, ...] = ()
+    left_out_names: tuple[str, ...] = ()
 
 
 class Promotion(str):

@@ -256,7 +256,7 @@ class MariadbCluster(MariadbServers, LocalServers):
             "socket": self.home / f"{index}.sock",
             "pid-file": self.home / f"{index}.pid",
             "server-id": index + 1,
-            "log-bin": "binlog",
+            "log_bin": "binlog",
             "report-host": HOST,  # so that the primary can tell clients where its replicas are
             "init-file": self.home / ACCOUNTS_FILE,
             "skip-name-resolve": 1,

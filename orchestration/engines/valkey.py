@@ -255,7 +255,7 @@ class AttachedValkey(ValkeyServers, AttachedServers):
             if self._info(url).get("slave_priority") == "0":
                 parts = urlsplit(url)
                 addresses = socket.getaddrinfo(parts.hostname, parts.port or DEFAULT_PORT)
-                unfit |= {f"{address[0]!s}:{address[1]}" for *_, address in addresses}
+                unfit |= {f"{address[0]!s}:{address[1]!s}" for *_, address in addresses}
         why = "its replica-priority is 0, so Sentinel never promotes it"
         names = map(_name_of, _replicas(self._info(self.leader_url)))
         return [Replica(name, why if name in unfit else "") for name in names]

@@ -266,6 +266,7 @@ class Measurement:
             "engine_program": facts.program,
             "relay_ms": facts.relay_ms,
             "follower_names": facts.follower_names or None,
+            "left_out_names": facts.left_out_names or None,
         }
         self._manifest |= {name: value for name, value in more.items() if value not in {"", None}}
         if self.done:

@@ -193,6 +193,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     ack: str = "memory"
     leader_url: str = ""
     follower_names: tuple[str, ...] = ()
+    left_out_names: tuple[str, ...] = ()
     attach: dict[str, Any] = {}
     engine_version: str = ""
     engine_program: str = ""

@@ -4,6 +4,7 @@ An accepted URL appears in reports, so it must not contain a password. A refused
 repeated in the error, because it may contain a password in a form that is not recognised.
 """
 
+import re
 from collections.abc import Sequence
 from urllib.parse import SplitResult, parse_qsl, urlsplit
 
@@ -30,9 +31,11 @@ FOREIGN_SCHEMES = {
 def refuse_passwords(arguments: Sequence[str]) -> None:
     """Refuse a command line with a password, before any message or file can repeat it."""
     for before, argument in zip(["", *arguments], arguments, strict=False):
-        if has_password(argument):
-            named = (word.partition("=")[0] for word in (argument, before) if word.startswith("--"))
-            raise _password_error(next(named, "An argument"))
+        named = (re.match(r"--[a-z-]+(?==|$)", word) for word in (argument, before))
+        option = next((match[0] for match in named if match), "An argument")
+        # A label is free text, in which "pg:16@eu-west" is no login.
+        if has_password(argument) and (option != "--label" or "://" in argument):
+            raise _password_error(option)
 
 
 def _password_error(name: str) -> UsageError:
@@ -86,7 +89,7 @@ def _check_parameters(query: str, engine: registry.Engine, name: str) -> None:
     separated = query.replace(";", "&") if engine is registry.MONGODB else query
     for key, value in parse_qsl(separated, keep_blank_values=True):
         values = honoured.get(key.lower())
-        if values is not None and (not values or value in values):
+        if values is not None and (not values or value.lower() in map(str.lower, values)):
             continue
         # A word without a value could be the rest of a secret.
         shown = f"the URL parameter {key}" if value else "a URL parameter without a value"

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from importlib import import_module
 
-from orchestration.engines.registry import Engine
+from orchestration.engines.registry import Engine, Manual
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +36,7 @@ class Policy:
         settings: the values of ``--set``.
         names: of the servers, as far as they are known.
         has_real_names: whether the names are those of the user's own servers.
+        left_out: further followers, which were not measured but can acknowledge writes.
         zones: the zone of each server by name, the present leader first; empty if none are known.
     """
 
@@ -46,6 +47,7 @@ class Policy:
     settings: Mapping[str, str] = field(default_factory=dict)
     names: tuple[str, ...] = ()
     has_real_names: bool = False
+    left_out: tuple[str, ...] = ()
     zones: Mapping[str, str] = field(default_factory=dict)
 
     def setting(self, name: str) -> str:
@@ -118,6 +120,7 @@ class Runbook:
         too_few: a sentence on what happens to writes while too few followers are reachable.
         downtime_notes: sentences on what makes a real failover slower than the measured ones.
         untested: where the configuration differs from that of the runs, as noun phrases.
+        attach_notes: sentences on what ``sweep --attach`` needs to measure this configuration.
     """
 
     configuration: tuple[Step, ...]
@@ -128,11 +131,16 @@ class Runbook:
     too_few: str = ""
     downtime_notes: tuple[str, ...] = ()
     untested: tuple[str, ...] = ()
+    attach_notes: tuple[str, ...] = ()
 
 
 def fence_old_leader(policy: Policy) -> Step:
     leader = policy.engine.leader_noun
     return Step(f"Make sure that the old {leader} is stopped and cannot restart by itself.")
+
+
+def left_out_clause(policy: Policy) -> str:
+    return f"The sweep left out {' and '.join(map('`{}`'.format, policy.left_out))}"
 
 
 def reach_followers(policy: Policy) -> str:
@@ -149,7 +157,8 @@ def reach_followers(policy: Policy) -> str:
 
 
 def runbook_of(policy: Policy) -> Runbook:
-    if not policy.engine.runbook:
+    # An engine that is derived from one of ours inherits the runbook, but may have its own setting.
+    if not policy.engine.runbook or policy.engine.manual.setting != Manual().setting:
         return _from_manual(policy)
     runbook: Runbook = import_module(policy.engine.runbook).runbook(policy)
     return runbook

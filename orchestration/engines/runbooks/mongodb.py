@@ -2,7 +2,7 @@
 
 from urllib.parse import urlencode
 
-from orchestration.engines.runbooks.base import Policy, Runbook, Step
+from orchestration.engines.runbooks.base import Policy, Runbook, Step, left_out_clause
 
 WAIT_TIMEOUT_MS = 5_000
 
@@ -21,6 +21,11 @@ def runbook(policy: Policy) -> Runbook:
     members = policy.followers + 1
     majority = members // 2 + 1
     election_ms = policy.setting("electionTimeoutMillis")
+    left_out = (
+        f"{left_out_clause(policy)}. If such a member votes, the majority is larger than the "
+        "numbers in this memo, and its latency was not measured; repeat the sweep with "
+        "`w=majority` in the URL."
+    )
     return Runbook(
         configuration=(
             Step(
@@ -42,6 +47,7 @@ def runbook(policy: Policy) -> Runbook:
                 "This holds for clients that use this write concern. A write that reports a write "
                 "concern error is not undone, but can be rolled back later."
             ),
+            *[left_out] * bool(policy.left_out),
         ),
         too_few=f"With more down, writes report an error after at most {WAIT_TIMEOUT_MS // 1_000} "
         f"s. With fewer than {majority} members reachable, the primary also steps down.",

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from orchestration.engines.registry import MYSQL, Engine
+from orchestration.engines.registry import Engine
 from orchestration.engines.runbooks.base import (
     Policy,
     Runbook,
@@ -58,7 +58,8 @@ MARIADB_DIALECT = Dialect(
     source="rpl_semi_sync_master",
     replica="rpl_semi_sync_slave",
     prerequisites={"log_slave_updates": 1},
-    prerequisites_text="",
+    prerequisites_text=" A replica needs a binary log to be promoted. Leave out `log_bin` if it is "
+    "already set.",
     keyword="SLAVE",
     catch_up="STOP SLAVE IO_THREAD;\nSHOW SLAVE STATUS;\nSELECT @@gtid_slave_pos;",
     catch_up_text="repeat this until the last result equals `Gtid_IO_Pos` in the status.",
@@ -67,7 +68,8 @@ MARIADB_DIALECT = Dialect(
 
 
 def dialect_of(engine: Engine) -> Dialect:
-    return MYSQL_DIALECT if engine.name == MYSQL.name else MARIADB_DIALECT
+    is_mysql = f"{MYSQL_DIALECT.source}_timeout" in engine.settings
+    return MYSQL_DIALECT if is_mysql else MARIADB_DIALECT
 
 
 def parameters(policy: Policy, *, is_source: bool) -> dict[str, str | int]:
@@ -77,12 +79,14 @@ def parameters(policy: Policy, *, is_source: bool) -> dict[str, str | int]:
     replicas of its own each time it applies a transaction.
     """
     dialect = dialect_of(policy.engine)
-    has_count = dialect is MYSQL_DIALECT
+    is_mysql = dialect is MYSQL_DIALECT
     return {
         **dialect.prerequisites,
+        # MariaDB has no binary log by default. A source has one already, and must keep its name.
+        **({} if is_mysql or is_source else {"log_bin": "binlog"}),
         f"{dialect.source}_enabled": int(is_source and policy.k > 0),
         f"{dialect.replica}_enabled": 1,
-        **({REPLICA_COUNT: max(policy.k, 1)} if has_count else {}),
+        **({REPLICA_COUNT: max(policy.k, 1)} if is_mysql else {}),
         **{name: policy.setting(name) for name in policy.engine.settings},
         **dict(zip(SYNC_SETTINGS, SYNC_VALUES[policy.ack], strict=True)),
     }
@@ -144,6 +148,7 @@ def runbook(policy: Policy) -> Runbook:
         ),
         untested=(f"the default timeout of 10 s (the runs used {measured_ms // 1_000} s)",)
         * (measured_ms != timeout_ms),
+        attach_notes=("Also name every replica with `--follower`, so that its settings are read.",),
     )
 
 

@@ -1,10 +1,13 @@
 """Valkey and Redis: clients wait for replicas with WAIT or WAITAOF."""
 
+from dataclasses import replace
+
 from orchestration.engines.runbooks.base import (
     Policy,
     Runbook,
     Step,
     fence_old_leader,
+    left_out_clause,
     reach_followers,
 )
 
@@ -45,6 +48,11 @@ def runbook(policy: Policy) -> Runbook:
         "The failover must follow the steps below. Sentinel does not guarantee that: it prefers a "
         "lower `replica-priority`, and promotes a replica even if it cannot reach the others."
     )
+    left_out = (
+        f"{left_out_clause(policy)}, but any replica can acknowledge a write. The failover steps "
+        "must include every replica, and the one to promote may be one that was left out."
+    )
+    with_all_replicas = replace(policy, followers=policy.followers + len(policy.left_out))
     return Runbook(
         configuration=(*[configure] * bool(directives), wait if policy.k else no_wait),
         verification=(
@@ -54,13 +62,14 @@ def runbook(policy: Policy) -> Runbook:
                 "INFO replication",
             ),
         ),
-        conditions=(*[restart] * (not directives), sentinel),
+        conditions=(*[restart] * (not directives), sentinel, *[left_out] * bool(policy.left_out)),
         too_few=f"With more down, the command returns a number below {policy.k} after "
         f"{WAIT_TIMEOUT_MS // 1_000} s. The write stays on the primary.",
         failover=(
             fence_old_leader(policy),
             Step(
-                f"{reach_followers(policy)} On each reachable replica, read `{RECEIVED}`.",
+                f"{reach_followers(with_all_replicas)} On each reachable replica, read "
+                f"`{RECEIVED}`.",
                 "INFO replication",
             ),
             Step("Promote the replica with the highest offset.", "REPLICAOF NO ONE"),

@@ -241,7 +241,15 @@ class AttachedServers(Cluster):
             )
 
     def facts(self) -> Facts:
-        return Facts(self.ack(), None, version=self.engine.name, follower_names=(*self.counted(),))
+        counted = self.counted()
+        can_acknowledge = () if self.engine.takes_names else self.replicas() or ()
+        return Facts(
+            self.ack(),
+            None,
+            version=self.engine.name,
+            follower_names=(*counted,),
+            left_out_names=tuple(name for name, _ in can_acknowledge if name not in counted),
+        )
 
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare the followers' contents if their URLs are known, else their positions."""

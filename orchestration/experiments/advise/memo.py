@@ -44,9 +44,10 @@ def policy_of(option: Option, advice: Advice) -> Policy:
         role = name.rstrip("0123456789")
         return nouns[role] + name.removeprefix(role)
 
-    seen_names = advice.follower_names.get(option.engine, ())
     numbered = (f"follower{number}" for number in range(1, option.followers + 1))
     zones = advice.zones.get(option.engine, {})
+    # Zones are known only for the servers of local runs, which cannot be matched to the real ones.
+    seen_names = () if zones else advice.follower_names.get(option.engine, ())
     return Policy(
         engine=engine,
         k=option.k,
@@ -55,6 +56,7 @@ def policy_of(option: Option, advice: Advice) -> Policy:
         settings=settings_of(engine, advice.settings.get(option.engine, ())),
         names=seen_names or tuple(map(in_own_words, ["leader", *numbered])),
         has_real_names=bool(seen_names),
+        left_out=advice.left_out_names.get(option.engine, ()),
         zones={in_own_words(name): zone for name, zone in zones.items()},
     )
 
@@ -76,7 +78,7 @@ def sections(option: Option, advice: Advice) -> list[Section]:
     found = [
         prose("Recommendation", [reasons(option, advice)], is_on_console=True),
         steps("Configuration", [*runbook.configuration], is_on_console=True),
-        *_weaker_runs(option, advice, policy, prefix),
+        *_weaker_runs(option, advice, policy, runbook, prefix),
         steps("Verification", runbook.verification),
         prose("Added latency", _added_latency(option, advice, policy)),
         prose(
@@ -130,7 +132,9 @@ def _ms(value: float) -> str:
     return fixed(value, max(decimals_for([value]) - 1, 0))
 
 
-def _weaker_runs(option: Option, advice: Advice, policy: Policy, prefix: str) -> list[Section]:
+def _weaker_runs(
+    option: Option, advice: Advice, policy: Policy, runbook: Runbook, prefix: str
+) -> list[Section]:
     measured = _measured_ack(option)
     if measured == policy.ack:
         return []
@@ -142,6 +146,7 @@ def _weaker_runs(option: Option, advice: Advice, policy: Policy, prefix: str) ->
     commands = advice.repeat_commands.get(option.engine, {}).get(policy.ack, [])
     if any("--attach" in command for command in commands):
         text += " Apply the configuration to the attached cluster before you repeat its sweep."
+        text = " ".join([text, *runbook.attach_notes])
     passage = Passage(f"{text} To measure it:" if commands else text, "\n".join(commands), "sh")
     return [Section(heading=f"{prefix}Measured with less", passages=[passage], is_on_console=True)]
 

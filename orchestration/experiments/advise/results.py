@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from orchestration.analysis.links import leaders_zone, nearest_first
+from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import CONFIDENCE, least_share
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.engines.registry import OWN_RULE, find, known
@@ -156,6 +156,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     fault_settings: dict[str, tuple[str, ...]] = {}
     commands: list[str] = []
     follower_names: dict[str, tuple[str, ...]] = {}
+    left_out_names: dict[str, tuple[str, ...]] = {}
     repeat_commands: dict[str, dict[str, list[str]]] = {}
 
     @property
@@ -210,7 +211,11 @@ def advise(
     }
     sustained = _highest_rates(searches, acks)
     searched = {engine for engine, _ in sustained}
-    zones = {name_of(run): zones for run in timed if (zones := _zones(run))}
+    zones = {one.engine: one.zones for one in losses if one.zones} | {
+        name_of(run): zones
+        for run in timed
+        if run.rows and (zones := zones_of_nodes(run.rows[0].links))
+    }
     options = [
         judged(
             _option(
@@ -244,6 +249,9 @@ def advise(
         commands=list(dict.fromkeys(shlex.join(one) for one in commands if one)),
         follower_names={
             name_of(run): names for run in sweeps if (names := run.manifest.follower_names)
+        },
+        left_out_names={
+            name_of(run): names for run in sweeps if (names := run.manifest.left_out_names)
         },
         repeat_commands=_repeat_commands(sweeps, losses, acks),
     )
@@ -293,14 +301,6 @@ def _with_ack(command: Sequence[str], ack: str) -> str:
         if before not in dropped and word.partition("=")[0] not in {*dropped, "--durable"}
     ]
     return shlex.join([*kept, "--ack", ack])
-
-
-def _zones(run: Run) -> dict[str, str]:
-    """Return the zone of each node, the leader's first and the nearest followers next."""
-    links = run.rows[0].links if run.rows else ()
-    zone, _ = leaders_zone(links)
-    found = {f"follower{index + 1}": links[index].zone for index in nearest_first(links)}
-    return {"leader": zone} | found if zone else {}
 
 
 def _followers(timed: Sequence[Run], losses: Sequence[ChaosSummary]) -> dict[str, int]:

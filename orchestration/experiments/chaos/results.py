@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
+from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import greatest_share
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.engines.registry import OWN_RULE, find
@@ -268,6 +269,7 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     most_taken: int = 0
     settings: tuple[str, ...] = ()
+    zones: dict[str, str] = {}
     goods: list[QuorumOutcome]
     command: list[str] = []
 
@@ -307,6 +309,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         seed=plan.seed,
         most_taken=plan.most_taken,
         settings=plan.settings,
+        zones=zones_of_nodes(plan.links or ()),
         goods=goods,
         command=manifest.command,
     )

@@ -68,8 +68,14 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         return _synchronous(self.standbys) + _synchronous(self.other_receivers)
 
     @property
+    def levels_wait(self) -> set[bool]:
+        """Whether commits wait for standbys, for each ``synchronous_commit`` that is configured."""
+        levels = (self.synchronous_commit, *(text.split()[0] for text in self.overrides))
+        return {level not in WITHOUT_WAIT for level in levels}
+
+    @property
     def waits(self) -> bool:
-        return self.k > 0 and self.synchronous_commit not in WITHOUT_WAIT
+        return self.k > 0 and any(self.levels_wait)
 
     @property
     def is_blocked(self) -> bool:
@@ -120,6 +126,8 @@ def _survival(state: State) -> Iterator[str]:
         yield f"Each new commit is on at least {standbys}, and survives the loss of the primary."
     else:
         yield "A WAL receiver other than a standby can acknowledge commits, which risks data loss."
+    if not all(state.levels_wait):
+        yield "Commits with synchronous_commit off or local wait for no standby, and can be lost."
     spare = state.candidates - state.k
     if spare:
         yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
@@ -128,14 +136,17 @@ def _survival(state: State) -> Iterator[str]:
 
 
 def warnings(state: State) -> list[str]:
-    found = [f"{name} is listed, but is not connected." for name in state.missing]
+    found = [
+        f"{name} is listed, but is not connected. Ignore this if it is the primary's own name."
+        for name in state.missing
+    ]
     found += [
         f"{standby.name} applies WAL at least {standby.apply_delay_s:.0f} s late, and may be a "
         "delayed standby. It is slow to promote, and with remote_apply commits wait for the delay."
         for standby in state.standbys
         if standby.apply_delay_s
     ]
-    if state.synchronous_commit in WITHOUT_WAIT:
+    if not any(state.levels_wait):
         found.append(
             f"With synchronous_commit = {state.synchronous_commit}, no value of k takes effect."
         )

@@ -12,8 +12,14 @@ _PATTERNS = (
     r"(?:^|[?&;,=\s])\w*(?:password|passwd|pwd|client_secret)\s*=",
 )
 _PASSWORD = re.compile("|".join(_PATTERNS), re.IGNORECASE | re.DOTALL)
+# URL parameters in whose value an @ is common, and does not end a password.
+_NAME_OR_PATH = re.compile(
+    r"[?&](?:user|host|app(?:lication_)?name|passfile|ssl(?:\w*cert|key|crl)|tls\w*file)=[^&]*",
+    re.IGNORECASE,
+)
 
 
 def has_password(text: str) -> bool:
-    # Names of parameters can be percent-encoded. An encoded @ or colon is no separator.
-    return bool(_PASSWORD.search(unquote(re.sub("%(?:40|3[Aa])", "_", text))))
+    plain = _NAME_OR_PATH.sub(lambda match: match[0].replace("@", "_"), text)
+    # Names of parameters can be percent-encoded. An encoded @ is no separator.
+    return bool(_PASSWORD.search(unquote(plain.replace("%40", "_"))))

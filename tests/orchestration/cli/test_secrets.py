@@ -18,6 +18,7 @@ STRINGS = [
     for rest in (
         f"app:{MARKER}@127.0.0.1:1/shop",
         f":{MARKER}@127.0.0.1:1",
+        f"app%3A{MARKER}@127.0.0.1:1",
         f"127.0.0.1:1/{MARKER}@127.0.0.1:1/shop",
         f"127.0.0.1:1?x={MARKER}@127.0.0.1:1",
         f"127.0.0.1:1#{MARKER}@127.0.0.1:1",
@@ -81,6 +82,13 @@ def test_no_command_leaks_a_password_in_the_wrong_place(leaks, command):
 def test_password_in_an_overridden_or_unquoted_option_does_not_leak(leaks):
     assert not leaks("sweep", f"--attach={STRINGS[0]}", "--attach", "postgresql://127.0.0.1:1")
     assert not leaks("sweep", "--attach", "host=127.0.0.1", f"password={MARKER}")
+    assert not leaks("sweep", f"--attach {STRINGS[0]}")
+    assert not leaks("sweep", "--label", STRINGS[0])
+
+
+@pytest.mark.parametrize("label", ["pg:16@eu-west", "note: ask bob@example.org", "pwd=/srv"])
+def test_label_that_resembles_a_login_is_accepted(label):
+    assert run(["sweep", "--dry-run", "--label", label]) == 0
 
 
 def test_scenario_files_and_variables_leak_no_password(leaks, monkeypatch):

@@ -662,6 +662,7 @@ def test_replica_that_is_never_promoted_is_left_out(theirs):
     try:
         assert "is left out because its replica-priority is 0" in attached(theirs).warning()
         assert attached(theirs).quorum().followers == 1
+        assert len(attached(theirs).facts().left_out_names) == 1
     finally:
         ask(url, "CONFIG", "SET", "replica-priority", "100")
 

@@ -22,8 +22,8 @@ from msgspec import structs
 from rich.console import Console
 
 from orchestration.cli.main import run as run_command
-from orchestration.engines.registry import find
-from orchestration.engines.runbooks.base import Policy
+from orchestration.engines.registry import Manual, find
+from orchestration.engines.runbooks.base import Policy, runbook_of
 from orchestration.errors import UsageError
 from orchestration.experiments.advise import report as advise_report
 from orchestration.experiments.advise.command import run
@@ -36,6 +36,7 @@ from orchestration.findings.cells import cells_of
 from orchestration.findings.wording import ABSENT
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
+from orchestration.spec.links import parse_links
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.experiments.test_chaos import cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
@@ -615,6 +616,25 @@ def test_memo_claims_no_more_than_was_seen_or_follows():
 
 def test_engine_without_a_runbook_is_advised_from_its_manual():
     assert memo_for("etcd").code("Configuration") == ["members: 3"]
+
+
+def test_derived_engine_keeps_its_own_manual_or_inherits_the_runbook():
+    def configuration(engine):
+        return (
+            runbook_of(Policy(engine=engine, k=1, followers=2, ack="fsync")).configuration[0].code
+        )
+
+    derived = replace(find("mysql"), name="mine")
+    assert configuration(derived) == configuration(find("mysql"))
+    assert configuration(replace(derived, manual=Manual(setting="mine = {k}"))) == "mine = 1"
+
+
+def test_zones_that_only_chaos_names_count():
+    run = run_of([lost_leader(number, fault="zone") for number in range(60)], cluster(k=1))
+    links = parse_links("a=1,b=2,b=2,c=3,c=3", "--delay")
+    run.manifest.plan = replace(run.manifest.plan, quorums=(1,), links=links)
+    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert found.options[1].why == ["all copies of a write can be in zone a"]
 
 
 def test_without_a_decision_there_is_no_setting():

@@ -205,6 +205,19 @@ def test_state_says_what_the_cluster_survives(setting, level, standbys, archiver
     assert words in describe(state)[-1]
 
 
+def test_state_takes_the_levels_of_other_roles_into_account():
+    def state(level, override, *standbys):
+        return State(
+            synchronous_standby_names="ANY 1 (*)",
+            synchronous_commit=level,
+            overrides=[f"{override} for role app"],
+            standbys=[StandbyState(name=name, sync_state="quorum") for name in standbys],
+        )
+
+    assert "off or local wait for no standby" in describe(state("on", "off", "s1"))[-1]
+    assert state("local", "on").is_blocked
+
+
 # --------------------------------------------------------------------------------------------------
 # Real servers, whose links hold back what the primary sends.
 

@@ -46,7 +46,9 @@ class Memo:
         return [paste.code for paste in self.pastes(heading)]
 
 
-def advice_for(engine, *, k=1, followers=2, ack="fsync", names=(), zones="", settings=()):
+def advice_for(
+    engine, *, k=1, followers=2, ack="fsync", names=(), zones="", settings=(), left_out=()
+):
     """Advice from simulated runs in which 60 failovers lost nothing at k and above."""
     links = tuple(
         Link(((0.0, float(at)), (1.0, 2.0 * at)), zone=zone) for at, zone in enumerate(zones, 1)
@@ -58,6 +60,7 @@ def advice_for(engine, *, k=1, followers=2, ack="fsync", names=(), zones="", set
             "ack": ack,
             "followers": followers,
             "follower_names": list(names),
+            "left_out_names": list(left_out),
             "scenario": {"settings": list(settings)},
             "command": ["quorumeter", "sweep", "--engine", engine, "--ack", ack],
         }

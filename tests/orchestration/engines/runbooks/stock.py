@@ -131,7 +131,7 @@ class SqlOnMysql(StockSql):
             f"bind_address = {HOST}",
             f"port = {port}",
             f"server_id = {index + 1}",
-            "log_bin = binlog",
+            *["log_bin = binlog"] * (index == 0),
             "skip_name_resolve = 1",
             *self.needs,
             *self.options,
@@ -151,6 +151,10 @@ class SqlOnMysql(StockSql):
 
 class StockMariadb(SqlOnMysql, MariadbCluster):
     needs = ()
+
+    def _copy_data(self, url):
+        """By default a replica has no binary log, whose state the tool's own clusters set here."""
+        self._dump_and_load(url, "mariadb-dump", "mariadb", "--master-data", "--gtid")
 
 
 class StockMysql(SqlOnMysql, MysqlCluster):

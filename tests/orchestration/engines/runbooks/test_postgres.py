@@ -118,3 +118,9 @@ def test_any_name_is_quoted_so_that_the_server_accepts_it(start_stock):
 def test_quoted_names_are_read_back(names, k):
     setting = standby_names("ANY", k, names)
     assert (quorum_of(setting), listed_names(setting)) == (k, names)
+
+
+def test_real_names_are_not_mixed_with_those_of_local_zones():
+    configuration = memo_for("postgres", names=("db-2", "db-3"), zones="ab")["Configuration"]
+    assert "Replace each name" in configuration
+    assert "db-2" not in configuration

@@ -50,6 +50,9 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
         )
         servers.reboot(index)
     wait_until(lambda: status(servers, 0, memo) == ("ON", followers), "all replicas count", 60)
+    # A replica can later follow only a server whose binary log reaches back to its own position.
+    servers.write(0, "all up")
+    wait_until(lambda: "all up" in servers.contents(servers.url(1)), "the replica has the write")
 
     servers.crash(1)
     servers.write(0, "one down")
@@ -63,8 +66,8 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
     servers.boot(2)
     wait_until(lambda: status(servers, 0, memo)[0] == "ON", "commits wait again", 60)
 
-    acknowledged = ["one down", "two down", *(f"key {number}" for number in range(30))]
-    servers.write(0, *acknowledged[2:])
+    acknowledged = ["all up", "one down", "two down", *(f"key {number}" for number in range(30))]
+    servers.write(0, *acknowledged[3:])
     servers.crash(0)
     servers.boot(1)
     catch_up, promote, repoint, unblock = memo.code("Failover")

@@ -85,3 +85,9 @@ def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(star
     servers.crash(0)
     servers.boot(0)
     wait_until(lambda: send(servers, 1, "GET key") is None, "the replica keeps the write")
+
+
+def test_failover_includes_a_replica_that_was_left_out():
+    memo = memo_for("valkey", followers=1, ack="memory", left_out=["10.0.0.3:6379"])
+    assert "left out `10.0.0.3:6379`, but any replica can acknowledge" in memo["Data loss (RPO)"]
+    assert "Both replicas must be reachable" in memo["Failover"]
