@@ -57,6 +57,8 @@ def _obey(group: Group, line: bytes | None) -> None:
             group.look(partial(_answer, number))
         case [int(number), "end"]:
             group.end(partial(_answer, number))
+        case unknown:
+            sys.exit(f"unknown order: {unknown}")
 
 
 def _answer(number: int, found: Look | int | None) -> None:

@@ -85,9 +85,10 @@ def test_what_clients_do_is_a_valid_history(clients, leader_url, tmp_path):
 
 def test_clients_tell_at_once_of_the_next_acknowledged_write(clients, leader_url, tmp_path):
     """So that a fault can be aimed at it."""
+    assert clients.tell("await", 0.1) is None  # without a node, no write is acknowledged
     clients.tell("move", leader_url, "leader")
     began_ns = time.perf_counter_ns()
-    told_ns = [clients.tell("await") for _ in range(3)]
+    told_ns = [clients.tell("await", 60) for _ in range(3)]
     ended_ns = time.perf_counter_ns()
     clients.tell("end")
     assert [began_ns, *told_ns, ended_ns] == sorted([began_ns, *told_ns, ended_ns])
