@@ -396,7 +396,10 @@ def wake_up_ns() -> float:
         reader.join()
     # A message that is read on its sender's core has waited for no other core.
     woken_ns = [waited_ns for waited_ns in waits_ns if waited_ns]
-    return min(statistics.quantiles(woken_ns)[0], LONGEST_WAKE_UP_NS) if len(woken_ns) > 1 else 0.0
+    if len(woken_ns) <= 1:
+        return 0.0
+    # The default method extrapolates from two values, possibly to a negative time.
+    return min(statistics.quantiles(woken_ns, method="inclusive")[0], LONGEST_WAKE_UP_NS)
 
 
 def _read(messages: socket.socket, waits_ns: list[int]) -> None:

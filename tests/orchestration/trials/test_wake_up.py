@@ -45,6 +45,11 @@ def test_no_idle_core_takes_forever(monkeypatch):
     assert wake_up_ns() == LONGEST_WAKE_UP_NS
 
 
+def test_two_waits_give_a_time_between_them(monkeypatch):
+    monkeypatch.setattr(machine, "_read", lambda _, waits_ns: waits_ns.extend([10_000, 300_000]))
+    assert 10_000 <= wake_up_ns() <= LONGEST_WAKE_UP_NS
+
+
 def test_without_counters_nothing_is_left_out(monkeypatch):
     """As on other systems than Linux: then nothing is known of the nodes' waiting, either."""
 
