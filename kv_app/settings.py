@@ -1,6 +1,6 @@
 """The settings of a node, read from environment variables and checked once, when it starts.
 
-``docs/settings.md`` lists them. An error names the variable, its value and its bounds.
+``docs/store/settings.md`` lists them. An error names the variable, its value and its bounds.
 """
 
 import math

@@ -1,7 +1,8 @@
 """Counts acknowledgments and decides what is committed. Pure.
 
 An entry is committed when k followers have acknowledged it *and* it is durable on the leader (rule
-20 of ``docs/protocol.md``). For example, with k=2 the slower of the two fastest followers decides,
+20 of ``docs/store/protocol.md``).
+For example, with k=2 the slower of the two fastest followers decides,
 or the leader's own disk if that is slower still.
 
 Each follower has a bit in a record's mask. So its acknowledgment counts once, however often it

@@ -4,7 +4,7 @@ It holds the log's entries above the checkpoint, the version of each key at the 
 idempotency keys of entries below it, and one record about the node itself. An append is one write
 to RocksDB's own log, whose records have checksums; a sync makes all earlier writes durable.
 Checkpointing turns entries into versions, so that the disk does not grow with the number of writes.
-``docs/protocol.md`` describes the format.
+``docs/store/protocol.md`` describes the format.
 
 RocksDB commits as fast as a bare file, and verifies the checksum of all that it reads. SQLite and
 LMDB read fewer entries or wrong ones from damaged files (``nox -s bench -- --parts damage``).

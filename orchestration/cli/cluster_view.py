@@ -31,12 +31,12 @@ from orchestration.engines.kv.promotion import (
 from orchestration.engines.registry import DelayModel, Place
 from orchestration.engines.state import noted
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, OutcomeUnknownError, UsageError
-from orchestration.findings.wording import count
 from orchestration.spec import limits
 from orchestration.spec.links import delays_of, followers_of
 from orchestration.system import terminal
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, one_line, print_json, print_whole, tell
+from orchestration.text import count
 
 # --------------------------------------------------------------------------------------------------
 # ``up``, ``down``, ``status`` and ``parity``; each returns its exit code.

@@ -416,9 +416,9 @@ def _print_witness(operations: Sequence[Operation]) -> None:
     from rich import box
     from rich.table import Column, Table
 
-    from orchestration.findings.wording import decimals_apart
     from orchestration.histories.operation import did, named
     from orchestration.system.terminal import make_console, print_whole
+    from orchestration.text import decimals_apart
 
     shown = operations[-_SHOWN_OPERATIONS:]
     start_ns = operations[0].start_ns

@@ -30,7 +30,6 @@ from orchestration.experiments.index import write_index
 from orchestration.experiments.session import print_plan, resolve
 from orchestration.experiments.sweep.command import sweep_all
 from orchestration.findings.threshold_results import foreseen
-from orchestration.findings.wording import ABSENT, count, fixed
 from orchestration.load.contract import renamed
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, read_run
@@ -41,6 +40,7 @@ from orchestration.spec.scenario import expected_duration_s
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, print_json, tell
+from orchestration.text import ABSENT, count, fixed
 
 DEFAULT_RUNS = 10
 

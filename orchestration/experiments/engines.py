@@ -22,16 +22,7 @@ from orchestration.experiments.sweep.command import sweep_all
 from orchestration.findings import wording
 from orchestration.findings.cells import Cell, cells_of
 from orchestration.findings.threshold_results import foreseen
-from orchestration.findings.wording import (
-    ABSENT,
-    ack_meaning,
-    decimals_for,
-    fixed,
-    load,
-    merge_similar,
-    ms,
-    with_interval,
-)
+from orchestration.findings.wording import ack_meaning, load, merge_similar, with_interval
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, INK, PALE
 from orchestration.report.document import Chart, Column, Document, Table, Terms, words
@@ -40,6 +31,7 @@ from orchestration.spec.limits import format_duration
 from orchestration.spec.scenario import expected_duration_s
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import tell
+from orchestration.text import ABSENT, decimals_for, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence

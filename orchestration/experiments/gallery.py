@@ -421,7 +421,7 @@ _STORIES = (
         title="The follower that is furthest ahead is promoted, and lacks acknowledged writes.",
         promise="None: many operators do this by hand. Links are independent here, so it can be "
         "that no follower has all acknowledged writes.",
-        source="docs/protocol.md",
+        source="docs/store/protocol.md",
         engine="kv",
         play=partial(_lose_leaders, engine="kv", k=1, rule="most-received", delay_ms=(0.0, 500.0)),
         instead="Merge what enough nodes hold, as `quorumeter failover` does.",
@@ -498,7 +498,7 @@ _STORIES = (
         "kv",
         "Our own store",
         "With k=0 acknowledged writes may be lost with the leader.",
-        "docs/semantics.md",
+        "docs/store/semantics.md",
     ),
     _asynchronous(
         "valkey",

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 from orchestration.analysis.links import leaders_zone
 from orchestration.analysis.loss import exposed_ms, last_to_answer
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
-from orchestration.findings.wording import ABSENT, decimals_for, fixed
 from orchestration.report.document import Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
 from orchestration.spec.limits import format_duration
 from orchestration.system.terminal import make_console, print_json
+from orchestration.text import ABSENT, decimals_for, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -25,7 +25,7 @@ from orchestration.analysis.wait import QuorumWait
 from orchestration.engines.registry import counted
 from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.validity import Reason, why_missing
-from orchestration.findings.wording import count, decimals_for, labels, with_interval
+from orchestration.findings.wording import labels, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.records import CellKey, OperationRow, response_histogram
 from orchestration.spec.goal import requests_needed
@@ -37,6 +37,7 @@ from orchestration.spec.thresholds import (
     Unit,
     parse_thresholds,
 )
+from orchestration.text import count, decimals_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections import Counter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from orchestration.engines.registry import KV, known
 from orchestration.spec.scenario import BURN_IN
+from orchestration.text import ABSENT, count, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -212,45 +212,12 @@ def listed(named: Collection[CellKey], *, among: Sequence[CellKey]) -> str:
 # --------------------------------------------------------------------------------------------------
 # Numbers as people read them: as many digits as carry meaning.
 
-ABSENT = "\N{EN DASH}"
 # A quantity, or a span of them: "32", "1,000" or "32 to 43"; but not "p99" or "k=3", nor a part of
 # an address or of a version.
 _NUMBER = r"\d+(?:,\d{3})*(?:\.\d+)?(?![.,]?\d)"
 _QUANTITY = re.compile(rf"(?<![\w.,=:/]){_NUMBER}(?: to {_NUMBER})?")
 
 T = TypeVar("T")
-
-
-def decimals_for(values: Iterable[float | None]) -> int:
-    """Return how many decimals (0 to 3) show the largest value to three digits."""
-    known = [abs(value) for value in values if value is not None]
-    largest = max(known, default=0.0)
-    if largest <= 0:
-        return 1
-    return min(3, max(0, 2 - math.floor(math.log10(largest))))
-
-
-def decimals_apart(values: Iterable[float], least: int) -> int:
-    """Return the fewest decimals, from `least` to 6, that keep different values apart."""
-    distinct = {*values}
-    apart = (
-        n for n in range(least, 6) if len({round(one, n) for one in distinct}) == len(distinct)
-    )
-    return next(apart, 6)
-
-
-def fixed(value: float | None, decimals: int, *, sign: bool = False) -> str:
-    """Return the value with these decimals and thousands separators, or a dash for None."""
-    if value is None:
-        return ABSENT
-    # Adding 0.0 turns the -0.0 that rounding leaves into 0.0.
-    rounded = round(value, decimals) + 0.0
-    return f"{rounded:{'+' if sign and rounded else ''},.{decimals}f}"
-
-
-def ms(value: float, *, sign: bool = False) -> str:
-    """Return a latency with its unit: 0.583 ms, 50.2 ms, 5,012 ms."""
-    return f"{fixed(value, decimals_for([value]), sign=sign)} ms"
 
 
 def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) -> str:
@@ -268,12 +235,6 @@ def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) 
     if low == 0.0 and found.value < half:
         return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
     return f"{text} ±{fixed(half, decimals)}"
-
-
-def count(number: int, noun: str) -> str:
-    """Return "1 trial" or "3 trials"."""
-    plural = "secondaries" if noun == "secondary" else f"{noun}s"
-    return f"{number:,} {noun if number == 1 else plural}"
 
 
 def merge_similar(texts: Iterable[tuple[str, T]]) -> dict[str, list[T]]:

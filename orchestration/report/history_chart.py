@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS
-from orchestration.findings.wording import decimals_apart, fixed
 from orchestration.histories.operation import Outcome, did, shown
 from orchestration.report import charts
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
+from orchestration.text import decimals_apart, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,17 +14,10 @@ from orchestration.findings import wording
 from orchestration.findings.cells import PARITIES
 from orchestration.findings.threshold_results import finding
 from orchestration.findings.validity import STAMPS, Reason
-from orchestration.findings.wording import (
-    ABSENT,
-    decimals_for,
-    fixed,
-    labels,
-    listed,
-    merge_similar,
-    with_interval,
-)
+from orchestration.findings.wording import labels, listed, merge_similar, with_interval
 from orchestration.report.document import Column, Curves, Facts, Judgement, Prose, Table, words
 from orchestration.spec.thresholds import OPERATIONS
+from orchestration.text import ABSENT, decimals_for, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from orchestration.engines.kv.cluster import LocalCluster
     from tests.bench.part import Bench
 
-CHART = Path("docs/growth.png")
+CHART = Path("docs/store/growth.png")
 # What a point may be off the straight line between the first and the last.
 MOST_OFF = 0.2
 

@@ -23,10 +23,10 @@ from orchestration.experiments.advise.results import Advice
 from orchestration.experiments.saturate.results import sustained_in_words
 from orchestration.experiments.sweep.report import document
 from orchestration.experiments.sweep.results import summarise
-from orchestration.findings.wording import ABSENT
 from orchestration.report.media import print_document
 from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console
+from orchestration.text import ABSENT
 from tests.docs.pages import ROOT
 
 EXAMPLE = ROOT / "reports" / "example"

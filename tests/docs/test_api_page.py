@@ -1,4 +1,4 @@
-"""docs/api.md: its table of errors is the error tree's."""
+"""docs/store/api.md: its table of errors is the error tree's."""
 
 import re
 from inspect import getdoc
@@ -8,7 +8,7 @@ from kv_app.settings import Settings
 from tests.docs.pages import ROOT, table_after
 from tests.kv_app.support.errors import all_store_errors
 
-API = ROOT / "docs" / "api.md"
+API = ROOT / "docs" / "store" / "api.md"
 
 
 def error_table():
@@ -36,7 +36,7 @@ def test_error_table_is_that_of_the_error_tree():
     """Every code is there once, with its status, definiteness and meaning."""
     table = error_table()
     assert table in API.read_text(encoding="utf-8"), (
-        f"docs/api.md differs from kv_app/errors.py; its table must be:\n\n{table}\n"
+        f"docs/store/api.md differs from kv_app/errors.py; its table must be:\n\n{table}\n"
     )
 
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 import yaml
 
 from orchestration.engines.registry import ENGINES
-from orchestration.findings.wording import ABSENT
+from orchestration.text import ABSENT
 from tests.docs.pages import ROOT
 from tests.orchestration.engines.owners import RIGHTS
 

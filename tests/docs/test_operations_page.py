@@ -1,4 +1,4 @@
-"""docs/operations.md: its metrics and exit codes are those of the code."""
+"""docs/store/operations.md: its metrics and exit codes are those of the code."""
 
 import asyncio
 import re
@@ -15,7 +15,7 @@ from tests.docs.pages import ROOT, table_after
 from tests.docs.test_messages import TEXTS
 from tests.kv_app.support.nodes import serve
 
-FILE = ROOT / "docs" / "operations.md"
+FILE = ROOT / "docs" / "store" / "operations.md"
 PAGE = FILE.read_text(encoding="utf-8")
 ROLES = {"both", "leader", "follower", "with `DATA_DIR`"}
 

@@ -1,4 +1,4 @@
-"""docs/protocol.md: its rules name tests and code that there are."""
+"""docs/store/protocol.md: its rules name tests and code that there are."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from tests.docs.pages import ROOT, table_after
 
-PAGE = ROOT / "docs" / "protocol.md"
+PAGE = ROOT / "docs" / "store" / "protocol.md"
 RULES = 32
 
 _CODE = re.compile(r"`([^`]+)`")

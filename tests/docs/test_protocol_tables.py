@@ -1,4 +1,4 @@
-"""docs/protocol.md: its tables of messages and close codes match the code."""
+"""docs/store/protocol.md: its tables of messages and close codes match the code."""
 
 import re
 

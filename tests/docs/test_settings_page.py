@@ -1,4 +1,4 @@
-"""docs/settings.md: its table is what the node's reader of the environment does."""
+"""docs/store/settings.md: its table is what the node's reader of the environment does."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kv_app.errors import SettingsError
 from kv_app.settings import Settings
 from tests.docs.pages import ROOT, table_after
 
-PAGE = ROOT / "docs" / "settings.md"
+PAGE = ROOT / "docs" / "store" / "settings.md"
 ROWS = {row[0].strip("`"): row for row in table_after(PAGE, "Variables")}
 FOLLOWERS = "http://127.0.0.1:8001,http://127.0.0.1:8002"
 RANGE = r"[\d,.]+ to [\d,.]+"

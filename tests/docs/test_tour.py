@@ -1,4 +1,4 @@
-"""docs/tour.md: its stops lead to code that there is."""
+"""docs/store/tour.md: its stops lead to code that there is."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from tests.docs.pages import ROOT
 
-PAGE = ROOT / "docs" / "tour.md"
+PAGE = ROOT / "docs" / "store" / "tour.md"
 _STOP = re.compile(r"^(\d+)\. \[`[^`]+`\]\(\.\./([^)]+)\): ((?:`[^`]+`(?:,\s+|\.))+)", re.MULTILINE)
 
 

@@ -36,7 +36,7 @@ class Health:
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A follower as its leader sees it; docs/api.md explains the fields of /admin/links."""
+    """A follower as its leader sees it; docs/store/api.md explains the fields of /admin/links."""
 
     url: str
     node_id: str | None
@@ -78,7 +78,7 @@ class Delays:
     """Link delays, as a leader answers and takes them.
 
     Attributes:
-        links: by URL, those of followers that differ from the range, as docs/settings.md has them.
+        links: by URL, those of followers that differ from the range (docs/store/settings.md).
     """
 
     min_delay_ms: float

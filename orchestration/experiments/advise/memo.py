@@ -9,9 +9,9 @@ from orchestration.engines.registry import OWN_RULE, find, settings_of
 from orchestration.engines.runbooks.base import Policy, runbook_of
 from orchestration.experiments.advise.results import leaving_zone, recommended_ack
 from orchestration.experiments.chaos.results import share
-from orchestration.findings.wording import count, decimals_for, fixed
 from orchestration.report.document import Passage, Section
 from orchestration.spec.limits import format_quorums
+from orchestration.text import count, decimals_for, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -17,7 +17,7 @@ from orchestration.experiments.advise.results import (
 )
 from orchestration.experiments.chaos.results import losses_in_words
 from orchestration.experiments.saturate.results import sustained_in_words
-from orchestration.findings.wording import ABSENT, count, decimals_for, fixed, ms, with_interval
+from orchestration.findings.wording import with_interval
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, VERMILLION
 from orchestration.report.document import (
@@ -32,6 +32,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.spec.limits import format_quorums
+from orchestration.text import ABSENT, count, decimals_for, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

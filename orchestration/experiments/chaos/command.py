@@ -33,13 +33,13 @@ from orchestration.experiments.index import write_index
 from orchestration.experiments.measuring import Ending
 from orchestration.experiments.progress import Progress, make_progress
 from orchestration.experiments.session import OutputOptions, confirm, report_run
-from orchestration.findings.wording import count
 from orchestration.runs.folder import CHAOS, RunFolder, create_run_folder, timestamp, to_json
 from orchestration.system import processes
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.machine import machine, versions
 from orchestration.system.terminal import make_console, print_json, tell
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -21,11 +21,11 @@ from orchestration.engines.registry import (
     settings_of,
 )
 from orchestration.errors import UsageError
-from orchestration.findings.wording import count
 from orchestration.spec import limits
 from orchestration.spec.links import delays_of, followers_of
 from orchestration.spec.request import check_quorums
 from orchestration.spec.target import engine_of
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -16,7 +16,6 @@ from orchestration.experiments.chaos.plan import ChaosRequest, make_plan
 from orchestration.experiments.chaos.results import SHOWN_S, STEP_S, ChaosRun, read, summarise
 from orchestration.experiments.kind import Kind
 from orchestration.findings import wording
-from orchestration.findings.wording import fixed
 from orchestration.report import charts as report_charts
 from orchestration.report import history_chart, junit, sections
 from orchestration.report.charts import GREY, PALE, VERMILLION
@@ -32,6 +31,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.runs.folder import MOST_VIOLATED, to_json
+from orchestration.text import count, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -154,7 +154,7 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
             Table(
                 heading="Every fault",
                 columns=_rounds(run),
-                folded=wording.count(len(run.rounds), "fault"),
+                folded=count(len(run.rounds), "fault"),
             ),
             sections.facts(run.manifest, _settings_shown(run.manifest)),
         ],
@@ -183,7 +183,7 @@ def _procedure(plan: ChaosPlan) -> str:
 def _scope(plan: ChaosPlan) -> str:
     if not plan.most_taken:
         return results.SCOPE
-    taken = wording.count(plan.most_taken, "follower")
+    taken = count(plan.most_taken, "follower")
     return f"Up to {taken} went with it. This does not cover power cuts."
 
 

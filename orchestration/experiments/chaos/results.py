@@ -18,11 +18,11 @@ from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.engines.registry import OWN_RULE, find
 from orchestration.errors import UsageError
 from orchestration.experiments.chaos.plan import ChaosPlan, further_losses
-from orchestration.findings.wording import ABSENT, count, fixed
 from orchestration.histories.operation import Operation
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.runs.folder import RunStatus
 from orchestration.spec.limits import format_quorums
+from orchestration.text import ABSENT, count, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

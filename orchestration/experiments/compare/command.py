@@ -21,7 +21,6 @@ from orchestration.experiments.compare.results import (
 )
 from orchestration.experiments.compare.results import compare as compare_runs
 from orchestration.experiments.kind import kind_of
-from orchestration.findings.wording import count
 from orchestration.load.contract import renamed
 from orchestration.report.media import pages, print_document
 from orchestration.runs.folder import to_json
@@ -29,6 +28,7 @@ from orchestration.runs.records import Run, UnreadableRunError, read_run
 from orchestration.spec.request import DEFAULT_OUT
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from pathlib import Path

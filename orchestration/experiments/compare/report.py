@@ -19,12 +19,13 @@ from orchestration.experiments.compare.results import (
 )
 from orchestration.findings import wording
 from orchestration.findings.validity import RATE
-from orchestration.findings.wording import ABSENT, decimals_for, fixed, labels, listed
+from orchestration.findings.wording import labels, listed
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
 from orchestration.report.document import Chart, Column, Curves, Document, Table
 from orchestration.report.sections import PERCENTILES
 from orchestration.runs.records import response_histogram
+from orchestration.text import ABSENT, decimals_for, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

@@ -27,11 +27,12 @@ from orchestration.analysis.stats import (
     percentiles_ns,
 )
 from orchestration.findings.validity import RATE, figure_of, refusal, worst_stamp
-from orchestration.findings.wording import count, differing, fixed, labels
+from orchestration.findings.wording import differing, labels
 from orchestration.load.contract import renamed
 from orchestration.runs.folder import timestamp
 from orchestration.runs.records import CellKey, Stamp, UnreadableRunError, response_histogram
 from orchestration.system.machine import machine
+from orchestration.text import count, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -17,12 +17,12 @@ from orchestration.experiments.estimate import state as states
 from orchestration.experiments.estimate.primary import WatchedPostgres
 from orchestration.experiments.estimate.results import Activity, prices, waits
 from orchestration.experiments.session import password_of
-from orchestration.findings.wording import count, decimals_for, fixed
 from orchestration.report.document import Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
 from orchestration.spec.limits import format_duration
 from orchestration.system.terminal import make_console, print_json, print_note
+from orchestration.text import count, decimals_for, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -18,8 +18,8 @@ import numpy as np
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
 from orchestration.experiments.estimate.state import State
-from orchestration.findings.wording import count, ms
 from orchestration.load.contract.results import new_histogram
+from orchestration.text import count, ms
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.engines.postgres import quorum_of
-from orchestration.findings.wording import count
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

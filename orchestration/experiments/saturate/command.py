@@ -14,13 +14,13 @@ from orchestration.experiments.session import begin, print_plan, resolve, run_se
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
 from orchestration.findings.validity import judge_answers
-from orchestration.findings.wording import ms
 from orchestration.runs.records import TrialRow
 from orchestration.spec import limits
 from orchestration.spec.goal import make_goal
 from orchestration.spec.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTrial, Scenario
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import tell
+from orchestration.text import ms
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

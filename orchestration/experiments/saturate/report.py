@@ -13,7 +13,6 @@ from orchestration.experiments.kind import Kind
 from orchestration.experiments.saturate import results as saturate_results
 from orchestration.experiments.saturate.results import QuorumResult, SearchRun, summarise
 from orchestration.findings import wording
-from orchestration.findings.wording import ABSENT, decimals_for, fixed
 from orchestration.report import charts as report_charts
 from orchestration.report import sections
 from orchestration.report.charts import GREY, MANY_KS
@@ -22,6 +21,7 @@ from orchestration.report.sections import STAMP_TONES
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.spec.goal import Goal
+from orchestration.text import ABSENT, decimals_for, fixed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

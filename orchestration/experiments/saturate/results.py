@@ -18,9 +18,9 @@ from orchestration.analysis.stats import FIGURES
 from orchestration.findings import wording
 from orchestration.findings.cells import RunVerdict, cells_of
 from orchestration.findings.validity import Reason, judge_answers, refusal
-from orchestration.findings.wording import ABSENT, count, decimals_for, fixed, ms
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
 from orchestration.spec.thresholds import OPERATIONS
+from orchestration.text import ABSENT, count, decimals_for, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -20,7 +20,7 @@ from orchestration.findings import threshold_results, wording
 from orchestration.findings.cells import PARITIES, response_times
 from orchestration.findings.threshold_results import result_line
 from orchestration.findings.validity import has_failed, model_of
-from orchestration.findings.wording import decimals_for, fixed, labels, ms
+from orchestration.findings.wording import labels
 from orchestration.report import charts as report_charts
 from orchestration.report import sections
 from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, PALE, VERMILLION
@@ -33,6 +33,7 @@ from orchestration.spec.request import usual_settings
 from orchestration.spec.scenario import WORKLOADS
 from orchestration.spec.thresholds import OPERATIONS
 from orchestration.system.files import MADE_BY
+from orchestration.text import decimals_for, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

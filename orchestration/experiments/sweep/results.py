@@ -28,10 +28,11 @@ from orchestration.findings.threshold_results import (
 )
 from orchestration.findings.threshold_results import exit_code as of_thresholds
 from orchestration.findings.validity import why_missing
-from orchestration.findings.wording import count, decimals_for, fixed, listed, merge_similar, ms
+from orchestration.findings.wording import listed, merge_similar
 from orchestration.runs.records import WRITE
 from orchestration.spec.limits import format_quorums
 from orchestration.spec.links import as_option
+from orchestration.text import count, decimals_for, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

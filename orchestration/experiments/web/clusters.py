@@ -20,11 +20,11 @@ from orchestration.engines.registry import OWN_RULE, Engine
 from orchestration.engines.servers.local import TooFewError
 from orchestration.engines.state import StateFile
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.findings.wording import count
 from orchestration.load.contract.live import Click
 from orchestration.spec.links import as_option
 from orchestration.system import processes
 from orchestration.system.terminal import print_note
+from orchestration.text import count
 
 UP, FROZEN, KILLED, CUT_OFF, SILENT = "up", "frozen", "killed", "cut off", "no answer"
 # The follower runs, but its acknowledgments do not count toward the quorum yet.

@@ -10,11 +10,11 @@ from orchestration.analysis.stats import NS_PER_MS, SAMPLES_NEEDED
 from orchestration.analysis.wait import MS_PER_S, choose_wait
 from orchestration.engines.registry import Engine
 from orchestration.experiments.web.clusters import CUT_OFF, JOINING, UP, Card, View
-from orchestration.findings.wording import count
 from orchestration.load.contract.live import Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
 from orchestration.load.contract.results import LatencyCounts
 from orchestration.spec.request import DEFAULT_DURATION_S
+from orchestration.text import count
 
 GENTLE_RATE = "50"
 RATES = ["0", "10", GENTLE_RATE, "200", "1000"]

@@ -33,10 +33,10 @@ from orchestration.experiments.chaos import report as chaos_report
 from orchestration.experiments.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
 from orchestration.experiments.saturate.report import read as read_search
 from orchestration.findings.cells import cells_of
-from orchestration.findings.wording import ABSENT
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.spec.links import parse_links
+from orchestration.text import ABSENT
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.experiments.test_chaos import cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run

@@ -471,7 +471,7 @@ def test_plan_of_a_run_survives_its_manifest():
 def test_followers_that_may_be_lost_with_the_leader_are_those_of_the_table(
     engine, followers, losses
 ):
-    """Whoever leads: it may be an elector, as docs/semantics.md says."""
+    """Whoever leads: it may be an elector, as docs/store/semantics.md says."""
     found = [further_losses(find(engine), followers, k) for k in range(followers + 1)]
     assert found == losses
 

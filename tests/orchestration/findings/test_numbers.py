@@ -1,45 +1,8 @@
 """Numbers are readable and never lie about their size."""
 
-import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-
 from orchestration.analysis.stats import Estimate
-from orchestration.findings.wording import (
-    count,
-    decimals_apart,
-    decimals_for,
-    fixed,
-    merge_similar,
-    ms,
-    with_interval,
-)
-
-
-@given(st.floats(1e-3, 1e6))
-def test_ms_keeps_the_value_to_half_a_percent(value):
-    """Three digits from 0.1 ms on; below, microseconds."""
-    shown = float(ms(value).removesuffix(" ms").replace(",", ""))
-    assert shown == pytest.approx(value, rel=0.006, abs=0.0006)
-
-
-@pytest.mark.parametrize(
-    ("value", "text"),
-    [(0.5829, "0.583 ms"), (5.012, "5.01 ms"), (50.26, "50.3 ms"), (5012.3, "5,012 ms")],
-)
-def test_ms_shows_the_digits_that_carry_meaning(value, text):
-    """Small values show decimals, large ones separate thousands."""
-    assert ms(value) == text
-
-
-def test_sign_is_shown_but_never_on_zero():
-    """+1.5 and -1.5 have a sign, what rounds to zero has none."""
-    assert [fixed(v, 1, sign=True) for v in (1.5, -1.5, -0.01, 0.01)] == [
-        "+1.5",
-        "-1.5",
-        "0.0",
-        "0.0",
-    ]
+from orchestration.findings.wording import merge_similar, with_interval
+from orchestration.text import count, decimals_for, fixed
 
 
 def test_absent_values_are_a_dash():
@@ -72,15 +35,6 @@ def test_texts_that_differ_in_quantities_are_told_once():
         "no p99": [4],
         "no p95": [5],
     }
-
-
-@pytest.mark.parametrize(
-    ("values", "decimals"),
-    [([0.0, 4.0], 1), ([0.01, 0.02], 2), ([0.0, 1e-6], 6), ([1e-9, 2e-9], 6)],
-)
-def test_numbers_that_differ_look_different(values, decimals):
-    """As far as six decimals go."""
-    assert decimals_apart(values, least=1) == decimals
 
 
 def test_addresses_and_versions_are_no_quantities():
