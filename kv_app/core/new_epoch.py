@@ -9,11 +9,25 @@ epoch to only one of them. (Rules 10, 11 and 13.)
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from kv_app.core.calls import NodeInfo, Sealed
 from kv_app.core.log import HeldPositions
 from kv_app.core.membership import BaseRecord, Config, Member, electors_of, majority_of
 from kv_app.core.messages import SeqRange
+
+
+class Shortfall(StrEnum):
+    """Why a promotion is refused: the ``reason`` of the error ``not_enough_survivors``.
+
+    A forced promotion overrides the first three.
+    """
+
+    NO_MAJORITY = "no_majority"
+    ONLY_ON_LEADER = "only_on_leader"
+    TOO_FEW_FOLLOWERS = "too_few_followers"
+    NO_DATA = "no_data"
+    TOO_MANY_HOLES = "too_many_holes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,30 +70,43 @@ class SealQuorum:
     @property
     def is_sufficient(self) -> bool:
         """True if these nodes together surely hold all acknowledged writes."""
-        return not self.reason
+        return self.shortfall is None
+
+    @property
+    def shortfall(self) -> Shortfall | None:
+        """Why these nodes are not enough; None if they are."""
+        if self.config is None:
+            return Shortfall.NO_DATA
+        if self.answering < self.majority:
+            return Shortfall.NO_MAJORITY
+        if self.is_old_leader_here:
+            return None
+        if self.config.floor == 0:
+            return Shortfall.ONLY_ON_LEADER
+        return Shortfall.TOO_FEW_FOLLOWERS if self.survivors < self.required else None
 
     @property
     def reason(self) -> str:
-        """Why these nodes are not enough; empty if they are."""
+        """The shortfall as a clause for a message; empty if there is none."""
         if self.config is None:
-            return "no node that answers holds the cluster's data"
-        floor = self.config.floor
-        if self.answering < self.majority:
-            return (
-                f"{self.majority} of {self.electors} electors have to answer, {self.answering} do"
-            )
-        if self.is_old_leader_here:
-            return ""
-        if floor == 0:
-            return (
-                "with a write quorum of 0 only the leader itself surely holds what was "
-                "acknowledged, and it does not answer with its data"
-            )
-        if self.survivors < self.required:
-            return (
-                f"a write may be on only {floor} of {self.followers} followers, so "
-                f"{self.required} have to answer, and {self.survivors} do"
-            )
+            return "no reachable node has the cluster's data"
+        match self.shortfall:
+            case Shortfall.NO_MAJORITY:
+                return (
+                    f"a majority of the voting nodes ({self.majority} of {self.electors}) must be "
+                    f"reachable and have their data, but the count is {self.answering}"
+                )
+            case Shortfall.ONLY_ON_LEADER:
+                return (
+                    "the old leader is unreachable or has lost its data, and with k=0 it may have "
+                    "acknowledged writes that no follower received"
+                )
+            case Shortfall.TOO_FEW_FOLLOWERS:
+                return (
+                    f"an acknowledged write may be on only {self.config.floor} of "
+                    f"{self.followers} followers, so {self.required} must be reachable and have "
+                    f"their data, but the count is {self.survivors}"
+                )
         return ""
 
 

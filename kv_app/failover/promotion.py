@@ -39,7 +39,14 @@ from kv_app.core.messages import (
     SeqRange,
     SnapshotBegin,
 )
-from kv_app.core.new_epoch import MergePlan, SealQuorum, check_seal_quorum, next_config, plan_merge
+from kv_app.core.new_epoch import (
+    MergePlan,
+    SealQuorum,
+    Shortfall,
+    check_seal_quorum,
+    next_config,
+    plan_merge,
+)
 from kv_app.core.peer_checks import check_fetched
 from kv_app.errors import OutbidError, ProtocolViolationError
 from kv_app.failover.outcome import NewEpoch, PromotionRequest, PromotionResult
@@ -124,7 +131,8 @@ class _Attempt:
         that cannot succeed must end before.
         """
         survey = await take_survey(self._node, self._peers, self._request)
-        if survey.judgement.reason and not self._request.force:  # a busy node may have been late
+        if not (survey.judgement.is_sufficient or self._request.force):
+            # A busy node may have responded too late, so ask once more.
             survey = await take_survey(self._node, self._peers, self._request)
         if self._request.is_own:
             _check_not_led(survey)
@@ -240,6 +248,7 @@ class _Attempt:
         if merged.holes > most:
             raise too_few(
                 judgement,
+                Shortfall.TOO_MANY_HOLES,
                 f"{merged.holes} of {merged.position} entries are on no node that answers, and at "
                 f"most LOG_ENTRIES={most} may be missing. Bring back "
                 f"{', '.join(judgement.missing) or 'the data'}, or raise LOG_ENTRIES.",

@@ -10,7 +10,7 @@ from typing import Final
 from kv_app.addresses import own_url, recorded_url
 from kv_app.core.calls import Probe, Probed
 from kv_app.core.membership import BaseRecord, Config, Member, named_url
-from kv_app.core.new_epoch import SealQuorum, check_seal_quorum, next_config
+from kv_app.core.new_epoch import SealQuorum, Shortfall, check_seal_quorum, next_config
 from kv_app.errors import MalformedError, NotEnoughSurvivorsError, OutbidError
 from kv_app.failover.outcome import Outlook, PromotionRequest
 from kv_app.failover.responder import Responder
@@ -92,6 +92,7 @@ async def take_survey(node: Responder, peers: Peers, request: PromotionRequest) 
     if config is None:
         raise NobodyHoldsDataError(
             "No node that answers knows the members of the cluster; bring back one with data.",
+            reason=Shortfall.NO_DATA,
             required=1,
             sealed=0,
             missing=list(urls),
@@ -159,21 +160,22 @@ def require(judgement: SealQuorum, so_far: str, *, force: bool) -> tuple[BaseRec
         NotEnoughSurvivorsError: They are not enough.
     """
     base, config = judgement.base, judgement.config
-    if base is None or config is None or not (judgement.is_sufficient or force):
-        raise too_few(
-            judgement,
-            "The nodes that answer may lack acknowledged writes: "
-            f"{judgement.reason}. {so_far} Bring back "
-            f"{', '.join(judgement.missing) or 'the data'}, or use force if they are gone for "
-            "good.",
-        )
+    missing = ", ".join(judgement.missing) or "the old leader's data"
+    refusal = f"Cannot promote this node safely: {judgement.reason}. {so_far} Restore {missing}"
+    if base is None or config is None:
+        raise too_few(judgement, Shortfall.NO_DATA, f"{refusal}.")
+    if judgement.shortfall is not None and not force:
+        # Released versions of quorumeter look for the words "use force".
+        advice = "or use force to promote it anyway and accept the risk of data loss"
+        raise too_few(judgement, judgement.shortfall, f"{refusal}, {advice}.")
     return base, config
 
 
-def too_few(judgement: SealQuorum, message: str) -> NotEnoughSurvivorsError:
+def too_few(judgement: SealQuorum, reason: Shortfall, message: str) -> NotEnoughSurvivorsError:
     """Returns the error for a promotion with too few nodes, which names the missing ones."""
     return NotEnoughSurvivorsError(
         message,
+        reason=reason,
         required=judgement.required,
         sealed=len(judgement.voters),
         missing=list(judgement.missing),

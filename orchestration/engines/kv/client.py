@@ -16,6 +16,7 @@ import msgspec
 
 from orchestration.analysis.links import Link as NetworkLink
 from orchestration.analysis.links import each_of
+from orchestration.engines.kv.refusals import refusal_of
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
 
@@ -213,7 +214,8 @@ class NodeClient:
 
         Raises:
             OutcomeUnknownError: The node may still become the leader.
-            ClusterError: The node refused; the message has its reason.
+            UnsafePromotionError: The node refused, but would accept with ``force``.
+            ClusterError: The node refused for another reason, which the message gives.
         """
         body: dict[str, object] = {"force": force, "write_quorum": write_quorum}
         if members:  # nodes of the first version refuse a body with this unknown field
@@ -390,7 +392,10 @@ class NodeClient:
                 f"{url}{path} answered 401: set {TOKEN_VARIABLE} to the token that the nodes have."
             )
         if response.is_error:
-            raise kind(f"{url}{path} answered {response.status_code}: {_message(body)}")
+            message = f"{url}{path} returned HTTP {response.status_code}: {_message(body)}"
+            if kind is RefusedError and isinstance(error := body.get("error"), dict):
+                raise refusal_of(message, error)
+            raise kind(message)
         return body
 
 

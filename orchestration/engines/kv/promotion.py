@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record, ask_at_once
+from orchestration.engines.kv.refusals import NoDryRunError
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
 
@@ -294,10 +295,8 @@ def preview(
         return PromotionPreview(f"{target.node_id} is isolated from all other nodes")
     try:
         body = control.preview_promotion(target.url, write_quorum=quorum, force=force)
-    except RefusedError as refusal:
-        if "dry_run" not in str(refusal):
-            raise
-        return _preview_first_version(view, quorum)  # which does not know dry_run
+    except NoDryRunError:
+        return _preview_first_version(view, quorum)
     try:
         return _read_preview(body, view)
     except UNREADABLE as error:
