@@ -1,11 +1,11 @@
-# Other stores as containers, one profile each: a primary with two replicas, or three members.
+# Other engines as containers. Each profile starts a primary with two replicas, or three members.
 #
 #   docker compose -p engines -f docker-compose.engines.yml --profile valkey up
 #
-# PostgreSQL and MariaDB take their password from POSTGRES_PASSWORD and MARIADB_PASSWORD, and refuse
-# to start without. Compose could refuse by itself (":?" in place of ":-"), but it would ask for the
-# passwords of all profiles, whichever is started. The others have none: the host publishes all
-# ports on its loopback only.
+# PostgreSQL and MariaDB read their passwords from POSTGRES_PASSWORD and MARIADB_PASSWORD, and do
+# not start without one. This file does not use Compose's ":?" check, which would require the
+# passwords of all profiles. The other engines have no password. All ports are published only on
+# the host's loopback address.
 
 x-node: &node
   stop_grace_period: 5s
@@ -26,7 +26,7 @@ x-postgres: &postgres
   image: postgres:17
   profiles: [postgres]
 
-# A copy of the primary's files, made at the first start, that goes on to follow it.
+# A standby copies the primary's files when it first starts, and then replicates from it.
 x-postgres-standby: &postgres-standby
   <<: *postgres
   depends_on: {postgres: {condition: service_healthy}}
@@ -70,7 +70,7 @@ x-mariadb-environment: &mariadb-environment
   MARIADB_REPLICATION_PASSWORD: ${MARIADB_PASSWORD:-}
 
 services:
-  # Replicas tell their primary where the host reaches them, since clients ask it for that.
+  # Replicas announce their published address, because clients discover them through the primary.
   # Snapshots (save) would disturb a measurement.
   valkey:
     <<: *valkey

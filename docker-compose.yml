@@ -1,6 +1,6 @@
 # One leader, five followers: docker compose up --build
 #
-# The leader answers at http://127.0.0.1:8000, the followers at 8001 to 8005.
+# The leader is at http://127.0.0.1:8000, and the followers are on ports 8001 to 8005.
 
 x-node: &node
   image: quorumeter-node
@@ -11,14 +11,14 @@ x-node: &node
 x-environment: &environment
   HOST: 0.0.0.0
   PORT: "8000"
-  # The nodes speak over a network of their own, and the host publishes them on its loopback
-  # only: so they may go without a token. Where others can reach them, remove this line and start
-  # with a token that only you know; quorumeter takes it from the same variable:
+  # The nodes run on a private network and are published only on the host's loopback address, so
+  # they can run without a token. If other machines can reach them, remove ALLOW_INSECURE_BIND and
+  # set a secret token. quorumeter reads the same variable:
   #   CLUSTER_TOKEN=$(openssl rand -hex 32) docker compose up --build
   ALLOW_INSECURE_BIND: "1"
   CLUSTER_TOKEN: ${CLUSTER_TOKEN:-}
-  # All have the link delays: a follower that is promoted delays its links as the leader did.
-  # quorumeter sets the three variables itself.
+  # Every node has the link delays, so that a promoted follower applies them too.
+  # quorumeter sets these three variables when it starts the cluster.
   MIN_DELAY_MS: ${MIN_DELAY_MS:-0}
   MAX_DELAY_MS: ${MAX_DELAY_MS:-100}
   DELAY_MODEL: ${DELAY_MODEL:-independent}
@@ -33,12 +33,12 @@ services:
       NODE_ID: leader
       ADVERTISE_URL: http://leader:8000
       FOLLOWER_URLS: "http://follower1:8000,http://follower2:8000,http://follower3:8000,http://follower4:8000,http://follower5:8000"
-      WRITE_QUORUM: ${WRITE_QUORUM:-3}  # of a new cluster; POST /admin/quorum changes it later
+      WRITE_QUORUM: ${WRITE_QUORUM:-3}  # the initial k; change it with POST /admin/quorum
     ports: ["127.0.0.1:8000:8000"]
 
   follower1:
     <<: *node
-    depends_on: [leader]  # whose build makes the image
+    depends_on: [leader]  # the leader service builds the image
     environment:
       <<: *environment
       ROLE: follower
@@ -48,7 +48,7 @@ services:
 
   follower2:
     <<: *node
-    depends_on: [leader]  # whose build makes the image
+    depends_on: [leader]  # the leader service builds the image
     environment:
       <<: *environment
       ROLE: follower
@@ -58,7 +58,7 @@ services:
 
   follower3:
     <<: *node
-    depends_on: [leader]  # whose build makes the image
+    depends_on: [leader]  # the leader service builds the image
     environment:
       <<: *environment
       ROLE: follower
@@ -68,7 +68,7 @@ services:
 
   follower4:
     <<: *node
-    depends_on: [leader]  # whose build makes the image
+    depends_on: [leader]  # the leader service builds the image
     environment:
       <<: *environment
       ROLE: follower
@@ -78,7 +78,7 @@ services:
 
   follower5:
     <<: *node
-    depends_on: [leader]  # whose build makes the image
+    depends_on: [leader]  # the leader service builds the image
     environment:
       <<: *environment
       ROLE: follower

@@ -14,7 +14,7 @@ class StoreError(Exception):
         code: Its name for programs.
         http_status: HTTP status of the answer.
         definite: True if the request had no effect and never will have one.
-        message: One sentence: what happened, and what to do.
+        message: What failed, why, and what to do. It is for people; its wording may change.
         details: Further fields of the JSON.
     """
 
@@ -34,11 +34,11 @@ class StoreError(Exception):
 
 
 class InternalError(StoreError):
-    """The node met a bug of its own; a write may have taken effect."""
+    """The node had an internal error. A write may still have taken effect."""
 
 
 class MalformedError(StoreError):
-    """The request cannot be read: bad JSON, bad key, bad header, a number out of its range."""
+    """The request is invalid, such as bad JSON, a bad key or header, or a number out of range."""
 
     code = "malformed"
     http_status = 400
@@ -46,7 +46,7 @@ class MalformedError(StoreError):
 
 
 class UnauthorizedError(StoreError):
-    """The call needs the cluster's token."""
+    """The cluster token is missing or wrong."""
 
     code = "unauthorized"
     http_status = 401
@@ -54,7 +54,7 @@ class UnauthorizedError(StoreError):
 
 
 class NotLeaderError(StoreError):
-    """Only the leader takes this call; ``leader_url`` is its URL, if known."""
+    """Only the leader accepts this request. `leader_url` is the leader's URL, if known."""
 
     code = "not_leader"
     http_status = 403
@@ -62,7 +62,7 @@ class NotLeaderError(StoreError):
 
 
 class ForeignOriginError(StoreError):
-    """A web page of another site sent the request; only programs and the node's page may."""
+    """The request came from a web page on another site, which the node does not allow."""
 
     code = "foreign_origin"
     http_status = 403
@@ -70,7 +70,7 @@ class ForeignOriginError(StoreError):
 
 
 class NotFoundError(StoreError):
-    """The key has no value; if it was deleted, ``epoch`` and ``seq`` say at which position."""
+    """The key does not exist. If it was deleted, `epoch` and `seq` identify the deletion."""
 
     code = "not_found"
     http_status = 404
@@ -78,7 +78,7 @@ class NotFoundError(StoreError):
 
 
 class UnknownPathError(StoreError):
-    """The API has no such path."""
+    """The path does not exist."""
 
     code = "unknown_path"
     http_status = 404
@@ -86,7 +86,7 @@ class UnknownPathError(StoreError):
 
 
 class MethodNotAllowedError(StoreError):
-    """The path exists, the method does not."""
+    """The path does not support this HTTP method."""
 
     code = "method_not_allowed"
     http_status = 405
@@ -94,7 +94,7 @@ class MethodNotAllowedError(StoreError):
 
 
 class PositionNotReachedError(StoreError):
-    """The node did not reach the position of ``after`` in time."""
+    """The node did not reach the log position given in `after` in time."""
 
     code = "position_not_reached"
     http_status = 409
@@ -102,7 +102,7 @@ class PositionNotReachedError(StoreError):
 
 
 class NotConfirmedError(StoreError):
-    """Too few followers confirmed that the node still leads, as a linearizable read needs."""
+    """A linearizable read failed, because the node could not confirm that it is the leader."""
 
     code = "not_confirmed"
     http_status = 409
@@ -110,10 +110,12 @@ class NotConfirmedError(StoreError):
 
 
 class NotEnoughSurvivorsError(StoreError):
-    """Too few nodes answered a promotion: it could lose acknowledged writes.
+    """The promotion was refused, because it could lose acknowledged writes.
 
-    ``missing`` names the others, ``sealed`` counts the voters that answered, and ``required`` the
-    followers that have to answer if the old leader does not.
+    `reason` is no_majority, only_on_leader, too_few_followers, no_data or too_many_holes; `force`
+    overrides the first three. `missing` lists the nodes that are unreachable or have no data.
+    `sealed` is the number of reachable nodes with data. `required` is the number of followers that
+    must be reachable if the old leader is not.
     """
 
     code = "not_enough_survivors"
@@ -122,7 +124,7 @@ class NotEnoughSurvivorsError(StoreError):
 
 
 class OutbidError(StoreError):
-    """A promotion failed, mostly because of another one; ask which node leads, or try again."""
+    """The promotion failed, usually because of a competing one. Find the leader, or try again."""
 
     code = "outbid"
     http_status = 409
@@ -130,7 +132,7 @@ class OutbidError(StoreError):
 
 
 class ChangeUnderWayError(StoreError):
-    """The write quorum is being lowered, and only one such change may be under way."""
+    """The write quorum is still being lowered. Only one such change can run at a time."""
 
     code = "change_under_way"
     http_status = 409
@@ -138,7 +140,7 @@ class ChangeUnderWayError(StoreError):
 
 
 class TooLargeError(StoreError):
-    """The key, value, body or head of the request is too large; ``limit`` says for which limit."""
+    """The key, value, body or headers are too large. `limit` names the limit that was exceeded."""
 
     code = "too_large"
     http_status = 413
@@ -146,7 +148,7 @@ class TooLargeError(StoreError):
 
 
 class UnknownHostError(StoreError):
-    """The header ``Host`` has a name that is none of the node's."""
+    """The node does not accept the name in the `Host` header."""
 
     code = "unknown_host"
     http_status = 421
@@ -154,7 +156,7 @@ class UnknownHostError(StoreError):
 
 
 class IdempotencyConflictError(StoreError):
-    """The idempotency key was used before for another operation, key or value."""
+    """The idempotency key was already used with a different operation, key or value."""
 
     code = "idempotency_conflict"
     http_status = 422
@@ -162,7 +164,7 @@ class IdempotencyConflictError(StoreError):
 
 
 class TooManyInFlightError(StoreError):
-    """Too many requests are waiting or incomplete; ``limit`` says which limit was reached."""
+    """Too many requests are waiting or incomplete. `limit` names the limit that was reached."""
 
     code = "too_many_in_flight"
     http_status = 429
@@ -170,9 +172,9 @@ class TooManyInFlightError(StoreError):
 
 
 class NotAttemptedError(StoreError):
-    """The node did not try, for the ``reason`` given.
+    """The node did not attempt the request. `reason` says why.
 
-    It is too_few_followers, forming, recovering, superseded, draining, isolated or
+    The reasons are too_few_followers, forming, recovering, superseded, draining, isolated and
     too_many_connections.
     """
 
@@ -182,7 +184,7 @@ class NotAttemptedError(StoreError):
 
 
 class NotReadyError(StoreError):
-    """The node is not ready for its role; ``reason`` says why. Only ``/ready`` returns this."""
+    """The node is not ready. `reason` says why. Only `/ready` returns this error."""
 
     code = "not_ready"
     http_status = 503
@@ -190,7 +192,7 @@ class NotReadyError(StoreError):
 
 
 class OutcomeUnknownError(StoreError):
-    """The request may still take effect: followers did not answer in time, or the node stopped."""
+    """Followers did not respond in time, or the node stopped. The request may still take effect."""
 
     code = "outcome_unknown"
     http_status = 504

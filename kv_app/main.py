@@ -42,8 +42,8 @@ EXIT_USAGE = 64
 LISTENERS: Final = 1 if sys.platform == "win32" else 32
 # Advice for errors of ``bind``. Other errors come from HOST.
 REMEDIES: Final = {
-    errno.EADDRINUSE: "end the other process or choose another PORT.",
-    errno.EACCES: "choose a PORT that you may use, such as one above 1023.",
+    errno.EADDRINUSE: "Stop the process that uses the port, or choose another PORT.",
+    errno.EACCES: "Choose a PORT that this user may open, such as one above 1023.",
 }
 
 
@@ -66,7 +66,7 @@ def main() -> None:
     server = NodeServer(server_config(app, guard), app.node, guard)
     listeners = listen(settings)
     logger.info(
-        "%s %s listens on %s, start_id=%s, delay_seed=%d",
+        "The %s %s is listening on %s (start_id=%s, delay_seed=%d).",
         settings.role,
         settings.node_id,
         url_of(settings.host, settings.port),
@@ -144,13 +144,16 @@ def listen(settings: Settings) -> list[socket.socket]:
         listener.bind((settings.host, settings.port))
     except OSError as error:
         where = url_of(settings.host, settings.port)
-        remedy = REMEDIES.get(error.errno or 0, "choose another HOST.")
-        sys.exit(_fail(f"Cannot listen on {where}: {error.strerror}; {remedy}"))
+        remedy = REMEDIES.get(error.errno or 0, "Choose another HOST.")
+        # Programs match this line: the current quorumeter by the code, released ones by the words
+        # before it.
+        code = errno.errorcode.get(error.errno or 0, error.errno)
+        sys.exit(_fail(f"Cannot listen on {where}: {error.strerror} ({code}). {remedy}"))
     return [listener, *(listener.dup() for _ in range(LISTENERS - 1))]
 
 
 def _refuse_to_start(error: StorageError) -> None:
-    logger.critical("the node does not start: %s", error)
+    logger.critical("The node cannot start: %s", error)
     sys.stderr.flush()
     os._exit(EXIT_STORAGE)
 

@@ -130,7 +130,9 @@ class _Reader:
     def choice(self, name: str, default: str, allowed: list[str]) -> str:
         value = self.text(name, default).lower()
         if value not in allowed:
-            raise SettingsError(f"{name}={value!r} must be one of {', '.join(allowed)}.")
+            raise SettingsError(
+                f"{name}={value!r} is invalid. It must be one of {', '.join(allowed)}."
+            )
         return value
 
     def flag(self, name: str) -> bool:
@@ -151,7 +153,9 @@ class _Reader:
         except ValueError:
             value = math.nan
         if not low <= value <= high:  # not true of a NaN either
-            raise SettingsError(f"{name}={text!r} must be {noun} from {low} to {high}.")
+            raise SettingsError(
+                f"{name}={text!r} is invalid. It must be {noun} from {low} to {high}."
+            )
         return value
 
 
@@ -167,8 +171,8 @@ def _read(reader: _Reader) -> Settings:
     _check_bind(host, token, allowed=reader.flag("ALLOW_INSECURE_BIND"))
     if advertise_url in follower_urls:
         raise SettingsError(
-            f"FOLLOWER_URLS names this node itself (ADVERTISE_URL={advertise_url}); name the "
-            "others only, and give each node an ADVERTISE_URL of its own."
+            f"FOLLOWER_URLS includes this node's own URL (ADVERTISE_URL={advertise_url}). List "
+            "only the other nodes, and give each node a different ADVERTISE_URL."
         )
     least_log_entries = max(100_000, reader.number("max_in_flight"))
     return Settings(
@@ -195,7 +199,8 @@ def _read(reader: _Reader) -> Settings:
 def _node_id(text: str) -> str:
     if len(text) > MAX_NAME_CHARS or not text.isprintable():
         raise SettingsError(
-            f"NODE_ID={text[:80]!r} must be 1 to {MAX_NAME_CHARS} printable characters."
+            f"NODE_ID={text[:80]!r} is invalid. It must be 1 to {MAX_NAME_CHARS} printable "
+            "characters."
         )
     return text
 
@@ -208,7 +213,8 @@ def _token(text: str) -> str | None:
     # Some programs change other characters in a header. The message must not show the token.
     if len(text) > MAX_TOKEN_CHARS or not (text.isascii() and text.isprintable()):
         raise SettingsError(
-            f"CLUSTER_TOKEN must be 1 to {MAX_TOKEN_CHARS} printable ASCII characters."
+            f"CLUSTER_TOKEN is invalid. It must be 1 to {MAX_TOKEN_CHARS} printable ASCII "
+            "characters."
         )
     return text or None
 
@@ -218,8 +224,8 @@ def _allowed_hosts(text: str) -> tuple[str, ...]:
     for name in names:
         if not _HOST_NAME.fullmatch(name):
             raise SettingsError(
-                f"ALLOWED_HOSTS={name!r} must be a host name without scheme and port, or .DOMAIN "
-                "for all names below that domain."
+                f"ALLOWED_HOSTS={name!r} is invalid. Each item must be a host name without a "
+                "scheme or port, or .DOMAIN to allow all subdomains of DOMAIN."
             )
     return names
 
@@ -230,7 +236,7 @@ def _host(text: str) -> str:
         host.encode("idna" if not host.isascii() else "ascii")
     except UnicodeError:
         raise SettingsError(
-            f"HOST={text!r} is not a valid name; give a name or an address of this machine."
+            f"HOST={text!r} is invalid. It must be a host name or an IP address of this machine."
         ) from None
     return host
 
@@ -244,8 +250,8 @@ def _advertise_url(text: str, host: str, port: int, *, is_alone: bool) -> str:
     if is_alone:  # no other node needs the URL
         return url_of("::1" if ":" in host else "127.0.0.1", port)
     raise SettingsError(
-        f"HOST={host} stands for all addresses of this machine, and other nodes need one: set "
-        "ADVERTISE_URL=http://HOST:PORT, the URL at which they reach this node."
+        f"HOST={host} listens on all addresses, so other nodes cannot tell which address to use. "
+        "Set ADVERTISE_URL=http://HOST:PORT to the URL at which they can reach this node."
     )
 
 
@@ -254,24 +260,27 @@ def _url(name: str, text: str) -> str:
         return base_url(text)
     except ValueError:
         raise SettingsError(
-            f"{name}={text!r} must be of the form http://HOST:PORT, where other nodes reach it."
+            f"{name}={text!r} is invalid. It must be a URL of the form http://HOST:PORT that "
+            "other nodes can reach."
         ) from None
 
 
 def _follower_urls(text: str, role: Role) -> tuple[str, ...]:
     urls = tuple(_url("FOLLOWER_URLS", part.strip()) for part in text.split(",") if part.strip())
     if len(urls) > MAX_FOLLOWERS:
-        raise SettingsError(f"FOLLOWER_URLS names {len(urls)} followers; {MAX_FOLLOWERS} at most.")
+        raise SettingsError(
+            f"FOLLOWER_URLS lists {len(urls)} followers, but the limit is {MAX_FOLLOWERS}."
+        )
     for url in urls:
         if urls.count(url) > 1:
-            raise SettingsError(f"FOLLOWER_URLS names {url} more than once; name each once.")
+            raise SettingsError(f"FOLLOWER_URLS lists {url} more than once. Remove the duplicate.")
     return urls if role is Role.LEADER else ()
 
 
 def _check_delay_range(reader: _Reader) -> None:
     low, high = reader.number("min_delay_ms"), reader.number("max_delay_ms")
     if low > high:
-        raise SettingsError(f"MIN_DELAY_MS={low:g} must not exceed MAX_DELAY_MS={high:g}.")
+        raise SettingsError(f"MIN_DELAY_MS={low:.10g} must not exceed MAX_DELAY_MS={high:.10g}.")
 
 
 class _LinkDelay(msgspec.Struct, forbid_unknown_fields=True):
@@ -287,14 +296,15 @@ def _link_delays(text: str) -> dict[str, LinkDelay]:
         return {base_url(url): LinkDelay.of(it.delay_ms, it.ack_ms) for url, it in given.items()}
     except (msgspec.MsgspecError, ValueError) as error:
         raise SettingsError(
-            f"LINK_DELAYS cannot be read: {error}. Its form is "
-            '{"http://HOST:PORT": {"delay_ms": [1, 2]}}, with the URLs of followers.'
+            f"LINK_DELAYS is invalid: {error}. It must map follower URLs to delays, as in "
+            '{"http://HOST:PORT": {"delay_ms": [1, 2]}}.'
         ) from None
 
 
 def _check_bind(host: str, token: str | None, *, allowed: bool) -> None:
     if not (token or allowed or is_loopback(host)):
         raise SettingsError(
-            f"HOST={host} is reachable from other machines: unset it, or set CLUSTER_TOKEN, or "
-            "ALLOW_INSECURE_BIND=1 on a network that you trust."
+            f"HOST={host} would let other machines reach this node without authentication. Set "
+            "CLUSTER_TOKEN, or unset HOST. On a trusted network, you can set "
+            "ALLOW_INSECURE_BIND=1 instead."
         )

@@ -69,15 +69,15 @@ class Callers:
             elif name == b"origin":
                 origin = value
         if hosts != 1 and (hosts or scope.get("http_version") == "1.1"):
-            raise MalformedError("A request needs exactly one Host header.")
+            raise MalformedError("The request must have exactly one Host header.")
         if origin is not None:
             _check_origin(origin, host, scope["path"])
         if host is None or not self._checks_host or self._is_known(host):
             return
         if scope["path"] not in HEALTH_CHECKS:
             raise UnknownHostError(
-                f"{_shown(host)} is no name of this node; call it by its address, by localhost or "
-                "by the name in its ADVERTISE_URL, or add the name to its ALLOWED_HOSTS."
+                f"This node does not accept the host name {_shown(host)}. Use its IP address, "
+                "localhost or the name in its ADVERTISE_URL, or add the name to its ALLOWED_HOSTS."
             )
 
     def _knows(self, host: bytes) -> bool:
@@ -100,7 +100,8 @@ def check_token(token: str | None, headers: Iterable[tuple[bytes, bytes]]) -> No
     given = next((value for name, value in headers if name == b"authorization"), b"")
     if not hmac.compare_digest(given, f"Bearer {token}".encode()):
         raise UnauthorizedError(
-            "This call needs the cluster's token; send it as Authorization: Bearer TOKEN."
+            "The cluster token is missing or wrong. Send it in the header Authorization: Bearer "
+            "TOKEN."
         )
 
 
@@ -117,12 +118,14 @@ def _check_origin(origin: bytes, host: bytes | None, path: str) -> None:
     """Checks that a request of a web page comes from this node's own page, and may do so."""
     if path.startswith(NODES_ONLY):
         raise ForeignOriginError(
-            f"Only nodes call {NODES_ONLY}, and they send no Origin; use the API, see /docs."
+            f"Web pages cannot call {NODES_ONLY}, which is reserved for other nodes. See /docs "
+            "for the client API."
         )
     # The scheme may differ: a proxy may speak TLS with the browser.
     if host is None or origin.partition(b"://")[2].lower() != host.lower():
         raise ForeignOriginError(
-            f"Pages of {_shown(origin)} may not call this node; call it from a program."
+            f"This node refuses requests from web pages of {_shown(origin)}. Send the request "
+            "from a client other than a browser."
         )
 
 

@@ -66,7 +66,7 @@ class _NameConvertor(Convertor[str]):
 
 
 register_url_convertor("name", _NameConvertor())
-NodeName = Annotated[str, Path(description="The follower's `NODE_ID`, as in `/admin/links`.")]
+NodeName = Annotated[str, Path(description="The follower's `NODE_ID`, as shown by `/admin/links`.")]
 _Data = TypeVar("_Data")
 _decode_dump: Final = msgspec.json.Decoder(dict[str, str]).decode
 _ERRORS = document_errors(MalformedError, UnauthorizedError, NotLeaderError, InternalError)
@@ -94,14 +94,15 @@ def _add_settings(routes: APIRouter, node: Node) -> None:
 
     @routes.get("/quorum")
     async def quorum() -> QuorumAnswer:
-        """Returns the write quorum in force."""
+        """Returns the current write quorum k."""
         return _quorum(node.require_leader())
 
     @routes.post("/quorum", responses=_QUORUM_ERRORS)
     async def set_quorum(request: QuorumRequest) -> QuorumAnswer:
-        """Changes the write quorum, and answers once the change cannot be lost.
+        """Changes the write quorum k, and responds once the change can no longer be lost.
 
-        A higher k is in force at once, a k below the floor once enough followers know of it.
+        A higher k takes effect immediately. A k below `floor` (see `/admin/status`) takes effect
+        once enough followers have acknowledged the change.
         """
         leader = node.require_leader()
         await leader.quorum_changes.change(request.write_quorum)
@@ -109,7 +110,7 @@ def _add_settings(routes: APIRouter, node: Node) -> None:
 
     @routes.get("/waits")
     async def waits() -> WaitsAnswer:
-        """Returns how much longer than at k=0 writes take at each k, whatever k is in force."""
+        """Returns the latency that each k would add compared with k=0, whatever the current k."""
         leader = node.require_leader()
         writes, ks = leader.writes, range(1, len(leader.links) + 1)
         return WaitsAnswer(
@@ -124,12 +125,16 @@ def _add_settings(routes: APIRouter, node: Node) -> None:
 
     @routes.get("/delays", response_model_exclude_none=True)
     async def delays() -> DelaysAnswer:
-        """Returns the link delays in force."""
+        """Returns the current link delays."""
         return _delays(node.require_leader())
 
     @routes.post("/delays", response_model_exclude_none=True, responses=_BODY_ERRORS)
     async def set_delays(request: DelaysRequest) -> DelaysAnswer:
-        """Changes the link delays of entries that are written from now on."""
+        """Changes the link delays for subsequent writes.
+
+        The delay model is fixed by `DELAY_MODEL` when the node starts. A `delay_model` field in the
+        request is ignored, and the response shows the model in use.
+        """
         leader = node.require_leader()
         leader.delays = _delays_from(request, leader.delays)
         return _delays(leader)
@@ -141,12 +146,12 @@ def _add_followers(routes: APIRouter, node: Node) -> None:
 
     @routes.get("/links")
     async def links() -> LinksAnswer:
-        """Returns the position of each follower."""
+        """Returns each follower's log position and connection state."""
         return _links(node.require_leader())
 
     @routes.post("/links/{node_id:name}", responses=_BODY_ERRORS)
     async def set_link(node_id: NodeName, request: LinkRequest) -> LinkStatus:
-        """Cuts the link to a follower, or restores it: fault injection."""
+        """Disables or restores the link to one follower, for fault injection."""
         leader = node.require_leader()
         link = switch_link(leader.links, node_id, is_up=request.state is LinkState.UP)
         return status_of(link, leader.epoch)
@@ -156,12 +161,15 @@ def _add_followers(routes: APIRouter, node: Node) -> None:
         response_model=ReplicaStatusAnswer,
         response_class=StreamingResponse,
         responses={
-            200: {"content": {"application/json": {}}, "description": "All replicas."},
+            200: {
+                "content": {"application/json": {}},
+                "description": ("The log positions and data of all replicas."),
+            },
             **_FOLLOWERS_ERRORS,
         },
     )
     async def replica_status() -> StreamingResponse:
-        """Streams the positions and the data of all replicas."""
+        """Streams the log positions and data of all replicas."""
         leader = node.require_leader()
         node.isolation.check()
         return StreamingResponse(_shown_replicas(leader, peers), media_type="application/json")
@@ -173,7 +181,7 @@ def _add_followers(routes: APIRouter, node: Node) -> None:
         responses=_FOLLOWERS_ERRORS,
     )
     async def digests(bucket: BucketNumber) -> Mapping[str, DigestAnswer | dict[str, Any]]:
-        """Returns the digest of each follower, or an error if the follower does not answer."""
+        """Returns each follower's digests, or an error for a follower that is unreachable."""
         leader = node.require_leader()
         node.isolation.check()
         path = "/digest" if bucket is None else f"/digest?bucket={bucket}"
@@ -210,8 +218,8 @@ def _delays_from(request: DelaysRequest, before: DelayModel) -> DelayModel:
     low, high = request.min_delay_ms, request.max_delay_ms
     if not 0 <= low <= high <= MAX_DELAY_LIMIT_MS:
         raise MalformedError(
-            f"min_delay_ms={low} and max_delay_ms={high} must be "
-            f"0 <= min_delay_ms <= max_delay_ms <= {MAX_DELAY_LIMIT_MS:g}."
+            f"The range min_delay_ms={low} to max_delay_ms={high} is invalid. It must satisfy 0 "
+            f"<= min_delay_ms <= max_delay_ms <= {MAX_DELAY_LIMIT_MS:.0f}."
         )
     try:
         links = {
@@ -219,7 +227,7 @@ def _delays_from(request: DelaysRequest, before: DelayModel) -> DelayModel:
             for url, one in request.links.items()
         }
     except ValueError as error:
-        raise MalformedError(f"links cannot be read: {error}.") from None
+        raise MalformedError(f"The field links is invalid: {error}.") from None
     return DelayModel(LinkDelay.of([low, high]), before.seed, before.kind, links)
 
 
@@ -264,17 +272,18 @@ async def _ask(
         )
     except PeerAnswerTooLongError:
         why = (
-            f"{url} answered with more than MAX_FOLLOWER_ANSWER_BYTES={MAX_FOLLOWER_ANSWER_BYTES}; "
-            f"send GET {path} to that node itself"
+            f"The response of {url} exceeds "
+            f"MAX_FOLLOWER_ANSWER_BYTES={MAX_FOLLOWER_ANSWER_BYTES}. Send GET {path} to that node "
+            "directly"
         )
     except PeerStatusError as error:
         why = f"{error} instead of its data"
     except PeerError as error:
         why = str(error)
     except DECODE_ERRORS as error:
-        why = f"{url} answered with an invalid dump: {error}"
+        why = f"{url} returned an invalid dump: {error}"
     except ValidationError as error:
-        why = f"{url} answered with an invalid digest: {error.errors()[0]['msg']}"
+        why = f"{url} returned an invalid digest: {error.errors()[0]['msg']}"
     return {"error": {"code": "unreachable", "message": f"{why}.", "definite": True}}
 
 
@@ -292,7 +301,7 @@ def switch_link(links: Sequence[Link], node_id: str, *, is_up: bool) -> Link:
                 link.cut()
             return link
     known = ", ".join(link.progress.node_id for link in links if link.progress.node_id) or "none"
-    raise MalformedError(f"No follower is known as {node_id!r}; known are: {known}.")
+    raise MalformedError(f"The leader has no follower named {node_id!r}. Known followers: {known}.")
 
 
 def status_of(link: Link, epoch: int) -> LinkStatus:

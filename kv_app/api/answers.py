@@ -152,7 +152,9 @@ def _as_store_error(request: Request, error: Exception) -> StoreError:
             return not_json()
         place = ".".join(str(part) for part in first["loc"])
         return MalformedError(f"{place}: {first['msg']}.")
-    message = f"{request.method} {request.url.path} met a bug of the node; see its log."
+    message = (
+        f"{request.method} {request.url.path} failed with an internal error. See the node's log."
+    )
     return InternalError(message)
 
 
@@ -160,14 +162,16 @@ def _as_known_status(error: HTTPException, request: Request) -> StoreError:
     method, path = request.method, request.url.path
     match error.status_code:
         case HTTPStatus.NOT_FOUND:
-            return UnknownPathError(f"There is no {path} here; see /docs.")
+            return UnknownPathError(f"The path {path} does not exist. See /docs for the API.")
         case HTTPStatus.METHOD_NOT_ALLOWED:
-            message = f"{method} is not allowed on {path}; see /docs."
+            message = f"{method} is not allowed on {path}. See /docs for the API."
             return MethodNotAllowedError(message, allow=", ".join(_allowed(request)))
         case HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
-            message = "The body is too large; shorten it or raise MAX_BODY_BYTES."
+            message = (
+                "The request body is too large. Send a smaller body, or increase MAX_BODY_BYTES."
+            )
             return TooLargeError(message, limit="MAX_BODY_BYTES")
-    return MalformedError(f"The request cannot be read: {error.detail}.")
+    return MalformedError(f"The request is invalid: {error.detail}.")
 
 
 def _allowed(request: Request) -> list[str]:

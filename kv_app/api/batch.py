@@ -45,7 +45,7 @@ class BatchEndpoint:
         method, node = scope["method"], self._node
         if method != "POST":
             wrong = MethodNotAllowedError(
-                f"{method} is not allowed on {PATH}; see /docs.", allow="POST"
+                f"{method} is not allowed on {PATH}. See /docs for the API.", allow="POST"
             )
             await error_response(wrong)(scope, receive, send)
             return
@@ -54,8 +54,8 @@ class BatchEndpoint:
         except StoreError as error:
             await refusal(node, error, is_write=True)(scope, receive, send)
         except Exception:
-            logger.exception("%s %s failed", method, PATH)
-            await refusal(node, bug_error("a batch"), is_write=True)(scope, receive, send)
+            logger.exception("%s %s failed.", method, PATH)
+            await refusal(node, bug_error("The batch"), is_write=True)(scope, receive, send)
         else:
             await send_ok(send, body)
 
@@ -82,7 +82,8 @@ class BatchEndpoint:
             raise not_json()
         if len(body) > MAX_BATCH_BYTES:
             raise TooLargeError(
-                f"The batch has {len(body)} bytes, {MAX_BATCH_BYTES} at most; split it.",
+                f"The batch has {len(body)} bytes, but the limit is {MAX_BATCH_BYTES}. Split it "
+                "into smaller batches.",
                 limit="MAX_BATCH_BYTES",
             )
         operations = decode_operations(body)
@@ -110,8 +111,8 @@ class BatchEndpoint:
         most = settings.max_batch_operations
         if len(operations) > most:
             raise TooLargeError(
-                f"The batch has {len(operations)} operations, {most} at most; split it or raise "
-                "MAX_BATCH_OPERATIONS.",
+                f"The batch has {len(operations)} operations, but the limit is {most}. Split it "
+                "into smaller batches, or increase MAX_BATCH_OPERATIONS.",
                 limit="MAX_BATCH_OPERATIONS",
             )
         changes: dict[str, str | None] = {}
@@ -137,13 +138,17 @@ def decode_operations(body: bytes) -> list[BatchOperation]:
     try:
         operations: list[BatchOperation] = _decode(body).operations
     except DECODE_ERRORS as error:
-        raise MalformedError(f"The body must be {_SHAPE}: {error}.") from None
+        raise MalformedError(
+            f"The request body is invalid: {error}. It must have the form {_SHAPE}."
+        ) from None
     if not operations:
-        raise MalformedError(f"A batch needs at least one operation: {_SHAPE}.")
+        raise MalformedError(
+            f"The batch is empty. Send at least one operation, in the form {_SHAPE}."
+        )
     return operations
 
 
 @documented.post("/kv", responses=WRITE_ERRORS)
 def batch(body: BatchRequest, idempotency_key: IdempotencyKey = None) -> BatchAnswer:
-    """Changes many keys in one write; answers once k followers have acknowledged it."""
+    """Changes several keys in one write, and responds once k followers have acknowledged it."""
     raise NotImplementedError

@@ -54,19 +54,21 @@ def router(node: Node) -> APIRouter:
 
     @routes.get("/status")
     async def status() -> StatusAnswer:
-        """Returns the state of this node, whatever its role."""
+        """Returns the state of this node. Leaders and followers both serve this endpoint."""
         return _status(node)
 
     @routes.post("/promote", responses=_PROMOTE_ERRORS)
     async def promote(request: PromoteRequest) -> PromoteAnswer | PromotionOutlook:
-        """Makes this node the leader of a new epoch; answers once it takes writes.
+        """Promotes this node to leader of a new epoch, and responds once it accepts writes.
 
-        With `dry_run` it changes nothing, and returns what the promotion would do.
+        With `dry_run`, the request changes nothing and returns a preview of the promotion.
         """
         try:
             urls = tuple(map(base_url, request.members))
         except ValueError:
-            raise MalformedError("members must be URLs of the form http://HOST:PORT.") from None
+            raise MalformedError(
+                "Each item of members must be a URL of the form http://HOST:PORT."
+            ) from None
         node.isolation.check()
         promotion = PromotionRequest(urls, request.write_quorum, request.force)
         if request.dry_run:
@@ -83,7 +85,10 @@ def _add_faults(routes: APIRouter, node: Node) -> None:
 
     @routes.post("/isolation", responses=document_errors(MalformedError, TooLargeError))
     async def set_isolation(request: IsolationState) -> IsolationState:
-        """Cuts this node off from all other nodes, but not from clients: fault injection."""
+        """Isolates this node from the other nodes, or reconnects it, for fault injection.
+
+        Clients can still reach an isolated node.
+        """
         if request.isolated:
             node.isolate()
         else:
@@ -92,11 +97,17 @@ def _add_faults(routes: APIRouter, node: Node) -> None:
 
     @routes.post("/disk", responses=document_errors(MalformedError, TooLargeError))
     async def set_disk(request: DiskState) -> DiskState:
-        """Slows down this node's disk: fault injection."""
+        """Adds a delay to each disk sync on this node, for fault injection."""
         commits = node.replica.group_commit
         if commits is None:
-            raise MalformedError("This node has no disk: start it with a DATA_DIR.")
-        logger.warning("each sync takes %g ms longer, by POST /admin/disk", request.sync_delay_ms)
+            raise MalformedError(
+                "This node keeps its data in memory, so it has no disk to slow down. Start it "
+                "with a DATA_DIR."
+            )
+        logger.warning(
+            "POST /admin/disk has set the extra delay of each disk sync to %.10g ms.",
+            request.sync_delay_ms,
+        )
         commits.slow_down(request.sync_delay_ms / 1e3)
         return request
 

@@ -72,8 +72,8 @@ class KeyEndpoint:
         except StoreError as error:
             await refusal(self._node, error, is_write=method in _WRITES)(scope, receive, send)
         except Exception:
-            logger.exception("%s of a key failed", method)
-            bug = bug_error(f"{method} of a key")
+            logger.exception("A %s request for a key failed.", method)
+            bug = bug_error(f"The {method} request")
             await refusal(self._node, bug, is_write=method in _WRITES)(scope, receive, send)
         else:
             await send_ok(send, body)
@@ -91,7 +91,9 @@ class KeyEndpoint:
             leader = self._node.require_leader()
             await leader.voters.confirm()
             if self._node.leader is not leader:  # superseded meanwhile
-                raise NotConfirmedError("This node no longer leads; ask which node does.")
+                raise NotConfirmedError(
+                    "This node is no longer the leader. Send the read to the current leader."
+                )
 
     def read(self, scope: Scope) -> bytes:
         """Returns the JSON of a key's value.
@@ -102,15 +104,18 @@ class KeyEndpoint:
         method = scope["method"]
         if method not in _READS:
             raise MethodNotAllowedError(
-                f"{method} is not allowed on a key; see /docs.", allow="GET, HEAD, PUT, DELETE"
+                f"{method} is not allowed on a key. See /docs for the API.",
+                allow="GET, HEAD, PUT, DELETE",
             )
         key = key_of(scope)
         check_key(key, self._node.settings.max_key_bytes)
         version = self._node.read(key)
         if version is None:
-            raise NotFoundError(f"There is no key {key!r}.")
+            raise NotFoundError(f"The key {key!r} does not exist.")
         if version.value is None:
-            raise NotFoundError(f"{key!r} was deleted.", epoch=version.epoch, seq=version.seq)
+            raise NotFoundError(
+                f"The key {key!r} was deleted.", epoch=version.epoch, seq=version.seq
+            )
         return encode_json(ReadBody(key, version.value, version.epoch, version.seq))
 
     async def _write(self, scope: Scope, receive: Receive) -> bytes:
@@ -162,8 +167,8 @@ class Appended(NamedTuple):
 
 
 def bug_error(call: str) -> InternalError:
-    """Returns the error for a client whose call met a bug of the node."""
-    return InternalError(f"{call} met a bug of the node; see its log.")
+    """Returns the error for a request that failed with an unexpected exception."""
+    return InternalError(f"{call} failed with an internal error. See the node's log.")
 
 
 def refusal(node: Node, error: StoreError, *, is_write: bool) -> Response:
@@ -180,12 +185,22 @@ def refusal(node: Node, error: StoreError, *, is_write: bool) -> Response:
 documented: Final = APIRouter(tags=["keys"])
 
 KeyPath = Annotated[
-    str, Path(description="The path after `/kv/`: any UTF-8, also with slashes; not empty.")
+    str,
+    Path(
+        description=(
+            "Everything after `/kv/` in the path. A key is non-empty UTF-8 text, and may contain "
+            "slashes."
+        )
+    ),
 ]
 IdempotencyKey = Annotated[
     str | None,
     Header(
-        description="Printable ASCII. A retry with the same key never becomes a second write.",
+        description=(
+            "A unique ID for this write, in printable ASCII. A retry with the same ID is not "
+            "applied again, as long as the cluster still remembers the ID (see "
+            "`IDEMPOTENCY_KEYS`)."
+        ),
         min_length=1,
         max_length=MAX_IDEMPOTENCY_KEY_BYTES,
         pattern="^[ -~]+$",
@@ -194,15 +209,22 @@ IdempotencyKey = Annotated[
 After = Annotated[
     str | None,
     Query(
-        description="`EPOCH.SEQ` of a write's answer: waits until the node has it or a newer one.",
+        description=(
+            "The `EPOCH.SEQ` from the response to a write. The read waits until this node has "
+            "that write or a newer one."
+        ),
         pattern=AFTER_PATTERN,
     ),
 ]
 Consistency = Annotated[
     Literal["linearizable"] | None,
     Query(
-        description="On the leader: the value is at least as new as any that was acknowledged or "
-        "read in this way before. Followers first confirm that the node still leads."
+        description=(
+            "Requests a linearizable read, which only the leader serves. The value is at "
+            "least as new as every write that was acknowledged, and every linearizable read "
+            "that completed, before this read began. The leader first asks its followers to "
+            "confirm that it is still the leader."
+        )
     ),
 ]
 _WRITE_FAILURES: Final = (
@@ -221,13 +243,16 @@ WRITE_OUTCOMES: Final = (ACKNOWLEDGED, *(error.code for error in _WRITE_FAILURES
 
 @documented.put("/kv/{key}", responses=WRITE_ERRORS)
 def put(key: KeyPath, body: PutRequest, idempotency_key: IdempotencyKey = None) -> WriteAnswer:
-    """Writes a value; answers once k followers have acknowledged it."""
+    """Writes a value, and responds once k followers have acknowledged the write."""
     raise NotImplementedError
 
 
 @documented.delete("/kv/{key}", responses=WRITE_ERRORS)
 def delete(key: KeyPath, idempotency_key: IdempotencyKey = None) -> WriteAnswer:
-    """Deletes a key, even if it has no value; answers once k followers have acknowledged it."""
+    """Deletes a key, and responds once k followers have acknowledged the write.
+
+    Deleting a key that does not exist also succeeds.
+    """
     raise NotImplementedError
 
 
@@ -246,5 +271,9 @@ def delete(key: KeyPath, idempotency_key: IdempotencyKey = None) -> WriteAnswer:
     ),
 )
 def get(key: KeyPath, after: After = None, consistency: Consistency = None) -> ReadAnswer:
-    """Reads a key: the newest committed value on the leader, the newest value on a follower."""
+    """Reads a key.
+
+    The leader returns the newest committed value. A follower returns the newest value that it has
+    received, which may be stale or not yet committed.
+    """
     raise NotImplementedError

@@ -50,7 +50,7 @@ def router(node: Node) -> APIRouter:
         responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
     )
     async def metrics() -> Response:
-        """Returns this node's metrics in the text format of Prometheus."""
+        """Returns this node's metrics in the Prometheus text format."""
         return Response(generate_latest(registry), headers={"Content-Type": CONTENT_TYPE})
 
     return routes
@@ -72,23 +72,41 @@ class NodeCollector(Collector):
         if node.settings.data_dir is not None:
             with contextlib.suppress(OSError):
                 free = shutil.disk_usage(node.settings.data_dir).free
-                yield _gauge("disk_free_bytes", "Free on the disk of DATA_DIR.", free)
+                yield _gauge(
+                    "disk_free_bytes", "Free space on the disk that holds DATA_DIR, in bytes.", free
+                )
 
 
 def _of_node(node: Node) -> Iterator[Metric]:
     info = {"node_id": node.settings.node_id, "role": str(node.role), "version": __version__}
-    about = GaugeMetricFamily(f"{PREFIX}node", "Its name, role and version.", labels=tuple(info))
+    about = GaugeMetricFamily(
+        f"{PREFIX}node",
+        "Always 1. The labels give the node's name, role and version.",
+        labels=tuple(info),
+    )
     about.add_metric(tuple(info.values()), 1)
     yield about
     epoch, contiguous, last = node.position()
-    yield _gauge("epoch", "The epoch that it leads or follows.", epoch)
-    yield _gauge("contiguous_seq", "It holds all up to here; a leader: committed.", contiguous)
-    yield _gauge("last_seq", "The newest entry that it holds.", last)
-    yield _gauge("keys", "Keys with a value.", node.state.keys)
-    yield _gauge("tombstones", "Deletions that are remembered.", node.state.tombstones)
-    yield _gauge("connections", "Open connections, with channels.", len(node.connections))
+    yield _gauge("epoch", "The node's current epoch.", epoch)
+    yield _gauge(
+        "contiguous_seq",
+        "Log position up to which the node has every entry. On a leader, the committed position.",
+        contiguous,
+    )
+    yield _gauge("last_seq", "Log position of the node's newest entry.", last)
+    yield _gauge("keys", "Number of keys that have a value.", node.state.keys)
+    yield _gauge(
+        "tombstones", "Number of deleted keys that the node still tracks.", node.state.tombstones
+    )
+    yield _gauge(
+        "connections",
+        "Number of open connections, including replication channels.",
+        len(node.connections),
+    )
     writes = CounterMetricFamily(
-        f"{PREFIX}writes", "Answered writes; a batch is one.", labels=["outcome"]
+        f"{PREFIX}writes",
+        "Number of write requests, by outcome. A batch counts as one write.",
+        labels=["outcome"],
     )
     for outcome in WRITE_OUTCOMES:
         writes.add_metric([outcome], node.outcomes[outcome])
@@ -98,15 +116,28 @@ def _of_node(node: Node) -> Iterator[Metric]:
 def _of_leader(leader: Leader, replica: Replica) -> Iterator[Metric]:
     writes, log = leader.writes, leader.log
     uncommitted = writes.tracker.uncommitted
-    yield _gauge("ready", "1 if it accepts writes.", _is_open(leader))
-    yield _gauge("stable_seq", "All entries up to here are committed.", leader.stable_seq)
-    yield _gauge("write_quorum", "k of new writes.", leader.write_quorum)
-    yield _gauge("uncommitted_entries", "Log entries that are not committed.", uncommitted)
-    yield _gauge("waiting_writes", "Writes whose clients wait for a quorum.", writes.waiting)
-    yield _gauge("log_entries", "Log entries in memory.", len(log))
-    yield _gauge("log_bytes", "About how much memory these take.", log.size_bytes)
+    yield _gauge("ready", "1 if the leader accepts writes, otherwise 0.", _is_open(leader))
+    yield _gauge(
+        "stable_seq", "Log position up to which every entry is committed.", leader.stable_seq
+    )
+    yield _gauge("write_quorum", "Write quorum k for new writes.", leader.write_quorum)
+    yield _gauge(
+        "uncommitted_entries", "Number of log entries that are not yet committed.", uncommitted
+    )
+    yield _gauge(
+        "waiting_writes",
+        "Number of writes whose clients are waiting for the write quorum.",
+        writes.waiting,
+    )
+    yield _gauge("log_entries", "Number of log entries in memory.", len(log))
+    yield _gauge(
+        "log_bytes", "Approximate memory used by the log entries, in bytes.", log.size_bytes
+    )
     yield _histogram(
-        "quorum_wait_ms", "From an entry's append to its commit.", writes.quorum_wait_ns, NS_PER_MS
+        "quorum_wait_ms",
+        "Time from appending an entry to committing it, in milliseconds.",
+        writes.quorum_wait_ns,
+        NS_PER_MS,
     )
     yield _of_ranks(writes.ack_waits_ns)
     yield from _of_entries(writes.reads, writes.batch_entries, replica)
@@ -114,7 +145,10 @@ def _of_leader(leader: Leader, replica: Replica) -> Iterator[Metric]:
 
 
 def _of_ranks(waits_ns: Mapping[int, Histogram]) -> Metric:
-    text = "From when the leader had an entry until so many followers had it; of a sample."
+    text = (
+        "Time from when the leader has an entry until the number of followers in the rank "
+        "label have it, in milliseconds. Measured on a sample of writes."
+    )
     family = HistogramMetricFamily(f"{PREFIX}ack_wait_ms", text, labels=["rank"])
     for rank, histogram in waits_ns.items():
         fine = _buckets(histogram, NS_PER_MS)
@@ -125,26 +159,52 @@ def _of_ranks(waits_ns: Mapping[int, Histogram]) -> Metric:
 
 def _of_follower(follower: Follower) -> Iterator[Metric]:
     replica = follower.replica
-    ready = "1 if it follows a leader, and has all entries that the log had when it connected."
+    ready = (
+        "1 if the follower is connected to a leader and has every entry that the leader had "
+        "when they connected, otherwise 0."
+    )
     yield _gauge("ready", ready, _is_open(follower))
-    yield _gauge("stable_seq", "All entries up to here are committed.", replica.stable_seq)
-    yield _gauge("holes", "Entries missing below its newest one.", replica.held.holes)
+    yield _gauge(
+        "stable_seq", "Log position up to which every entry is committed.", replica.stable_seq
+    )
+    yield _gauge(
+        "holes",
+        "Number of entries that the follower is missing before its newest entry.",
+        replica.held.holes,
+    )
     is_learner = replica.base_epoch != replica.promised
-    yield _gauge("learner", "1 while it is a learner, and does not count.", is_learner)
+    yield _gauge(
+        "learner",
+        "1 if the follower is a learner, which does not count toward the write quorum, otherwise "
+        "0.",
+        is_learner,
+    )
     yield from _of_entries(follower.reads, follower.batch_entries, replica)
 
 
 def _of_entries(
     reads: ReadAfterWaits, batch_entries: Histogram, replica: Replica
 ) -> Iterator[Metric]:
-    yield _gauge("waiting_reads", "Reads that wait for a position.", reads.waiting)
-    batches = "Entries in a batch that a leader has sent, or a follower has received."
+    yield _gauge(
+        "waiting_reads",
+        "Number of reads that are waiting for the node to reach a log position.",
+        reads.waiting,
+    )
+    batches = (
+        "Number of entries per replication batch, as sent by a leader or received by a follower."
+    )
     yield _histogram("batch_entries", batches, batch_entries)
     commits = replica.group_commit
     if commits is not None:
-        yield _histogram("sync_ms", "How long a sync took.", commits.sync_times_ns, NS_PER_MS)
-        yield _histogram("sync_entries", "Entries that shared a sync.", commits.sync_entries)
-        yield _gauge("unsynced_bytes", "Size of entries not synced yet.", commits.unsynced_bytes)
+        yield _histogram(
+            "sync_ms", "Duration of a disk sync, in milliseconds.", commits.sync_times_ns, NS_PER_MS
+        )
+        yield _histogram("sync_entries", "Number of entries per disk sync.", commits.sync_entries)
+        yield _gauge(
+            "unsynced_bytes",
+            "Size of the entries that are not yet synced to disk, in bytes.",
+            commits.unsynced_bytes,
+        )
 
 
 def _of_links(leader: Leader) -> Iterator[Metric]:
@@ -160,12 +220,19 @@ def _of_links(leader: Leader) -> Iterator[Metric]:
 
 
 _LINK_TEXTS: Final = {
-    "follower_connected": "1 while its channel is open.",
-    "follower_counts": "1 while its acknowledgments count for the quorum.",
-    "follower_holes": "Entries missing below its newest one.",
-    "follower_waiting_entries": "Entries on their way to it, or that it has yet to read.",
-    "replication_lag_entries": "Entries that it has not acknowledged.",
-    "replication_lag_ms": "Time since this leader has had the oldest of these in its log.",
+    "follower_connected": "1 if the follower's replication channel is open, otherwise 0.",
+    "follower_counts": (
+        "1 if the follower's acknowledgments count toward the write quorum, otherwise 0."
+    ),
+    "follower_holes": "Number of entries that the follower is missing before its newest entry.",
+    "follower_waiting_entries": (
+        "Number of entries that are in transit to the follower, or that it has not yet read."
+    ),
+    "replication_lag_entries": "Number of entries that the follower has not acknowledged.",
+    "replication_lag_ms": (
+        "How long the oldest entry that the follower has not acknowledged has been in this "
+        "leader's log, in milliseconds."
+    ),
 }
 
 

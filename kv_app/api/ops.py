@@ -30,14 +30,15 @@ DUMP_KEYS_PER_CHUNK = 1000
 DUMP_CHARS_PER_CHUNK = 1 << 18
 DIGEST_KEYS_PER_TURN = 1000
 _Bucket = Annotated[
-    int | None, Query(ge=0, lt=BUCKETS, description="Also returns the versions in this bucket.")
+    int | None,
+    Query(ge=0, lt=BUCKETS, description=("Also return the version of each key in this bucket.")),
 ]
 
 
 async def _one_bucket(request: Request, bucket: _Bucket = None) -> int | None:
     """Returns the bucket that a call asks for; refuses two, of which FastAPI would ignore one."""
     if len(set(request.query_params.getlist("bucket"))) > 1:
-        raise MalformedError("bucket must be one number, given once.")
+        raise MalformedError("The parameter bucket has more than one value. Specify one bucket.")
     return bucket
 
 
@@ -51,7 +52,7 @@ def router(node: Node) -> APIRouter:
     @routes.options("/health", include_in_schema=False)
     @routes.get("/health")
     async def health() -> HealthAnswer:
-        """Returns 200 while the process runs, with the node's name and role."""
+        """Returns the node's name and role. The status is 200 as long as the process is running."""
         return HealthAnswer(
             role=node.role,
             node_id=node.settings.node_id,
@@ -63,7 +64,7 @@ def router(node: Node) -> APIRouter:
     @routes.options("/ready", include_in_schema=False)
     @routes.get("/ready", responses=document_errors(NotReadyError))
     async def ready() -> ReadyAnswer:
-        """Returns 200 if a leader accepts writes, or a follower has caught up with its leader."""
+        """Returns 200 if this node is a leader that accepts writes, or a caught-up follower."""
         check_ready(node)
         return ReadyAnswer(role=node.role)
 
@@ -72,12 +73,12 @@ def router(node: Node) -> APIRouter:
         response_model=dict[str, str],
         response_class=StreamingResponse,
         responses={
-            200: {"content": {"application/json": {}}, "description": "All keys with a value."},
+            200: {"content": {"application/json": {}}, "description": "All keys and their values."},
             **document_errors(UnauthorizedError),
         },
     )
     async def dump(request: Request) -> StreamingResponse:
-        """Streams all keys and values that this replica shows."""
+        """Streams all keys and values that are readable on this node."""
         check_token(node.settings.cluster_token, request.headers.raw)
         return StreamingResponse(_as_async(dump_json(node.state)), media_type="application/json")
 
@@ -86,12 +87,15 @@ def router(node: Node) -> APIRouter:
         response_model=DigestAnswer,
         response_class=StreamingResponse,
         responses={
-            200: {"content": {"application/json": {}}, "description": "Digests of one moment."},
+            200: {
+                "content": {"application/json": {}},
+                "description": ("The digests, all computed at the same moment."),
+            },
             **document_errors(MalformedError, UnauthorizedError),
         },
     )
     async def digest(request: Request, bucket: BucketNumber) -> StreamingResponse:
-        """Returns digests of this replica's data, all of one moment, to compare it with others."""
+        """Returns digests of this node's data, for comparison with other replicas."""
         check_token(node.settings.cluster_token, request.headers.raw)
         while not node.state.prepare_digests(DIGEST_KEYS_PER_TURN):  # noqa: ASYNC110  it does work
             await asyncio.sleep(0)

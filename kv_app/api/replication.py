@@ -144,14 +144,17 @@ class CallEndpoint:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             if scope["method"] != "POST":
-                raise MethodNotAllowedError("Only POST is allowed here.", allow="POST")
+                raise MethodNotAllowedError("Only POST is allowed on this path.", allow="POST")
             check_token(self._node.settings.cluster_token, scope["headers"])
             if media_type_of(scope["headers"]) != MEDIA_TYPE:
-                raise MalformedError(f"Only nodes call this, with Content-Type: {MEDIA_TYPE}.")
+                raise MalformedError(
+                    "This path is reserved for other nodes, and requires Content-Type: "
+                    f"{MEDIA_TYPE}."
+                )
             body = await Request(scope, receive).body()
             answer = await self._answer(scope["path"], body)
         except (*DECODE_ERRORS, ProtocolViolationError) as error:
-            refused = MalformedError(f"The question of the other node is invalid: {error}.")
+            refused = MalformedError(f"The request from the other node is invalid: {error}.")
             await error_response(refused)(scope, receive, send)
         except StoreError as error:
             await error_response(error)(scope, receive, send)

@@ -43,7 +43,10 @@ def key_of(scope: Scope) -> str:
     try:
         return unquote_to_bytes(raw).decode()[len(PREFIX) :]
     except UnicodeDecodeError:
-        raise MalformedError("The key in the path is not UTF-8; encode it so.") from None
+        raise MalformedError(
+            "The key in the path is not valid UTF-8. Encode the key as UTF-8, then percent-encode "
+            "it."
+        ) from None
 
 
 def read_options(query: bytes) -> tuple[Position | None, bool]:
@@ -59,20 +62,21 @@ def read_options(query: bytes) -> tuple[Position | None, bool]:
         if name == "consistency":
             if text != "linearizable" or is_linearizable:
                 raise MalformedError(
-                    "consistency must be linearizable, given once; leave it out for an ordinary "
-                    "read."
+                    "The parameter consistency must appear once, with the value linearizable. "
+                    "Omit it for an ordinary read."
                 )
             is_linearizable = True
             continue
         if name != "after":
             raise MalformedError(
-                f"A read has no parameter {name[:80]!r}, only after=EPOCH.SEQ and "
+                f"The parameter {name[:80]!r} is unknown. A read accepts only after=EPOCH.SEQ and "
                 "consistency=linearizable."
             )
         found = _AFTER.fullmatch(text)
         if found is None or position is not None:
             raise MalformedError(
-                "after must be the EPOCH.SEQ of a write, such as after=1.42, given once."
+                "The parameter after must appear once, with the EPOCH.SEQ of a write, such as "
+                "after=1.42."
             )
         position = int(found[1]), int(found[2])
     return position, is_linearizable
@@ -96,11 +100,12 @@ async def read_body(receive: Receive, max_bytes: int) -> bytes:
         body = b"".join(parts)
     if len(body) > max_bytes:
         raise TooLargeError(
-            f"The body has more than {max_bytes} bytes; shorten it or raise MAX_BODY_BYTES.",
+            f"The request body is larger than {max_bytes} bytes. Send a smaller body, or increase "
+            "MAX_BODY_BYTES.",
             limit="MAX_BODY_BYTES",
         )
     if message["type"] == "http.disconnect":
-        raise MalformedError("The client disconnected in the middle of its request.")
+        raise MalformedError("The client disconnected before the request was complete.")
     return body
 
 
@@ -113,7 +118,9 @@ def decode_value(body: bytes) -> str:
     try:
         return _decode_put(body).value
     except DECODE_ERRORS as error:
-        raise MalformedError(f'The body must be {{"value": "…"}}: {error}.') from None
+        raise MalformedError(
+            f'The request body is invalid: {error}. It must have the form {{"value": "…"}}.'
+        ) from None
 
 
 def idempotency_key_of(scope: Scope) -> str | None:
@@ -128,13 +135,13 @@ def idempotency_key_of(scope: Scope) -> str | None:
         if name == b"idempotency-key":
             key = checked_idempotency_key(value.decode("latin-1"))
             if found is not None and found != key:
-                raise MalformedError("The write has two Idempotency-Keys; send one.")
+                raise MalformedError(
+                    "The request has two different Idempotency-Key headers. Send only one."
+                )
             found = key
         elif name in _CHANGES_MEANING and value.lower() != b"identity":
             header = name.decode().title()
-            raise MalformedError(
-                f"The node does not support the header {header} of a write; leave it out."
-            )
+            raise MalformedError(f"The header {header} is not supported on a write. Remove it.")
     return found
 
 
@@ -166,14 +173,14 @@ def media_type_of(headers: Iterable[tuple[bytes, bytes]]) -> str:
 def not_json() -> MalformedError:
     """Returns the error for a body that is not declared as JSON."""
     return MalformedError(
-        "Send the body with Content-Type: application/json; curl does so with --json."
+        "The request body must be sent with Content-Type: application/json. With curl, use --json."
     )
 
 
 def check_key(key: str, max_bytes: int) -> None:
     """Checks that a key is not empty, and not longer than ``MAX_KEY_BYTES``."""
     if not key:
-        raise MalformedError("A key must not be empty.")
+        raise MalformedError("The key must not be empty.")
     # A character has at most 4 bytes in UTF-8, so most texts need not be encoded to be counted.
     if len(key) * 4 > max_bytes and (size := len(key.encode())) > max_bytes:
         raise _too_large("key", size, max_bytes, "MAX_KEY_BYTES")
@@ -187,6 +194,7 @@ def check_value(value: str, max_bytes: int) -> None:
 
 def _too_large(what: str, size: int, max_bytes: int, limit: str) -> TooLargeError:
     return TooLargeError(
-        f"The {what} has {size} bytes, {max_bytes} at most; shorten it or raise {limit}.",
+        f"The {what} has {size} bytes, but the limit is {max_bytes}. Use a shorter {what}, or "
+        f"increase {limit}.",
         limit=limit,
     )

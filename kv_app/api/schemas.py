@@ -11,46 +11,75 @@ from kv_app.core.membership import Role
 
 
 class ErrorDetail(BaseModel):
-    """What went wrong; further members depend on the code."""
+    """The details of an error. The optional fields depend on the code."""
 
-    code: str = Field(description="Stable name of the error.")
-    message: str = Field(description="One sentence: what happened, and what to do.")
-    definite: bool = Field(description="True: the request had no effect and never will.")
-    reason: str | None = Field(None, description="Finer cause of not_attempted and not_ready.")
-    limit: str | None = Field(None, description="Name of the limit that was exceeded.")
-    leader_url: str | None = Field(None, description="URL of the leader, if known.")
-    epoch: int | None = Field(None, description="With seq the position of the entry, if any.")
-    seq: int | None = Field(None, description="See epoch.")
-    contiguous: int | None = Field(None, description="On a read: the replica has all up to here.")
-    follower_acks: int | None = Field(None, description="On a write: acknowledgments so far.")
-    required: int | None = Field(None, description="On a write: the write quorum that it needed.")
+    code: str = Field(
+        description=("The error code. Codes are stable, so programs can depend on them.")
+    )
+    message: str = Field(
+        description=("What failed, why, and what to do. The wording may change between versions.")
+    )
+    definite: bool = Field(
+        description=(
+            "True if the request had no effect and never will. False if the outcome is unknown."
+        )
+    )
+    reason: str | None = Field(
+        None,
+        description=(
+            "A code for the cause of a not_attempted, not_ready or not_enough_survivors error."
+        ),
+    )
+    limit: str | None = Field(None, description="The name of the limit that was exceeded.")
+    leader_url: str | None = Field(None, description="The leader's URL, if known.")
+    epoch: int | None = Field(
+        None, description=("The epoch of the log entry that the error refers to, if any.")
+    )
+    seq: int | None = Field(
+        None, description=("The log position of the entry that the error refers to, if any.")
+    )
+    contiguous: int | None = Field(
+        None, description=("For a read, the log position up to which the node has every entry.")
+    )
+    follower_acks: int | None = Field(
+        None, description=("For a write, the number of followers that have acknowledged it so far.")
+    )
+    required: int | None = Field(
+        None, description=("For a write, the write quorum that it required.")
+    )
 
 
 class ErrorBody(BaseModel):
-    """Every error has this shape."""
+    """The body of every error response."""
 
     error: ErrorDetail
 
 
 class PutRequest(BaseModel):
-    """Body of a put."""
+    """The value to write."""
 
-    value: str = Field(description="Any text of up to MAX_VALUE_BYTES in UTF-8; may be empty.")
+    value: str = Field(
+        description=("Any text of up to MAX_VALUE_BYTES bytes in UTF-8. It may be empty.")
+    )
 
 
 class WriteAnswer(BaseModel):
     """A committed write."""
 
     key: str
-    value: str | None = Field(description="The new value; null after a delete.")
+    value: str | None = Field(description="The new value, or null after a delete.")
     epoch: int
     seq: int
-    follower_acks: int = Field(description="Followers that had acknowledged the write by then.")
+    follower_acks: int = Field(
+        description=(
+            "The number of followers that had acknowledged the write when the leader responded."
+        )
+    )
     quorum_met: bool = True
 
 
 class PutOperation(BaseModel):
-    """A put in a batch."""
+    """An operation in a batch that writes a key."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -60,7 +89,7 @@ class PutOperation(BaseModel):
 
 
 class DeleteOperation(BaseModel):
-    """A delete in a batch."""
+    """An operation in a batch that deletes a key."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -69,20 +98,25 @@ class DeleteOperation(BaseModel):
 
 
 class BatchRequest(BaseModel):
-    """Body of a batch."""
+    """The operations of a batch."""
 
     model_config = ConfigDict(extra="forbid")
 
     operations: list[Annotated[PutOperation | DeleteOperation, Field(discriminator="op")]] = Field(
         min_length=1,
-        description="At most MAX_BATCH_OPERATIONS. The last operation on a key wins.",
+        description=(
+            "At most MAX_BATCH_OPERATIONS operations. If several have the same key, the last "
+            "one wins."
+        ),
     )
 
 
 class BatchAnswer(BaseModel):
     """A committed batch."""
 
-    results: list[WriteAnswer] = Field(description="One per operation, in the same order.")
+    results: list[WriteAnswer] = Field(
+        description=("One result per operation, in the order of the request.")
+    )
 
 
 class ReadAnswer(BaseModel):
@@ -95,18 +129,18 @@ class ReadAnswer(BaseModel):
 
 
 class HealthAnswer(BaseModel):
-    """The node runs."""
+    """The identity of a running node."""
 
     status: str = "ok"
     role: Role
     node_id: str
     epoch: int
-    start_id: str = Field(description="New at every start of the process.")
-    durable: bool = Field(description="True if the node has a disk (DATA_DIR is set).")
+    start_id: str = Field(description="An ID that changes each time the process starts.")
+    durable: bool = Field(description="True if the node stores its data on disk (DATA_DIR is set).")
 
 
 class ReadyAnswer(BaseModel):
-    """The node is ready for its role."""
+    """The response of a node that is ready."""
 
     status: str = "ready"
     role: Role
@@ -115,90 +149,135 @@ class ReadyAnswer(BaseModel):
 class QuorumRequest(BaseModel, strict=True):
     """A new write quorum."""
 
-    write_quorum: int = Field(description="From 0 to the number of followers.")
+    write_quorum: int = Field(description="The new k, from 0 to the number of followers.")
 
 
 class QuorumAnswer(BaseModel):
-    """The write quorum in force."""
+    """The current write quorum."""
 
     write_quorum: int
-    followers: int = Field(description="n, the highest possible quorum.")
+    followers: int = Field(description="The number of followers, which is the highest possible k.")
 
 
 class PromoteRequest(BaseModel, strict=True):
-    """A promotion."""
+    """The options of a promotion."""
 
     model_config = ConfigDict(extra="forbid")
 
     members: list[str] = Field(
         default=[],
         max_length=MAX_FOLLOWERS + 1,
-        description="URLs of the members to ask; all members if empty.",
+        description="The URLs of the members to contact. If empty, all members are contacted.",
     )
     write_quorum: int | None = Field(
         None,
         ge=0,
         le=MAX_FOLLOWERS,
-        description="The wanted k; if left out, the k that was wanted last.",
+        description=(
+            "The write quorum k after the promotion. The default is the k that was last configured."
+        ),
     )
     force: bool = Field(
         default=False,
-        description="Promote even if the nodes that answer lack acknowledged writes, which are "
-        "then lost.",
+        description=(
+            "Promote even if the reachable nodes may be missing acknowledged writes. Any such "
+            "writes are lost."
+        ),
     )
     dry_run: bool = Field(
-        default=False, description="Only say what the promotion would do; nothing changes."
+        default=False, description="Preview the promotion without changing anything."
     )
 
 
 class PromoteAnswer(BaseModel):
-    """The node leads a new epoch, and takes writes."""
+    """The result of a successful promotion."""
 
     epoch: int
-    leader: str = Field(description="Its `NODE_ID`.")
-    sealed: list[str] = Field(description="URLs of the voters that promised the new epoch.")
-    required: int = Field(description="Followers that had to promise it if the old leader did not.")
-    entries: int = Field(description="The last position of the merged log.")
-    holes_filled: int = Field(description="Positions of that log that no node held.")
-    write_quorum: int = Field(description="The k in force; lower than wanted if nodes are missing.")
-    may_have_lost: str = Field(description="After a forced promotion: which writes may be lost.")
+    leader: str = Field(description="The `NODE_ID` of the new leader.")
+    sealed: list[str] = Field(
+        description=("The URLs of the voters that promised to join the new epoch.")
+    )
+    required: int = Field(
+        description=("The number of followers that had to take part if the old leader did not.")
+    )
+    entries: int = Field(
+        description=("The last position of the log that was merged from the reachable nodes.")
+    )
+    holes_filled: int = Field(
+        description=("The number of positions in the merged log that no reachable node had.")
+    )
+    write_quorum: int = Field(
+        description=(
+            "The current k. It is lower than the configured k if too few followers are reachable."
+        )
+    )
+    may_have_lost: str = Field(
+        description=(
+            "After a forced promotion, a description of the writes that may be lost. Empty if no "
+            "writes were at risk."
+        )
+    )
 
 
 class NodeOutlook(BaseModel):
-    """A node that answered the node to promote."""
+    """A node that the promotion candidate can reach."""
 
     node_id: str
     url: str
-    epoch: int = Field(description="The newest epoch that the node has promised.")
-    base_epoch: int = Field(description="The epoch whose base it holds; 0 for a learner.")
-    is_voter: bool = Field(description="True if it counts for a promotion.")
-    is_leading: bool = Field(description="True if it takes writes.")
+    epoch: int = Field(description="The newest epoch that the node has promised to join.")
+    base_epoch: int = Field(
+        description=("The epoch of the node's log, or 0 if the node is a learner.")
+    )
+    is_voter: bool = Field(
+        description=("True if the node counts toward the nodes that a promotion requires.")
+    )
+    is_leading: bool = Field(description="True if the node is a leader that accepts writes.")
     contiguous: int
     max_seq: int
     holes: int
 
 
 class PromotionOutlook(BaseModel):
-    """What a promotion would do now; nothing was changed."""
+    """A preview of a promotion. Nothing was changed."""
 
-    epoch: int = Field(description="The epoch that the node would lead, or leads already.")
-    leader: str = Field(description="Its `NODE_ID`.")
-    leads_already: bool = Field(description="True if it leads, and a promotion changes nothing.")
-    refusal: str = Field(description="Why the promotion would be refused; empty if it would not.")
-    reason: str = Field(
-        description="Why the nodes that answer may lack acknowledged writes; empty if they have "
-        "all. `force` promotes all the same."
+    epoch: int = Field(description="The epoch that the node would lead, or already leads.")
+    leader: str = Field(description="The `NODE_ID` of the node that would be promoted.")
+    leads_already: bool = Field(
+        description=("True if the node is already the leader, so a promotion would change nothing.")
     )
-    write_quorum: int = Field(description="The k with which the epoch would begin.")
-    followers: int = Field(description="n.")
-    electors: int = Field(description="How many nodes have a vote.")
-    majority: int = Field(description="How many electors have to answer.")
-    answering: int = Field(description="How many electors answer and have their data.")
-    required: int = Field(description="Followers that have to answer if the old leader does not.")
-    survivors: int = Field(description="How many followers answer and have their data.")
-    is_old_leader_here: bool = Field(description="True if the old leader answers and has its data.")
-    missing: list[str] = Field(description="URLs of the members without an answer or without data.")
-    nodes: list[NodeOutlook] = Field(description="The nodes that answer, with this one.")
+    refusal: str = Field(
+        description=("Why the promotion would be refused. Empty if it would be accepted.")
+    )
+    reason: str = Field(
+        description=(
+            "Why the promotion could lose acknowledged writes. Empty if it is safe. `force` "
+            "overrides this check."
+        )
+    )
+    write_quorum: int = Field(description="The k that the new epoch would start with.")
+    followers: int = Field(description="The number of followers.")
+    electors: int = Field(description="The number of voting nodes.")
+    majority: int = Field(description="The number of voting nodes that must be reachable.")
+    answering: int = Field(
+        description=("The number of voting nodes that are reachable and have their data.")
+    )
+    required: int = Field(
+        description=(
+            "The number of followers that must be reachable if the old leader is not. With k=0 it "
+            "exceeds `followers`, because only the old leader is sure to have every acknowledged "
+            "write."
+        )
+    )
+    survivors: int = Field(
+        description=("The number of followers that are reachable and have their data.")
+    )
+    is_old_leader_here: bool = Field(
+        description=("True if the old leader is reachable and has its data.")
+    )
+    missing: list[str] = Field(
+        description=("The URLs of the members that are unreachable or have no data.")
+    )
+    nodes: list[NodeOutlook] = Field(description="The reachable nodes, including this one.")
 
 
 class MemberStatus(BaseModel):
@@ -209,58 +288,74 @@ class MemberStatus(BaseModel):
 
 
 class IsolationState(BaseModel, strict=True):
-    """A node's isolation from all other nodes: fault injection."""
+    """Whether a node is isolated from the other nodes, for fault injection."""
 
     model_config = ConfigDict(extra="forbid")
 
-    isolated: bool = Field(description="True: only clients reach the node.")
+    isolated: bool = Field(description="True if only clients can reach the node.")
 
 
 class DiskState(BaseModel, strict=True):
-    """A delay of a node's disk: fault injection."""
+    """The extra delay of a node's disk, for fault injection."""
 
     model_config = ConfigDict(extra="forbid")
 
     sync_delay_ms: float = Field(
-        ge=0, le=MAX_DELAY_LIMIT_MS, description="How much longer each sync takes; 0 ends that."
+        ge=0,
+        le=MAX_DELAY_LIMIT_MS,
+        description=("The extra delay of each disk sync, in milliseconds. 0 removes the delay."),
     )
 
 
 class StatusAnswer(BaseModel):
-    """The state of one node, whatever its role."""
+    """The state of a leader or follower."""
 
     node_id: str
-    url: str = Field(description="Where other nodes reach it: its URL among the members.")
+    url: str = Field(description="The URL that the other nodes use for this node.")
     role: Role
-    epoch: int = Field(description="The epoch that the node leads, or has promised.")
-    base_epoch: int = Field(description="The epoch whose base it holds; 0 for a learner.")
-    base_leader: str | None = Field(description="The `NODE_ID` of that epoch's leader.")
-    base_position: int = Field(description="The last position of that base.")
+    epoch: int = Field(description="The epoch that the node leads, or has promised to join.")
+    base_epoch: int = Field(
+        description=("The epoch of the node's log, or 0 if the node is a learner.")
+    )
+    base_leader: str | None = Field(description="The `NODE_ID` of the leader of `base_epoch`.")
+    base_position: int = Field(description="The log position at which `base_epoch` started.")
     founders: dict[str, str] = Field(
-        description="By URL: the incarnations of the followers with which the cluster was made."
+        description=(
+            "The `incarnation` that each follower had when the cluster was created, by URL."
+        )
     )
     promise: str | None = Field(
-        description="`NODE_ID` of the node to which it has promised `epoch`."
+        description="The `NODE_ID` of the node that this node has promised to follow in `epoch`."
     )
     cluster_id: str
-    incarnation: str = Field(description="New whenever the node starts without its data.")
+    incarnation: str = Field(
+        description=("An ID that changes each time the node starts without its data.")
+    )
     leader_url: str | None
-    is_led: bool = Field(description="True while a leader has a channel to it.")
-    is_open: bool = Field(description="True if it takes writes.")
+    is_led: bool = Field(description="True if a leader is connected to this node.")
+    is_open: bool = Field(description="True if the node is a leader that accepts writes.")
     contiguous: int
     max_seq: int
     holes: int
-    write_quorum: int | None = Field(description="k, as far as this node knows.")
-    floor: int | None = Field(description="f: no acknowledged write is on fewer followers.")
-    wanted: int | None = Field(description="The k that was asked for last.")
-    config_epoch: int = Field(
-        description="With `config_seq` the position of the log entry that last changed these "
-        "three; both are 0 if none has since the epoch began."
+    write_quorum: int | None = Field(description="The current k, as far as this node knows.")
+    floor: int | None = Field(
+        description=("The minimum number of followers that have each acknowledged write.")
     )
-    config_seq: int = Field(description="See `config_epoch`.")
+    wanted: int | None = Field(description="The k that was last configured.")
+    config_epoch: int = Field(
+        description=(
+            "The epoch of the log entry that last changed `write_quorum`, `floor` or "
+            "`wanted`. It is 0 if they have not changed in this epoch."
+        )
+    )
+    config_seq: int = Field(
+        description=("The log position of the entry described under `config_epoch`, or 0.")
+    )
     members: list[MemberStatus]
     durable: bool
-    isolated: bool = Field(description="True if it is cut off from all other nodes on purpose.")
+    isolated: bool = Field(
+        description=("True if fault injection has isolated the node from the other nodes.")
+    )
 
 
 class LinkDelays(BaseModel, strict=True):
@@ -269,10 +364,12 @@ class LinkDelays(BaseModel, strict=True):
     model_config = ConfigDict(extra="forbid")
 
     delay_ms: list[float | list[float]] = Field(
-        description="Delay of entries: `[constant]`, `[least, longest]`, or quantiles as "
-        "`[share, ms]`, such as `[[0, 1], [0.5, 2], [1, 30]]`."
+        description=(
+            "The delay of log entries: `[constant]`, `[minimum, maximum]`, or a list of "
+            "quantiles of the form `[fraction, ms]`, such as `[[0, 1], [0.5, 2], [1, 30]]`."
+        )
     )
-    ack_ms: float = Field(default=0.0, description="Delay of each acknowledgment.")
+    ack_ms: float = Field(default=0.0, description="The delay of each acknowledgment.")
 
 
 class DelaysRequest(BaseModel, strict=True):
@@ -281,38 +378,48 @@ class DelaysRequest(BaseModel, strict=True):
     min_delay_ms: float = Field(ge=0)
     max_delay_ms: float = Field(ge=0)
     links: dict[str, LinkDelays] = Field(
-        default={}, description="By URL: the links of followers that differ from that range."
+        default={}, description="Delays for individual followers, by URL. They override the range."
     )
 
 
 class DelaysAnswer(BaseModel):
-    """The link delays in force."""
+    """The current link delays."""
 
     min_delay_ms: float
     max_delay_ms: float
     delay_model: str
     links: dict[str, LinkDelays] | None = Field(
         default=None,
-        description="By URL: the links that differ from that range; absent if none does.",
+        description=(
+            "Delays for individual followers, by URL. Absent if all followers use the range."
+        ),
     )
 
 
 class WaitsAnswer(BaseModel):
-    """How long writes have waited, or would have, for each number of followers."""
+    """How long writes waited, or would have waited, for each write quorum k."""
 
     waits: dict[int, list[list[float]]] = Field(
-        description="By k: `[ms, writes]` for each wait that occurred, exact to 1%. They are of a "
-        "sample of all writes since this leader began, and k=0 has the whole sample."
+        description=(
+            "For each k, a histogram of `[ms, writes]` pairs with a precision of 1%. It "
+            "covers a sample of the writes since this node became the leader. The histogram "
+            "for k=0 counts the whole sample."
+        )
     )
     ranks: dict[str, list[int]] = Field(
-        description="By URL: how often that follower was the first to acknowledge, the second ..."
+        description=(
+            "For each follower URL, how many sampled writes it acknowledged first, second, "
+            "and so on."
+        )
     )
 
 
 class LinkStatus(BaseModel):
-    """A follower, as far as the leader knows."""
+    """The state of a follower, as the leader last saw it."""
 
-    node_id: str | None = Field(description="Null until the follower has answered once.")
+    node_id: str | None = Field(
+        description=("The follower's `NODE_ID`, or null if it has never responded.")
+    )
     epoch: int
     contiguous: int
     max_seq: int
@@ -320,13 +427,15 @@ class LinkStatus(BaseModel):
     connected: bool
     learner: bool
     durable: bool | None = Field(
-        description="True if it has a disk; null until it has answered once."
+        description=(
+            "True if the follower stores its data on disk, or null if it has never responded."
+        )
     )
-    detail: str = Field(description="Why the follower is not connected; empty if it is.")
+    detail: str = Field(description="Why the follower is not connected. Empty if it is connected.")
 
 
 class LinkState(StrEnum):
-    """Whether a link works, or is cut on purpose."""
+    """Whether a link is enabled, or disabled for fault injection."""
 
     UP = "up"
     DOWN = "down"
@@ -339,42 +448,51 @@ class LinkRequest(BaseModel):
 
 
 class LinksAnswer(BaseModel):
-    """Positions of all replicas, without their data."""
+    """The log positions of all replicas."""
 
     epoch: int
-    last_seq: int = Field(description="The newest entry of the leader's log.")
-    stable_seq: int = Field(description="All entries up to here are committed.")
+    last_seq: int = Field(description="The position of the newest entry in the leader's log.")
+    stable_seq: int = Field(description="The log position up to which every entry is committed.")
     links: dict[str, LinkStatus]
 
 
 class ReplicaStatusAnswer(BaseModel):
-    """The data and the position of every replica."""
+    """The log positions and data of all replicas."""
 
     epoch: int
     last_seq: int
     stable_seq: int
     leader: dict[str, str]
     followers: dict[str, dict[str, object]] = Field(
-        description='By URL: {key: value}, or {"error": {…}} if the follower does not answer.'
+        description=(
+            "Each follower's data as {key: value}, by URL. An unreachable follower has "
+            '{"error": {…}} instead.'
+        )
     )
     positions: dict[str, LinkStatus]
 
 
 class DigestAnswer(BaseModel):
-    """Digests of a replica at one moment: two replicas with equal digests hold the same data."""
+    """Digests of a replica at one moment. Replicas with equal digests have the same data."""
 
     node_id: str
     role: Role
     epoch: int
     contiguous: int = Field(
-        description="It holds all entries up to here; a leader has committed them."
+        description=(
+            "The log position up to which the node has every entry. On a leader, the "
+            "committed position."
+        )
     )
-    max_seq: int = Field(description="The newest entry that it holds.")
-    keys: int = Field(description="Keys with a value.")
+    max_seq: int = Field(description="The log position of the node's newest entry.")
+    keys: int = Field(description="The number of keys that have a value.")
     buckets: list[str] = Field(
-        description="A digest for each bucket of keys, over keys, values and versions: 16 "
-        "hexadecimal digits."
+        description=(
+            "One digest per bucket of keys, as 16 hexadecimal digits. A digest covers keys, "
+            "values and versions."
+        )
     )
     versions: dict[str, tuple[int, int]] | None = Field(
-        None, description="{key: [epoch, seq]} of the bucket that was asked for."
+        None,
+        description=("The version of each key in the requested bucket, as {key: [epoch, seq]}."),
     )

@@ -62,24 +62,26 @@ def may_bootstrap(
     if write_quorum > len(reports):
         return Readiness(
             Condition.FORMING,
-            f"the write quorum is {write_quorum} but there are only {len(reports)} followers; "
-            "lower it with POST /admin/quorum",
+            f"the write quorum ({write_quorum}) exceeds the number of followers ({len(reports)}). "
+            "Lower it with POST /admin/quorum",
         )
     holders = sorted(url for url, has_data in reports.items() if has_data)
     if holders:
         return Readiness(
             Condition.RECOVERING,
-            "this leader started without data, and entries of an earlier leader are still on "
-            f"{', '.join(holders)}; restart the followers too if that data may be lost",
+            "this leader started without data, but entries from an earlier leader are still on "
+            f"{', '.join(holders)}. To discard that data, restart those followers without it",
         )
     empty = sum(has_data is False for has_data in reports.values())
     needed = max(write_quorum, electors_majority(len(reports)))
     if empty < needed:
         return Readiness(
             Condition.FORMING,
-            f"a new cluster needs {needed} of its {len(reports)} followers to say that they hold "
-            f"no data, {empty} have",
+            f"a new cluster requires {needed} of {len(reports)} followers to report that they "
+            f"have no data, and the count so far is {empty}",
         )
     if untried:
-        return Readiness(Condition.FORMING, f"{untried} followers were not tried yet")
+        return Readiness(
+            Condition.FORMING, f"the leader has not yet tried to contact {untried} of its followers"
+        )
     return Readiness(Condition.OPEN)

@@ -155,7 +155,7 @@ class Rejected(msgspec.Struct, frozen=True, tag="Denied"):
     """A node refuses what it was asked for.
 
     Attributes:
-        reason: One sentence.
+        reason: A clause for the log.
         promised: The newest epoch that it has promised.
     """
 

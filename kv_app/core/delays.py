@@ -57,15 +57,22 @@ class LinkDelay:
         if numbers and not points and len(numbers) <= 2:  # noqa: PLR2004  the ends of a range
             points = [(0.0, numbers[0]), (1.0, numbers[-1])]
         elif numbers or not 2 <= len(points) <= MAX_POINTS or any(len(one) != 2 for one in points):  # noqa: PLR2004
-            raise ValueError(f"a delay is [ms], [least, longest], or 2 to {MAX_POINTS} [share, ms]")
+            raise ValueError(
+                f"a delay must be [ms], [minimum, maximum], or a list of 2 to {MAX_POINTS} "
+                "quantiles of the form [fraction, ms]"
+            )
         shares, times = [one[0] for one in points], [one[1] for one in points]
         if not (shares[0] == 0 and shares[-1] == 1 and all(a < b for a, b in pairwise(shares))):
-            raise ValueError("the shares of a delay have to ascend from 0 to 1")
+            raise ValueError("the fractions of a delay's quantiles must increase from 0 to 1")
         ends = 0.0, *times, MAX_DELAY_LIMIT_MS
         if not all(a <= b for a, b in pairwise(ends)):  # false for a NaN too
-            raise ValueError(f"a delay has to ascend, from 0 ms to {MAX_DELAY_LIMIT_MS:g}")
+            raise ValueError(
+                f"delays must be in ascending order, and between 0 and {MAX_DELAY_LIMIT_MS:.0f} ms"
+            )
         if not 0 <= ack_ms <= MAX_DELAY_LIMIT_MS:
-            raise ValueError(f"the delay of acknowledgments is 0 to {MAX_DELAY_LIMIT_MS:g} ms")
+            raise ValueError(
+                f"the acknowledgment delay must be between 0 and {MAX_DELAY_LIMIT_MS:.0f} ms"
+            )
         return cls(tuple((float(share), float(ms)) for share, ms in points), float(ack_ms))
 
     @property

@@ -15,10 +15,10 @@ def check_hello(hello: Hello) -> None:
     """
     if hello.protocol != PROTOCOL_VERSION:
         raise ChannelError(
-            f"this node speaks version {PROTOCOL_VERSION} of the protocol, not {hello.protocol}"
+            f"this node uses protocol version {PROTOCOL_VERSION}, not {hello.protocol}"
         )
     if hello.epoch < 1:
-        raise ChannelError(f"there is no epoch {hello.epoch}; the first is 1")
+        raise ChannelError(f"epoch {hello.epoch} is invalid, because epochs start at 1")
 
 
 def check_is_another(hello: Hello, node_id: str, url: str) -> None:
@@ -33,7 +33,7 @@ def check_is_another(hello: Hello, node_id: str, url: str) -> None:
     elif hello.leader_url == url:
         shared = f"ADVERTISE_URL {hello.leader_url}"
     if shared:
-        raise ChannelError(f"{shared} is also that of its leader; give each node its own")
+        raise ChannelError(f"this node and its leader have the same {shared}, which must be unique")
 
 
 def check_outranks(
@@ -56,12 +56,13 @@ def check_outranks(
         # belongs to that cluster. So it trusts only a leader that its own settings name.
         if hello.leader_url not in follower_urls:
             raise ChannelError(
-                f"this node forms a cluster, and {hello.leader_url} is not in its FOLLOWER_URLS"
+                f"this node is forming a cluster, and {hello.leader_url} is not in its "
+                "FOLLOWER_URLS"
             )
         return
     if not hello.is_formed and hard_state.base is not None:
         raise SupersededError(
-            f"this node leads epoch {promised} of an existing cluster",
+            f"this node is the leader of an existing cluster, in epoch {promised}",
             promised,
             hard_state.cluster_id,
         )
@@ -79,7 +80,7 @@ def promise_of(hello: Hello) -> Promise:
 def superseded(hello: Hello, promised: int) -> SupersededError:
     """Returns the error for a leader of this cluster to whose epoch this node is not bound."""
     if promised == hello.epoch:
-        why = f"this node has promised epoch {hello.epoch} to another attempt"
+        why = f"this node has promised epoch {hello.epoch} to another promotion attempt"
     else:
-        why = f"epoch {hello.epoch} is over, this node is in {promised}"
+        why = f"epoch {hello.epoch} has ended, and this node is in epoch {promised}"
     return SupersededError(why, promised, hello.cluster_id)

@@ -361,7 +361,7 @@ class Refusal(msgspec.Struct, array_like=True, frozen=True, tag=4):
     """Says why the follower does not follow this leader, before it closes the channel.
 
     Attributes:
-        reason: One sentence.
+        reason: A clause for the log.
         promised: The epoch that the follower has promised, if that is why it refuses; else 0. It
             names an epoch of another cluster only to a leader that still forms its own.
         cluster_id: The cluster of that promise, if it is the leader's own. Else empty, because a

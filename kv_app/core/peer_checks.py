@@ -32,8 +32,8 @@ def check_ranges(ranges: Iterable[SeqRange], *, above: int, upto: int) -> None:
     for span in ranges:
         if not last < span.first <= span.last <= upto:
             raise ProtocolViolationError(
-                f"positions {span.first} to {span.last} in ranges that have to ascend, from "
-                f"{above + 1} to {upto}"
+                f"the range {span.first} to {span.last} is out of order, or outside {above + 1} "
+                f"to {upto}"
             )
         last = span.last
 
@@ -47,7 +47,7 @@ def check_welcome(welcome: Welcome) -> None:
     _check_held(welcome.contiguous, welcome.above)
     if welcome.settled > welcome.contiguous:
         raise ProtocolViolationError(
-            f"it knows up to {welcome.settled} to be committed, and holds up to "
+            f"the committed position {welcome.settled} is beyond the contiguous position "
             f"{welcome.contiguous}"
         )
 
@@ -70,12 +70,16 @@ def check_answer(answer: Answer) -> None:
 def _check_probed(probed: Probed) -> None:
     _check_configs(probed)
     if not probed.contiguous <= probed.max_seq:
-        raise ProtocolViolationError(f"up to {probed.contiguous} of {probed.max_seq} held")
+        raise ProtocolViolationError(
+            f"the contiguous position {probed.contiguous} is beyond the newest position "
+            f"{probed.max_seq}"
+        )
     if not probed.cluster_id and (probed.promised or probed.base is not None):
-        raise ProtocolViolationError(f"epoch {probed.promised} promised in no cluster")
+        raise ProtocolViolationError(f"the node reports epoch {probed.promised} but no cluster ID")
     if probed.base is not None and probed.base.epoch > probed.promised:
         raise ProtocolViolationError(
-            f"the base of epoch {probed.base.epoch} held, and only {probed.promised} promised"
+            f"the node has the base of epoch {probed.base.epoch}, but has promised only epoch "
+            f"{probed.promised}"
         )
 
 
@@ -84,7 +88,8 @@ def _check_sealed(sealed: Sealed) -> None:
     _check_held(sealed.contiguous, sealed.above)
     if not sealed.start <= sealed.settled <= sealed.contiguous:
         raise ProtocolViolationError(
-            f"a log above {sealed.start}, settled up to {sealed.settled}, of {sealed.contiguous}"
+            f"the log's start ({sealed.start}), committed position ({sealed.settled}) and "
+            f"contiguous position ({sealed.contiguous}) are out of order"
         )
 
 
@@ -107,7 +112,10 @@ def check_base(base: BaseRecord) -> None:
     """
     check_config(base.config)
     if base.forced > base.epoch:
-        raise ProtocolViolationError(f"epoch {base.forced} forced in the base of {base.epoch}")
+        raise ProtocolViolationError(
+            f"the base of epoch {base.epoch} refers to a forced promotion in the later epoch "
+            f"{base.forced}"
+        )
 
 
 def check_config(config: Config) -> None:
@@ -120,7 +128,8 @@ def check_config(config: Config) -> None:
     most = max(config.write_quorum, config.floor, config.wanted)
     if len(urls) < len(config.members) or not most < len(urls):
         raise ProtocolViolationError(
-            f"a write quorum of {most} in a cluster of {len(urls)} different nodes"
+            f"the configuration repeats a member, or its write quorum ({most}) is not below its "
+            f"number of nodes ({len(urls)})"
         )
 
 
@@ -142,8 +151,8 @@ def check_entries(entries: Iterable[Entry], epoch: int, base: BaseRecord | None)
         is_of_epoch = entry.epoch == epoch or (1 <= entry.epoch < epoch and entry.seq <= position)
         if not is_of_epoch or not is_sound(entry):
             raise ProtocolViolationError(
-                f"an entry of epoch {entry.epoch}, seq {entry.seq}, operation "
-                f"{entry.operation} cannot be taken in epoch {epoch}"
+                f"the entry with epoch {entry.epoch}, seq {entry.seq} and operation "
+                f"{entry.operation} is invalid in epoch {epoch}"
             )
 
 
@@ -208,7 +217,7 @@ def check_fetched(entries: Iterable[Entry], asked: Sequence[SeqRange], epoch: in
             or not is_sound(entry)
         ):
             raise ProtocolViolationError(
-                f"an entry of epoch {entry.epoch}, seq {entry.seq}, operation {entry.operation} "
-                "that was not asked for, or cannot be"
+                f"the entry with epoch {entry.epoch}, seq {entry.seq} and operation "
+                f"{entry.operation} is invalid, or was not requested"
             )
         last = entry.seq

@@ -53,7 +53,9 @@ class Isolation(Peers):
         """Isolates the node, with its own ``links`` to others; does nothing if it is isolated."""
         if self.is_on:
             return
-        logger.warning("isolated from all other nodes, by POST /admin/isolation or SIGUSR1")
+        logger.warning(
+            "This node is now isolated from all other nodes, by POST /admin/isolation or SIGUSR1."
+        )
         self._ended.clear()
         self._links = tuple(links)
         for link in self._links:
@@ -65,7 +67,7 @@ class Isolation(Peers):
         """Lets the node reach the others again, over new channels."""
         if not self.is_on:
             return
-        logger.warning("isolated no more, by POST /admin/isolation")
+        logger.warning("POST /admin/isolation has reconnected this node to the other nodes.")
         self._ended.set()
         links, self._links = self._links, ()
         for link in links:
@@ -77,7 +79,8 @@ class Isolation(Peers):
         """Raises NotAttemptedError if the node is isolated."""
         if self.is_on:
             raise NotAttemptedError(
-                "This node is isolated on purpose; POST /admin/isolation ends that.",
+                "This node is isolated by fault injection. Reconnect it with POST "
+                "/admin/isolation.",
                 reason="isolated",
             )
 
@@ -101,18 +104,18 @@ class Isolation(Peers):
                 with contextlib.suppress(asyncio.CancelledError):
                     await task
         if not gone.done() or gone.cancelled():
-            raise NotAttemptedError("This node was isolated until now; try again.")
+            raise NotAttemptedError("This node was isolated when the request arrived. Try again.")
 
     async def call(self, url: str, question: Question, timeout_s: float) -> Answer:
         if self.is_on:
             await asyncio.sleep(timeout_s)
-            raise PeerError(f"{url} did not answer within {timeout_s:g} s")
+            raise PeerError(f"{url} did not respond within {timeout_s:g} s")
         return await self._peers.call(url, question, timeout_s)
 
     async def fetch_snapshot(self, url: str, question: FetchSnapshot) -> AsyncIterator[bytes]:
         async for message in self._peers.fetch_snapshot(url, question):
             if self.is_on:
-                raise PeerError(f"{url} stopped answering")
+                raise PeerError(f"{url} stopped responding")
             yield message
 
 

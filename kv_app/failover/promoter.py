@@ -115,7 +115,8 @@ class Promoter:
     def _leads_already(self, leader: EpochLeader) -> PromotionResult:
         if not leader.is_open or leader.base is None:
             raise NotAttemptedError(
-                "This node is forming a new cluster, and has no data; promote a node with data.",
+                "This node cannot be promoted, because it is forming a new cluster and has no "
+                "data. Promote a node that has data.",
                 reason="forming",
             )
         _, _, last_seq = self._node.position()
@@ -123,7 +124,9 @@ class Promoter:
 
     def _check_not_draining(self) -> None:
         if self._node.is_draining:
-            raise NotAttemptedError("The node is stopping; promote another one.", reason="draining")
+            raise NotAttemptedError(
+                "This node is shutting down. Promote another node.", reason="draining"
+            )
 
     async def _promote(self, request: PromotionRequest) -> PromotionResult:
         try:
@@ -141,7 +144,8 @@ class Promoter:
                 await candidate.counted.wait()
         if self._node.leader is not candidate:
             raise OutbidError(
-                f"A newer epoch has already replaced epoch {candidate.epoch}; ask which node leads."
+                f"A newer epoch has already replaced epoch {candidate.epoch}. Check which node is "
+                "the leader."
             )
         return replace(promotion.result, write_quorum=candidate.write_quorum)
 
@@ -157,8 +161,8 @@ class Promoter:
                 return
         await self._node.withdraw(candidate)
         raise OutbidError(
-            f"The base of epoch {candidate.epoch} did not reach a majority of the nodes in time; "
-            "try again."
+            f"Epoch {candidate.epoch} could not start, because a majority of the nodes did not "
+            "receive the merged log in time. Try again."
         )
 
 

@@ -63,7 +63,9 @@ logger = logging.getLogger("kv_app.failover.promotion")
 # lower the new epoch's k may have to be.
 SEAL_TIMEOUT_S: Final = 2.0
 
-_NODES_WAIT: Final = "They have left the old leader, and wait for a new one."
+_NODES_WAIT: Final = (
+    "The reachable nodes have stopped following the old leader, and are waiting for a new one."
+)
 
 
 class LedElsewhereError(Exception):
@@ -192,13 +194,16 @@ class _Attempt:
         answers = await asyncio.gather(*(keeps_promise(url) for url in voters))
         lost = [url for url, holds in zip(voters, answers, strict=True) if not holds]
         if lost:
-            raise OutbidError(f"{', '.join(lost)} did not confirm the promise; try again.")
+            raise OutbidError(
+                f"{', '.join(lost)} did not confirm the promise to join the new epoch. Try again."
+            )
         self._check_own(seals.promise)
 
     def _check_own(self, promise: Promise) -> None:
         if self._replica.hard_state.promise != promise:
             raise OutbidError(
-                "This node has promised a newer epoch meanwhile; ask which node leads."
+                "This node promised a newer epoch during the promotion. Check which node is the "
+                "leader."
             )
 
     # --- merge ----------------------------------------------------------------------------------
@@ -229,8 +234,8 @@ class _Attempt:
         if staged.held.contiguous < merged.position:
             # A node that restarted meanwhile may know of fewer commits: its snapshot ends earlier.
             raise OutbidError(
-                "A node handed over less than it held when it was sealed: only the first "
-                f"{staged.held.contiguous} of {merged.position} entries are here; try again."
+                "A node sent fewer entries than it had reported, so the merged log is complete "
+                f"only up to position {staged.held.contiguous} of {merged.position}. Try again."
             )
         base = self._base(seals, merged.position)
         # There is no ``await`` since the last ``_check_own``, so the promise still holds.
@@ -249,9 +254,9 @@ class _Attempt:
             raise too_few(
                 judgement,
                 Shortfall.TOO_MANY_HOLES,
-                f"{merged.holes} of {merged.position} entries are on no node that answers, and at "
-                f"most LOG_ENTRIES={most} may be missing. Bring back "
-                f"{', '.join(judgement.missing) or 'the data'}, or raise LOG_ENTRIES.",
+                f"The reachable nodes are missing {merged.holes} of {merged.position} entries, "
+                f"which exceeds the limit of LOG_ENTRIES={most}. Restore "
+                f"{', '.join(judgement.missing) or 'the data'}, or increase LOG_ENTRIES.",
             )
 
     def _stage(self, newest: BaseRecord) -> StagedLog:
@@ -288,9 +293,9 @@ def _check_not_led(survey: Survey) -> None:
     own = survey.nodes[survey.own_url]
     for url, one in survey.nodes.items():
         if one.is_leading and one.promised >= own.promised and url != survey.own_url:
-            raise LedElsewhereError(f"{url} leads epoch {one.promised}")
+            raise LedElsewhereError(f"{url} is the leader of epoch {one.promised}.")
         if one.base is not None and own.base is not None and one.base.epoch > own.base.epoch:
-            raise LedElsewhereError(f"{one.base.leader_id} began epoch {one.base.epoch}")
+            raise LedElsewhereError(f"{one.base.leader_id} has started epoch {one.base.epoch}.")
 
 
 def _is_older(sealed: Sealed, promise: Promise) -> bool:
@@ -300,8 +305,8 @@ def _is_older(sealed: Sealed, promise: Promise) -> bool:
 
 def _outbid(rejected: Rejected) -> OutbidError:
     return OutbidError(
-        f"A node did not promise the new epoch: {shown(rejected.reason)}. Ask which node leads, or "
-        "try again.",
+        f"A node rejected the new epoch: {shown(rejected.reason)}. Check which node is the "
+        "leader, or try again.",
         promised=rejected.promised,
     )
 
@@ -312,8 +317,10 @@ def _result(seals: _Seals, base: BaseRecord, merged: MergePlan) -> PromotionResu
     if not judgement.is_sufficient:
         missing = ", ".join(judgement.missing) or "the old leader's data"
         lost = (
-            f"Begun by force without {missing}: acknowledged writes above seq {merged.stable} may "
-            f"be lost ({merged.holes} of {merged.position} entries are on no node that answered)."
+            f"The promotion was forced without {missing}. Acknowledged writes after log position "
+            f"{merged.stable} may be lost. The reachable nodes were missing {merged.holes} of the "
+            f"{merged.position} entries in the merged log, and cannot tell whether later entries "
+            "exist."
         )
         logger.warning("%s", lost)
     return PromotionResult(
@@ -372,11 +379,11 @@ class Fetcher:
             question = Fetch(self._promise, source.incarnation, ranges)
             answer = await ask(self._peers, url, question, FETCH_TIMEOUT_S)
             if not isinstance(answer, Fetched) or not answer.entries:
-                raise OutbidError(f"{url} did not hand over its entries; try again.")
+                raise OutbidError(f"{url} did not send its log entries. Try again.")
             try:
                 check_fetched(answer.entries, ranges, _epoch_of(source))
             except ProtocolViolationError as error:
-                raise OutbidError(f"{url} handed over {error}; try again.") from error
+                raise OutbidError(f"{url} sent invalid log entries: {error}. Try again.") from error
             staged.take(answer.entries)
             last = answer.entries[-1].seq
             ranges = [
@@ -403,12 +410,12 @@ class Fetcher:
                         reader.install(message, staged)
         except TimeoutError as error:
             raise OutbidError(
-                f"{url} did not hand over its data within {WHOLE_TIMEOUT_S:g} s; try again."
+                f"{url} did not send its snapshot within {WHOLE_TIMEOUT_S:g} s. Try again."
             ) from error
         except (PeerError, ProtocolViolationError, *DECODE_ERRORS) as error:
-            raise OutbidError(f"{url} did not hand over its data ({error}); try again.") from error
+            raise OutbidError(f"{url} failed to send its snapshot: {error}. Try again.") from error
         if reader is None or not reader.has_ended:
-            raise OutbidError(f"{url} did not hand over its data; try again.")
+            raise OutbidError(f"{url} did not send a complete snapshot. Try again.")
 
 
 def _epoch_of(source: Sealed) -> int:
@@ -418,5 +425,5 @@ def _epoch_of(source: Sealed) -> int:
 
 def _begin_snapshot(message: LeaderMessage, source: Sealed) -> SnapshotReader:
     if not isinstance(message, SnapshotBegin) or message.stable_seq > source.settled:
-        raise ProtocolViolationError("its first message begins no valid snapshot")
+        raise ProtocolViolationError("the first message is not the start of a valid snapshot")
     return SnapshotReader(message, _epoch_of(source))

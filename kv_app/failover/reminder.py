@@ -45,7 +45,10 @@ class LeaderReminder:
                 await self._remind()
             except Exception:
                 # The reminders must go on: perhaps no other node sends them.
-                logger.exception("a reminder to the missing leader met a bug; the next will follow")
+                logger.exception(
+                    "An internal error occurred while contacting the missing leader. The node "
+                    "will try again."
+                )
 
     async def _remind(self) -> None:
         """Reminds the last leader, if this node has none now."""

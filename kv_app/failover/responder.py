@@ -89,7 +89,7 @@ class Responder:
         hard_state = replica.hard_state
         is_member = hard_state.cluster_id == seal.cluster_id
         if not is_member and not (replica.is_empty and hard_state.base is None):
-            return Rejected("it holds the data of another cluster", promised=0)
+            return Rejected("it has the data of another cluster", promised=0)
         promise = hard_state.promise if is_member else None
         if not seal.promise.epoch or not allows(promise, seal.promise):
             return Rejected(f"it is in epoch {replica.promised}", replica.promised)
@@ -147,7 +147,7 @@ class Responder:
     def _denial(self, question: CheckPromise | Fetch | FetchSnapshot) -> Rejected | None:
         hard_state = self.replica.hard_state
         if hard_state.incarnation != question.incarnation:
-            return Rejected("it has lost its data since", self.replica.promised)
+            return Rejected("it has lost its data since it made the promise", self.replica.promised)
         if hard_state.promise != question.promise:
             return Rejected(f"it is in epoch {self.replica.promised}", self.replica.promised)
         return None

@@ -114,14 +114,17 @@ class SelfPromotion:
                 return self._node.bootstrap_if_empty()
         except (StoreError, LedElsewhereError) as error:
             if str(error) != self.last_failure:
-                logger.warning("does not lead yet: %s", error)
+                logger.warning("This node cannot become the leader yet. %s", error)
                 self.last_failure = str(error)
         except StorageError:
             return True  # the process ends
         except Exception:
             # Perhaps only this node can lead. So a bug must not end the attempts.
-            logger.exception("does not lead yet: the attempt met a bug; it tries again")
-            self.last_failure = "this node met a bug; see its log"
+            logger.exception(
+                "This node cannot become the leader yet because of an internal error. It will try "
+                "again."
+            )
+            self.last_failure = "An internal error occurred. See the node's log."
         return False
 
     async def _pause(self) -> None:

@@ -91,7 +91,8 @@ async def take_survey(node: Responder, peers: Peers, request: PromotionRequest) 
         config = next((one.config for one in probed.values() if one.config), None)
     if config is None:
         raise NobodyHoldsDataError(
-            "No node that answers knows the members of the cluster; bring back one with data.",
+            "No reachable node knows the members of the cluster. Start a node that has the "
+            "cluster's data.",
             reason=Shortfall.NO_DATA,
             required=1,
             sealed=0,
@@ -113,7 +114,8 @@ def _check_wanted(wanted: int | None, config: Config) -> None:
     followers = len(config.members) - 1
     if wanted is not None and not 0 <= wanted <= followers:
         raise MalformedError(
-            f"write_quorum={wanted} must be from 0 to {followers}, the number of followers."
+            f"write_quorum={wanted} is invalid. It must be between 0 and the number of followers, "
+            f"{followers}."
         )
 
 
@@ -122,8 +124,8 @@ def _without_own(node_id: str, probed: Mapping[str, Probed], at: str) -> dict[st
     there = probed.get(at)
     if there is not None and there.node_id != node_id:
         raise OutbidError(
-            f"{at} should be this node, but {there.node_id!r} answers there; start this node with "
-            "the ADVERTISE_URL at which the other nodes know it."
+            f"This node expects to be at {at}, but {there.node_id!r} responds there. Set this "
+            "node's ADVERTISE_URL to the URL that the other nodes use for it."
         )
     return {url: one for url, one in probed.items() if one.node_id != node_id}
 
@@ -135,14 +137,14 @@ def _learned_cluster(probed: Mapping[str, Probed], url: str) -> str:
         return ""
     if len(clusters) > 1:
         raise OutbidError(
-            f"The nodes that answer belong to {len(clusters)} clusters, and this node has no data "
-            "that tells which is its own; name only the nodes of one cluster as members."
+            f"The reachable nodes belong to {len(clusters)} clusters, and this node has no data "
+            "to tell which is its own. List only the nodes of one cluster in members."
         )
     for one in probed.values():
         members = one.config.members if one.config is not None else ()
         if members and recorded_url(members, url) not in {member.url for member in members}:
             raise OutbidError(
-                f"{url} is no member of the cluster whose data the other nodes hold; start this "
+                f"{url} is not a member of the cluster that the other nodes belong to. Start this "
                 "node with the ADVERTISE_URL of a member."
             )
     return clusters.pop()

@@ -160,7 +160,8 @@ def record_of_first_write(
     """
     if first.fingerprint != fingerprint_of(retry.operation, retry.key, retry.value, retry.changes):
         raise IdempotencyConflictError(
-            "This Idempotency-Key was used for another operation, key or value; use a new one.",
+            "This Idempotency-Key was already used with a different operation, key or value. Use "
+            "a new Idempotency-Key for each write.",
             epoch=first.epoch,
             seq=first.seq,
         )

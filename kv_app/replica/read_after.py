@@ -43,8 +43,8 @@ class ReadAfterWaits:
             return True
         if self.waiting >= self._limit:
             raise TooManyInFlightError(
-                f"Reads that wait for a position: {self.waiting} of {self._limit} already; try "
-                "again later or raise MAX_IN_FLIGHT.",
+                f"Too many reads are waiting for a log position ({self.waiting} of "
+                f"{self._limit}). Try again later, or increase MAX_IN_FLIGHT.",
                 limit="MAX_IN_FLIGHT",
             )
         wait = _Wait(key, epoch, seq)

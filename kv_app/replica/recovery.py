@@ -89,7 +89,9 @@ def recover(
 def kept_role(hard_state: HardState, settings: Settings) -> Role:
     """Returns the role that a node had when it was new; another one in its settings is ignored."""
     if hard_state.role is not settings.role:
-        logger.warning("ROLE=%s is ignored: DATA_DIR is a %s's", settings.role, hard_state.role)
+        logger.warning(
+            "ROLE=%s is ignored, because DATA_DIR belongs to a %s.", settings.role, hard_state.role
+        )
     return hard_state.role
 
 
@@ -99,7 +101,7 @@ def has_led(hard_state: HardState, base: BaseRecord) -> bool:
 
 
 def other_members(base: BaseRecord, settings: Settings) -> str:
-    """Returns a sentence about the cluster's members if the settings name others, else ""."""
+    """Returns a clause about the cluster's members if the settings name others, else ""."""
     if settings.role is not Role.LEADER or not settings.follower_urls:
         return ""
     members = base.config.members
@@ -108,8 +110,11 @@ def other_members(base: BaseRecord, settings: Settings) -> str:
     named = {recorded_url(members, url) for url in settings.follower_urls}
     if named - {settings.advertise_url} == recorded:
         return ""
-    others = ", ".join(sorted(recorded)) or "no others"
-    return f"this node's cluster was made with {others} beside it, which is fixed"
+    others = ", ".join(sorted(recorded)) or "none"
+    return (
+        "the members of a cluster cannot change, and this node's cluster was created with "
+        f"these other members: {others}"
+    )
 
 
 # --------------------------------------------------------------------------------------------------
@@ -124,6 +129,8 @@ def end_process(error: StorageError) -> None:
     The sync is not repeated: the system may have dropped the data, and report the next sync as a
     success. Clients that wait get no answer, and so an unknown outcome.
     """
-    logger.critical("%s; the node ends, and what it acknowledged is on the disk", error)
+    logger.critical(
+        "The node is exiting: %s. It had synced every write that it acknowledged.", error
+    )
     sys.stderr.flush()
     os._exit(EXIT_STORAGE)

@@ -129,7 +129,8 @@ class SnapshotReader:
         stable_seq, since = begin.stable_seq, begin.since
         if since and not since == known_seq <= stable_seq:
             raise ProtocolViolationError(
-                f"a snapshot of what changed from {since} to {stable_seq}, after one of {known_seq}"
+                f"a snapshot of the changes from position {since} to {stable_seq} cannot follow a "
+                f"snapshot at position {known_seq}"
             )
         self.stable_seq = stable_seq
         self.is_whole = not since
@@ -147,7 +148,7 @@ class SnapshotReader:
                 none of it was passed on.
         """
         if self.has_ended:
-            raise ProtocolViolationError("a message after the end of the snapshot")
+            raise ProtocolViolationError("a message arrived after the end of the snapshot")
         match part:
             case SnapshotChunk():
                 versions = self.read(part)
@@ -164,7 +165,9 @@ class SnapshotReader:
                 self.check_end(part)
                 sink.finish_snapshot(self.stable_seq)
             case _:
-                raise ProtocolViolationError("a message that is no part of a snapshot")
+                raise ProtocolViolationError(
+                    "a message that does not belong to a snapshot arrived during one"
+                )
         return ()
 
     def read(self, chunk: SnapshotChunk) -> dict[str, Version]:
@@ -178,16 +181,15 @@ class SnapshotReader:
         is_next = chunk.bucket == self._bucket < BUCKETS
         if digest != chunk.digest or not is_next:
             raise ProtocolViolationError(
-                f"a snapshot's chunk of bucket {chunk.bucket} is damaged or not the next one"
+                f"the snapshot chunk for bucket {chunk.bucket} is corrupt or out of order"
             )
         try:
             versions: dict[str, Version] = _decode_versions(raw)
         except DECODE_ERRORS as error:
-            raise ProtocolViolationError(f"a snapshot that cannot be read: {error}") from error
+            raise ProtocolViolationError(f"the snapshot cannot be decoded: {error}") from error
         if not all(self._is_sound(key, version) for key, version in versions.items()):
             raise ProtocolViolationError(
-                f"a snapshot's chunk of bucket {chunk.bucket} with a key or a version that cannot "
-                "be there"
+                f"the snapshot chunk for bucket {chunk.bucket} contains an invalid key or version"
             )
         self._digest = digest
         self._present.update(versions)
@@ -218,7 +220,8 @@ class SnapshotReader:
         for write in writes:
             if write.epoch > self._epoch or write.seq > self.stable_seq:
                 raise ProtocolViolationError(
-                    f"a snapshot up to {self.stable_seq} with a key of {write.epoch}.{write.seq}"
+                    f"the snapshot at position {self.stable_seq} contains an idempotency key from "
+                    f"the later write {write.epoch}.{write.seq}"
                 )
 
     def check_end(self, end: SnapshotEnd) -> None:
@@ -228,7 +231,9 @@ class SnapshotReader:
             ProtocolViolationError: A part is missing.
         """
         if end.digest != self._digest or self._bucket != BUCKETS:
-            raise ProtocolViolationError(f"a snapshot ended after {self._bucket} buckets")
+            raise ProtocolViolationError(
+                f"the snapshot is incomplete or corrupt (buckets received: {self._bucket})"
+            )
         self.has_ended = True
 
 

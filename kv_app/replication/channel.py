@@ -148,14 +148,16 @@ class FrameReader:
         """Checks the head of a frame that is not simply one whole message of allowed length."""
         opcode = first & _OPCODE
         if first & _RESERVED or opcode not in _OPCODES:
-            raise ProtocolViolationError("a frame of an extension that was not agreed on")
+            raise ProtocolViolationError("a frame uses an extension that was not negotiated")
         if second & _MASKED != self._mask:
-            raise ProtocolViolationError("a client's frame without a mask, or a server's with one")
+            raise ProtocolViolationError(
+                "a client frame is not masked, or a server frame is masked"
+            )
         if opcode >= Opcode.CLOSE:
             if size > MAX_CONTROL_BYTES or not first & _FIN:
-                raise ProtocolViolationError("a control frame that is too long or fragmented")
+                raise ProtocolViolationError("a control frame is too long or fragmented")
         elif size + self._parts_bytes > self.max_bytes:
-            raise ProtocolViolationError(f"a message of more than {self.max_bytes} bytes")
+            raise ProtocolViolationError(f"a message is larger than {self.max_bytes} bytes")
 
     def _join(self, first: int, payload: bytes) -> Frame | None:
         """Returns the message that this frame completes, or the control frame itself."""
@@ -163,9 +165,11 @@ class FrameReader:
         if opcode >= Opcode.CLOSE:
             return Frame(Opcode(opcode), payload)
         if (opcode == Opcode.CONT) != bool(self._parts_opcode):
-            raise ProtocolViolationError("a message inside another one, or a continuation of none")
+            raise ProtocolViolationError(
+                "a message starts inside another message, or a continuation frame has no start"
+            )
         if len(self._parts) == MAX_FRAGMENTS:
-            raise ProtocolViolationError(f"a message in more than {MAX_FRAGMENTS} parts")
+            raise ProtocolViolationError(f"a message has more than {MAX_FRAGMENTS} fragments")
         self._parts_opcode = self._parts_opcode or opcode
         self._parts.append(payload)
         self._parts_bytes += len(payload)
@@ -346,7 +350,7 @@ class Channel(asyncio.Protocol):
             try:
                 frame = self._frames.read()
             except ProtocolViolationError as error:
-                self.close(CLOSE_PROTOCOL, f"the other node broke the protocol: {error}")
+                self.close(CLOSE_PROTOCOL, f"the other node violated the protocol: {error}")
                 return
             if frame is None:
                 if not self._is_reading:
@@ -376,7 +380,9 @@ class Channel(asyncio.Protocol):
                 reason = frame.payload[2:].decode(errors="replace")
                 self._end(reason or "the other node closed the channel")
             case Opcode.TEXT:
-                self.close(CLOSE_PROTOCOL, "the other node broke the protocol: a text message")
+                self.close(
+                    CLOSE_PROTOCOL, "the other node violated the protocol: it sent a text message"
+                )
 
     def _end(self, reason: str) -> None:
         """Ends the channel without telling the peer, which has closed it or is gone."""
@@ -427,20 +433,25 @@ class _Handshake(asyncio.Protocol):
         head, end, rest = self._answer.partition(_HEAD_END)
         if not end:
             if len(head) > _MAX_HEAD_BYTES:
-                self._fail("is no follower: its answer has no end")
+                self._fail("the server is not a follower: its response headers are too long")
             return
         status = head[len(_HTTP) :][:3]
         if not head.startswith(_HTTP):
-            self._fail("is no follower: it does not speak HTTP/1.1")
+            self._fail("the server is not a follower: it does not use HTTP/1.1")
         elif status == b"%d" % UnknownHostError.http_status:
-            self._fail("does not know the host name in this URL: set its ADVERTISE_URL to the URL")
+            self._fail(
+                "the follower does not accept the host name in this URL, so set its ADVERTISE_URL "
+                "to this URL"
+            )
         elif status != b"101":
             code = status.decode("latin-1")
-            self._fail(f"is no follower, or refused the channel: it answered with HTTP {code}")
+            self._fail(
+                f"the server is not a follower, or refused the channel: it returned HTTP {code}"
+            )
         else:
             self._websocket.receive_data(head + end)
             if (error := self._websocket.handshake_exc) is not None:
-                self._fail(f"is no follower: {error}")
+                self._fail(f"the server is not a follower: {error}")
                 return
             channel = Channel(self._transport, self._listener, self._max_bytes, is_leader=True)
             self.opened.set_result(channel)

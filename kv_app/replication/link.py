@@ -133,7 +133,10 @@ class Link(Reconnecting):
         outbox.push(records)
         # The follower may not have acknowledged a state yet that it was sent.
         if max(self.progress.held.contiguous, catch_up.known_seq) + 1 < log.first_seq:
-            self._disconnect(CLOSE_TOO_SLOW, "too slow: it lacks more than the log holds")
+            self._disconnect(
+                CLOSE_TOO_SLOW,
+                "the follower is too slow: it is missing entries that are no longer in the log",
+            )
             return
         outbox.flush()
 
@@ -162,7 +165,7 @@ class Link(Reconnecting):
         try:
             self._on(_decode(payload))
         except (*DECODE_ERRORS, ProtocolViolationError) as error:
-            self._disconnect(CLOSE_PROTOCOL, f"the follower broke the protocol: {error}")
+            self._disconnect(CLOSE_PROTOCOL, f"the follower violated the protocol: {error}")
         except ChannelError as error:
             self._disconnect(CLOSE_REFUSED, str(error))
 
@@ -203,7 +206,7 @@ class Link(Reconnecting):
         is_same_cluster = refusal.cluster_id == self._hello.cluster_id
         if refusal.promised and (is_same_cluster or self._owner.base is None):
             self._owner.on_superseded(self, refusal.promised)
-        raise ChannelError(f"the follower refused: {refusal.reason}")
+        raise ChannelError(f"the follower refused the channel: {refusal.reason}")
 
     def _on_acks(self, due: Sequence[Ack]) -> None:
         """Takes acknowledgments whose link delay is over."""
@@ -211,11 +214,11 @@ class Link(Reconnecting):
             for ack in due:
                 self._on_ack(ack.ranges)
         except ProtocolViolationError as error:
-            self._disconnect(CLOSE_PROTOCOL, f"the follower broke the protocol: {error}")
+            self._disconnect(CLOSE_PROTOCOL, f"the follower violated the protocol: {error}")
 
     def _on_ack(self, ranges: Sequence[SeqRange]) -> None:
         if not self.is_connected:
-            raise ProtocolViolationError("an acknowledgment before the welcome")
+            raise ProtocolViolationError("an acknowledgment arrived before the welcome message")
         self.progress.acknowledged(ranges, self._owner.log.last_seq)
         if self.progress.is_learner:
             self.offer_base()
@@ -224,7 +227,7 @@ class Link(Reconnecting):
 
     def _on_caught_up(self, message: CaughtUp) -> None:
         if not self.is_connected:
-            raise ProtocolViolationError("a snapshot's end before the welcome")
+            raise ProtocolViolationError("a snapshot was confirmed before the welcome message")
         held = [SeqRange(1, message.contiguous)] if message.contiguous else []
         self.progress.acknowledged(held, self._owner.log.last_seq)
         if self.progress.is_learner:
@@ -256,14 +259,22 @@ class Link(Reconnecting):
 
     def _on_confirmed(self, number: int) -> None:
         if number > self._asked:
-            raise ProtocolViolationError(f"it confirms round {number} of {self._asked}")
+            raise ProtocolViolationError(
+                f"it confirmed leadership check {number}, but the latest check is {self._asked}"
+            )
         self._owner.on_confirmed(self, number)
 
     def _on_base_held(self, message: BaseHeld) -> None:
         if not self.progress.is_base_sent or message.epoch != self._hello.epoch:
-            raise ProtocolViolationError(f"it holds a base of epoch {message.epoch} unasked")
+            raise ProtocolViolationError(
+                f"it confirmed a base of epoch {message.epoch}, which was not sent to it"
+            )
         self.progress.installed_base()
-        logger.info("follower %s at %s has caught up and counts", self.progress.node_id, self.url)
+        logger.info(
+            "Follower %s at %s has caught up, and now counts toward the write quorum.",
+            self.progress.node_id,
+            self.url,
+        )
         self._owner.on_base_held(self)
         self._report_held()
 
@@ -277,12 +288,14 @@ class Link(Reconnecting):
 
     def _on_welcome(self, welcome: Welcome) -> None:
         if self._welcomed is None or self._welcomed.done():
-            raise ProtocolViolationError("a second welcome")
+            raise ProtocolViolationError("a second welcome message arrived")
         check_welcome(welcome)
         self.progress.introduced(welcome)
         self.is_tried = True
         if self._was_forming and self._owner.base is not None:
-            raise ChannelError("the cluster was formed meanwhile, which the next hello has to say")
+            raise ChannelError(
+                "the cluster was formed during the handshake, so the leader has to reconnect"
+            )
         self._asked = 0
         owner = self._owner
         owner.on_welcome(self, welcome)  # this may form the cluster, and so set ``owner.base``
@@ -299,7 +312,9 @@ class Link(Reconnecting):
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 channel = await self._say_hello(address, headers)
         except TimeoutError:
-            raise ChannelError(f"no answer within {CONNECT_TIMEOUT_S:g} s") from None
+            raise ChannelError(
+                f"the follower did not respond within {CONNECT_TIMEOUT_S:g} s"
+            ) from None
         self._check_allowed()
         if self._welcomed is None or not self._welcomed.done():
             raise ChannelError(channel.closed.result())
@@ -327,7 +342,7 @@ class Link(Reconnecting):
         """Sends what the follower lacks, then keeps the channel alive until it ends."""
         channel = self._channel
         if channel is None:
-            raise ChannelError("the channel ended")
+            raise ChannelError("the channel was closed")
         catching_up = self._begin(channel)
         if catching_up is not None:
             catching_up.add_done_callback(self._on_catch_up_done)
@@ -359,7 +374,7 @@ class Link(Reconnecting):
         )
         self.is_connected = True
         self.detail = ""
-        logger.info("follower %s at %s is connected", progress.node_id, self.url)
+        logger.info("Follower %s at %s is connected.", progress.node_id, self.url)
         if progress.truncate_to is not None:
             self._send(_encode(Replace(progress.truncate_to)))
         owner.on_connected(self)
@@ -380,8 +395,12 @@ class Link(Reconnecting):
 
     def _on_catch_up_done(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
-            logger.error("%s could not be caught up", self.url, exc_info=error)
-            self._disconnect(CLOSE_NORMAL, "the leader met a bug; see its log")
+            logger.error(
+                "An internal error occurred while sending missing entries to %s.",
+                self.url,
+                exc_info=error,
+            )
+            self._disconnect(CLOSE_NORMAL, "the leader had an internal error (see its log)")
 
     async def _give_way(self, channel: Channel) -> None:
         """Lets the writes of clients go first, and waits while the follower does not read."""
@@ -395,7 +414,10 @@ class Link(Reconnecting):
     def _keep_alive(self, channel: Channel, silence: Silence) -> None:
         now_s = self._loop.time()
         if silence.check():
-            self._disconnect(CLOSE_SILENT, f"silent for {self._settings.heartbeat_timeout_s:g} s")
+            self._disconnect(
+                CLOSE_SILENT,
+                f"the follower sent nothing for {self._settings.heartbeat_timeout_s:g} s",
+            )
         # A follower does not answer the parts of a snapshot: even while these are sent, a heartbeat
         # has to ask for a sign of life.
         elif now_s - min(self._last_sent_s, channel.last_received_s) > silence.interval_s / 2:
@@ -410,7 +432,7 @@ class Link(Reconnecting):
         """Forgets the channel; the log still has all that was not acknowledged."""
         was_connected, self.is_connected = self.is_connected, False
         if self._channel is not None:
-            self._channel.close(CLOSE_NORMAL, "the leader ends the channel")
+            self._channel.close(CLOSE_NORMAL, "the leader closed the channel")
         self._channel = None
         self._acks.close()
         self._outbox = self._catch_up = None
@@ -418,8 +440,10 @@ class Link(Reconnecting):
             # It may come back with data: until it is heard again, no cluster is formed with it.
             self.progress.has_data = None
         if was_connected:
-            why = self.detail or "this node ends the channel"
-            logger.warning("follower %s at %s is gone: %s", self.progress.node_id, self.url, why)
+            why = self.detail or "this node closed the channel"
+            logger.warning(
+                "Follower %s at %s is disconnected: %s.", self.progress.node_id, self.url, why
+            )
 
     def _on_tried(self) -> None:
         self._owner.on_tried()

@@ -74,7 +74,7 @@ async def ask(peers: Peers, url: str, question: Question, timeout_s: float) -> A
         logger.info("%s", shown(str(error)))
         return None
     except ProtocolViolationError as error:
-        logger.warning("%s gave an answer that cannot be true: %s", url, error)
+        logger.warning("%s sent an inconsistent response: %s.", url, error)
         return None
     return answer
 
@@ -106,7 +106,7 @@ class HttpPeers:
         try:
             answer: Answer = _decode_answer(body)
         except DECODE_ERRORS as error:
-            raise PeerError(f"{url} gave an answer that cannot be read: {error}") from error
+            raise PeerError(f"{url} sent a response that cannot be decoded: {error}") from error
         return answer
 
     async def get(self, url: str, path: str, timeout_s: float, max_bytes: int) -> bytes:
@@ -146,10 +146,10 @@ class HttpPeers:
                     body += part
                     if len(body) > max_bytes:
                         raise PeerAnswerTooLongError(
-                            f"{url} answered with more than {max_bytes} bytes"
+                            f"{url} sent a response larger than {max_bytes} bytes"
                         )
         except TimeoutError as error:
-            raise PeerError(f"{url} did not answer within {timeout_s:g} s") from error
+            raise PeerError(f"{url} did not respond within {timeout_s:g} s") from error
         return body
 
     @contextlib.asynccontextmanager
@@ -165,11 +165,11 @@ class HttpPeers:
                 _request(client, url + path, question) as response,
             ):
                 if response.status_code != HTTPStatus.OK:
-                    raise PeerStatusError(f"{url} answered {response.status_code}")
+                    raise PeerStatusError(f"{url} returned HTTP {response.status_code}")
                 yield response
         except (httpx.HTTPError, httpx.InvalidURL) as error:
             raise PeerError(
-                f"{url} did not answer: {str(error) or type(error).__name__}"
+                f"{url} is unreachable: {str(error) or type(error).__name__}"
             ) from error
 
     def _client(self, timeout_s: float) -> "httpx.AsyncClient":
@@ -214,7 +214,7 @@ def _take_frame(buffer: bytearray) -> bytes | None:
         return None
     size = int.from_bytes(buffer[:LENGTH_BYTES], "big")
     if size > MAX_FRAME_BYTES:
-        raise PeerError(f"a message of {size} bytes in a snapshot")
+        raise PeerError(f"a snapshot message is too large ({size} bytes)")
     if len(buffer) < LENGTH_BYTES + size:
         return None
     frame = bytes(buffer[LENGTH_BYTES : LENGTH_BYTES + size])

@@ -60,7 +60,9 @@ class Progress:
             ProtocolViolationError: No follower can hold these positions.
         """
         if max(welcome.epoch, welcome.base_epoch) > epoch:
-            raise ProtocolViolationError(f"it follows epoch {epoch}, and holds a later one's log")
+            raise ProtocolViolationError(
+                f"it accepted epoch {epoch}, but has the log of a later epoch"
+            )
         self.held, self.truncate_to = HeldPositions(), None
         if welcome.epoch == epoch or not welcome.epoch:
             contiguous = [SeqRange(1, welcome.contiguous)] if welcome.contiguous else []

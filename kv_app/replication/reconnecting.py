@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("kv_app.replication.link")
 
 FIRST_RETRY_S = 0.05
-CUT = "cut on purpose, by POST /admin/links"
-ISOLATED = "isolated on purpose, by POST /admin/isolation"
+CUT = "disabled by POST /admin/links"
+ISOLATED = "isolated by POST /admin/isolation"
 
 
 class Reconnecting(ABC):
@@ -104,8 +104,8 @@ class Reconnecting(ABC):
                 self._note(str(error))
             except Exception:
                 # A bug must not end the link for good.
-                logger.exception("the link to %s met a bug of the leader", self.url)
-                self._note("the leader met a bug; see its log")
+                logger.exception("An internal error occurred on the link to %s.", self.url)
+                self._note("the leader had an internal error (see its log)")
             finally:
                 self._down()
                 if not self.is_tried:
@@ -120,7 +120,7 @@ class Reconnecting(ABC):
         reason = shown(reason)
         if self.is_connected or self.detail != reason:
             self.detail = reason
-            logger.debug("follower at %s: %s", self.url, reason)
+            logger.debug("The follower at %s is not connected: %s.", self.url, reason)
 
     @abstractmethod
     async def _connect(self) -> None:

@@ -178,10 +178,10 @@ class Session:
             self._wire.close()
             if self._welcoming is not None:
                 self._welcoming.cancel()
-            channel.close(CLOSE_NORMAL, "this node ends the channel")
+            channel.close(CLOSE_NORMAL, "this node closed the channel")
             if self._accepted is not None and self._hello is not None:
                 self._accepted.leave(self)
-                logger.info("the channel of %s has ended", self._hello.leader_id)
+                logger.info("The replication channel from %s is closed.", self._hello.leader_id)
 
     @property
     def is_open(self) -> bool:
@@ -192,7 +192,7 @@ class Session:
     def _follower(self) -> SessionOwner:
         """The follower that takes the leader's messages; there is none before the hello."""
         if self._accepted is None:
-            raise ProtocolViolationError("a channel begins with a hello")
+            raise ProtocolViolationError("the first message on a channel must be a hello")
         return self._accepted
 
     @property
@@ -209,7 +209,7 @@ class Session:
         try:
             self._on(self._read(payload))
         except DECODE_ERRORS as error:
-            reason = f"a message that cannot be read: {error}"
+            reason = f"a message cannot be decoded: {error}"
             self._end_for(ProtocolViolationError(reason))
         except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
             self._end_for(error)
@@ -238,8 +238,10 @@ class Session:
             case _:
                 # If the channel stayed open, heartbeats would go on, and the leader would wait for
                 # acknowledgments that never come.
-                logger.error("a replication channel met a bug of this node", exc_info=error)
-                self.close(CLOSE_NORMAL, Refusal("this node met a bug; see its log", 0, ""))
+                logger.error("An internal error occurred on a replication channel.", exc_info=error)
+                self.close(
+                    CLOSE_NORMAL, Refusal("this node had an internal error (see its log)", 0, "")
+                )
 
     def _pause_or_resume(self) -> None:
         """Takes messages only while the disk keeps up and the leader reads the answers."""
@@ -254,7 +256,7 @@ class Session:
     def _read(self, payload: bytes) -> LeaderMessage:
         message: LeaderMessage = _decode(payload)
         if self._hello is None and not isinstance(message, Hello):
-            raise ProtocolViolationError("a channel begins with a hello")
+            raise ProtocolViolationError("the first message on a channel must be a hello")
         return message
 
     def _on(self, message: LeaderMessage) -> None:
@@ -283,7 +285,7 @@ class Session:
 
     def _on_hello(self, hello: Hello) -> None:
         if self._hello is not None:
-            raise ProtocolViolationError("a second hello")
+            raise ProtocolViolationError("a second hello message arrived")
         self._hello = hello
         self._accepted = self._accept(hello)
         self._accepted.follow(self, hello)
@@ -296,7 +298,7 @@ class Session:
         try:
             await follower.flush()
             self._reply(follower.welcome())
-            logger.info("follows %s at %s", hello.leader_id, hello.leader_url)
+            logger.info("This node is following %s at %s.", hello.leader_id, hello.leader_url)
         except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
             self._end_for(error)
         self._welcoming = None
@@ -304,7 +306,7 @@ class Session:
 
     def _on_no_hello(self) -> None:
         if self._hello is None:
-            self.close(CLOSE_PROTOCOL, Refusal("no hello in time", 0, ""))
+            self.close(CLOSE_PROTOCOL, Refusal("the hello message did not arrive in time", 0, ""))
 
     # --- taking -------------------------------------------------------------------------------
 
@@ -314,7 +316,9 @@ class Session:
         if isinstance(message, Delayed):
             wait_ns, self._is_fifo = message.wait_ns, message.is_fifo
             if len(wait_ns) != len(message.entries):
-                raise ProtocolViolationError("not one delay for each entry")
+                raise ProtocolViolationError(
+                    "the number of delays differs from the number of entries"
+                )
         elif not (self._is_fifo and self._wire):
             self._take(message.entries, message.stable_seq)
             return
@@ -402,7 +406,7 @@ class Session:
 
     def supersede(self, promised: int, cluster_id: str) -> None:
         """Ends this channel because this node has promised another epoch in a cluster."""
-        reason = f"this node has promised itself to epoch {promised}"
+        reason = f"this node has promised epoch {promised}"
         self.close(CLOSE_REFUSED, self._refusal(reason, promised, cluster_id))
 
     def _refusal(self, reason: str, promised: int, cluster_id: str) -> Refusal:
@@ -423,7 +427,7 @@ class Session:
         self._wire.lose()
         if self._channel.closed.done():
             return
-        logger.warning("closes a replication channel: %s", shown(refusal.reason))
+        logger.warning("This node is closing a replication channel: %s.", shown(refusal.reason))
         self._channel.send(encode(refusal))
         self._channel.close(code, refusal.reason)
 
@@ -434,7 +438,7 @@ class Session:
         if self._channel.closed.done():
             return
         if self._silence.check():
-            reason = f"the leader was silent for {self._silence_s:g} s"
+            reason = f"the leader sent nothing for {self._silence_s:g} s"
             self.close(CLOSE_SILENT, Refusal(reason, 0, ""))
         else:
             self._loop.call_later(self._silence.interval_s, self._watch)

@@ -132,11 +132,16 @@ class CatchUp:
     def _log_start(self, since: int, position: int) -> None:
         self._states_sent += 1
         if not since:
-            logger.info("follower %s gets the whole state up to %d", self._outbox.node_id, position)
+            logger.info(
+                "Follower %s is receiving a full snapshot at position %d.",
+                self._outbox.node_id,
+                position,
+            )
         elif self._states_sent == 3:  # noqa: PLR2004  even the changes took too long
             logger.warning(
-                "follower %s does not catch up so far: while it gets what has changed, more is "
-                "written than %s holds; raise %s of the leader, or write less",
+                "Follower %s is not catching up. During each snapshot transfer, clients write "
+                "more than %s allows the log to keep. Increase %s on the leader, or reduce the "
+                "write rate.",
                 self._outbox.node_id,
                 self._source.log.limit,
                 self._source.log.limit,
@@ -144,8 +149,8 @@ class CatchUp:
         else:
             logger.log(
                 logging.INFO if self._states_sent == 2 else logging.DEBUG,  # noqa: PLR2004
-                "follower %s gets what has changed from %d up to %d: more was written meanwhile "
-                "than the log holds",
+                "Follower %s is receiving the changes from position %d to %d, because the log no "
+                "longer has all entries that were written during its last snapshot transfer.",
                 self._outbox.node_id,
                 since,
                 position,

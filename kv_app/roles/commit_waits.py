@@ -83,7 +83,7 @@ class CommitWaits:
         if self._over:
             raise unknown(record, self._over)
         if self._waiting >= self._limit:
-            raise unknown(record, "too many requests wait already")
+            raise unknown(record, "too many requests are already waiting")
         if len(self._deadlines) >= 2 * self._limit:  # most are over, after one that is not
             self._deadlines = deque(wait for wait in self._deadlines if not wait[2].done())
         while self._deadlines and self._deadlines[0][2].done():
@@ -127,7 +127,7 @@ class CommitWaits:
                     self._expire_at(deadline_ns)
                     return
                 self._waiting -= 1
-                waiter.set_exception(unknown(record, "its quorum did not answer in time"))
+                waiter.set_exception(unknown(record, "too few followers acknowledged it in time"))
                 self._forget(record.entry.seq, waiter)
             self._deadlines.popleft()
 
@@ -141,11 +141,12 @@ class CommitWaits:
 
 def unknown(record: LogRecord, why: str) -> StoreError:
     """Returns the error for a record that is in the log and may be committed later."""
-    kind, advice = "write", "ask again with the same Idempotency-Key, or read the key"
+    kind, advice = "write", "Retry with the same Idempotency-Key, or read the key to check"
     if record.entry.operation == Operation.CONFIG:
-        kind, advice = "change", "look at /admin/quorum, and bring followers back"
+        kind, advice = "change", "Restore the missing followers, and check GET /admin/quorum"
     return OutcomeUnknownError(
-        f"The {kind} is in the log but {why}: it may commit later; {advice}.",
+        f"The outcome of the {kind} is unknown, because {why}. It is in the log and may still be "
+        f"committed. {advice}.",
         epoch=record.entry.epoch,
         seq=record.entry.seq,
         follower_acks=record.ack_count,

@@ -107,14 +107,16 @@ class Follower:
         )
         if self._session is not None and not (is_member or gives_way):
             raise SupersededError(
-                f"this node follows {self.leader_url}", self.replica.promised, hard_state.cluster_id
+                f"this node is already following {self.leader_url}",
+                self.replica.promised,
+                hard_state.cluster_id,
             )
         wanted = promise_of(hello)
         if is_member and not allows(hard_state.promise, wanted):
             raise superseded(hello, self.replica.promised)
         if not (is_member or self.is_empty):
             raise SupersededError(
-                "this node holds the entries of another cluster, and keeps them",
+                "this node has the data of another cluster, and will not discard it",
                 self.replica.promised,
                 hard_state.cluster_id,
             )
@@ -175,10 +177,13 @@ class Follower:
         """
         replica, epoch = self.replica, self.replica.promised
         if replica.base_epoch == epoch:
-            raise ProtocolViolationError(f"epoch {epoch} replaced by itself")
+            raise ProtocolViolationError(
+                f"the log of epoch {epoch} cannot be replaced within the same epoch"
+            )
         if not 0 <= keep <= replica.settled_seq:
             raise ProtocolViolationError(
-                f"all above {keep} to be replaced, of {replica.settled_seq} that are settled"
+                f"the entries after position {keep} cannot be replaced, because the committed "
+                f"position is {replica.settled_seq}"
             )
         self._installed_seq = 0
         if replica.base_epoch:
@@ -199,7 +204,7 @@ class Follower:
         record, replica, promise = base.record, self.replica, self.replica.hard_state.promise
         if record.epoch != replica.promised or promise is None:
             raise ProtocolViolationError(
-                f"a base of epoch {record.epoch} in epoch {replica.promised}"
+                f"the base of epoch {record.epoch} arrived in epoch {replica.promised}"
             )
         check_base(record)
         if base.incarnation != replica.hard_state.incarnation:
@@ -209,13 +214,16 @@ class Follower:
         held, sink = self._sink.held, self._sink
         if held.contiguous < record.position:
             raise ProtocolViolationError(
-                f"a base up to {record.position}, of which only {held.contiguous} have arrived"
+                f"the base ends at position {record.position}, but entries have arrived only up "
+                f"to position {held.contiguous}"
             )
         if isinstance(sink, StagedLog):
             self._sink = replica
             rebase(replica, sink, record, promise, sink.stable_seq)
         elif replica.base_epoch:
-            raise ProtocolViolationError("a base for a voter of an older one, without its entries")
+            raise ProtocolViolationError(
+                "a base arrived without its entries, and this node has the log of an older epoch"
+            )
         else:
             replica.save(base=record)
         self.reads.check_all()
@@ -224,7 +232,7 @@ class Follower:
     def _join(self, hello: Hello, base: Base) -> None:
         """Joins the cluster that a leader has formed with this node."""
         if base.incarnation != self._next_incarnation or not self.is_empty:
-            raise ChannelError("this node has changed since the cluster was formed with it")
+            raise ChannelError("this node's data has changed since the cluster was formed")
         self._forming = None
         self._adopt(hello, promise_of(hello), incarnation=self._next_incarnation)
 
@@ -276,7 +284,9 @@ class Follower:
         self._snapshot = SnapshotReader(begin, self.replica.promised, self._installed_seq)
         if self._snapshot.is_whole:
             if self._forming is not None:
-                raise ProtocolViolationError("a snapshot before the base of the first epoch")
+                raise ProtocolViolationError(
+                    "a snapshot arrived before the base of the first epoch"
+                )
             self._sink.begin_snapshot()
 
     def install(self, part: SnapshotChunk | SnapshotKeys) -> None:
@@ -291,7 +301,7 @@ class Follower:
 
     def _reader(self) -> SnapshotReader:
         if self._snapshot is None:
-            raise ProtocolViolationError("a part of a snapshot that did not begin")
+            raise ProtocolViolationError("part of a snapshot arrived before its start")
         return self._snapshot
 
     def finish_snapshot(self, end: SnapshotEnd, done: Callable[[], None]) -> bool:
@@ -322,11 +332,12 @@ class Follower:
     def readiness(self) -> Readiness:
         """Returns ``OPEN`` if it holds all that its leader's log had when it began to follow."""
         if not self.has_leader:
-            return Readiness(Condition.NO_LEADER, "no leader has a channel to this node")
+            return Readiness(Condition.NO_LEADER, "no leader is connected to this node")
         contiguous = self.replica.held.contiguous
         if self._sink is not self.replica or contiguous < self._caught_up_at:
             return Readiness(
                 Condition.CATCHING_UP,
-                f"it holds everything up to {contiguous} of {self._caught_up_at}",
+                f"it is still catching up, and has reached position {contiguous} of "
+                f"{self._caught_up_at}",
             )
         return Readiness(Condition.OPEN)

@@ -107,7 +107,7 @@ class Leader(LeaderView):
         """Starts to connect to all followers."""
         if self.write_quorum > len(self.links):
             logger.warning(
-                "WRITE_QUORUM=%d exceeds the %d followers: writes will be refused",
+                "WRITE_QUORUM=%d exceeds the number of followers (%d), so writes will be refused.",
                 self.write_quorum,
                 len(self.links),
             )
@@ -116,7 +116,7 @@ class Leader(LeaderView):
 
     def drain(self) -> None:
         """Refuses new writes from now on; those in the log may still commit."""
-        self.decision = Readiness(Condition.DRAINING, "the node is stopping")
+        self.decision = Readiness(Condition.DRAINING, "the node is shutting down")
 
     async def stop(self) -> None:
         """Ends all links. The outcome of writes that still wait is unknown."""
@@ -143,7 +143,8 @@ class Leader(LeaderView):
         # Not a coroutine, on purpose: if another task ran meanwhile, an acknowledgment could commit
         # a write that the new epoch does not have.
         self.decision = Readiness(
-            Condition.SUPERSEDED, f"this node led epoch {self.epoch}, and {promised} has begun"
+            Condition.SUPERSEDED,
+            f"this node was the leader of epoch {self.epoch}, but epoch {promised} has started",
         )
         self.is_open = False
         # The tasks that wait for these events check the node's role next.
@@ -152,7 +153,7 @@ class Leader(LeaderView):
         self.writes.return_log()
         for task in self._tasks:
             task.cancel()
-        self.writes.end_waits(f"epoch {self.epoch} is over")
+        self.writes.end_waits(f"epoch {self.epoch} has ended")
         self.reads.end()
         self.voters.end()
         self.quorum_changes.end()
@@ -203,7 +204,10 @@ class Leader(LeaderView):
         # it recovers the data instead of forming a new cluster.
         self._try_form()
         if link.progress.has_data:
-            raise ChannelError("it holds the entries of an earlier leader, and is left as it is")
+            raise ChannelError(
+                "the follower has entries from an earlier leader, which this leader will not "
+                "overwrite"
+            )
 
     def on_connected(self, link: Link) -> None:
         """A follower takes entries from now on."""

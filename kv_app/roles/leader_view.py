@@ -40,10 +40,10 @@ class LeaderView:
         """
         self.epoch = epoch
         self.base = base
-        self.decision = Readiness(Condition.FORMING, "no follower was heard yet")
+        self.decision = Readiness(Condition.FORMING, "no follower has responded yet")
         if base is not None:
             self.decision = Readiness(
-                Condition.RECOVERING, f"epoch {epoch} is not on a majority of the nodes yet"
+                Condition.RECOVERING, f"a majority of the nodes has not joined epoch {epoch} yet"
             )
         self.is_open = False
         self.quorums = quorums
@@ -70,12 +70,13 @@ class LeaderView:
                 return decision
             decision = Readiness(
                 Condition.TOO_FEW_FOLLOWERS,
-                f"{counting} of {len(self.links)} followers count, k is {k}",
+                f"the write quorum is {k}, but the number of available followers is {counting} of "
+                f"{len(self.links)}",
             )
         elif decision.standing is not Condition.FORMING:
             return decision
         missing = _missing_of(self.links)
-        return replace(decision, reason=f"{decision.reason}; {missing}") if missing else decision
+        return replace(decision, reason=f"{decision.reason}. {missing}") if missing else decision
 
 
 def _missing_of(links: Sequence[Link]) -> str:
@@ -89,4 +90,4 @@ def _missing_of(links: Sequence[Link]) -> str:
     groups = sorted(urls_by_reason.items(), key=lambda group: -len(group[1]))
     parts = [f"{', '.join(urls)} ({reason})" for reason, urls in groups[:MAX_REASONS]]
     more = sum(len(urls) for _, urls in groups[MAX_REASONS:])
-    return f"not connected: {'; '.join(parts)}" + (f"; {more} more" if more else "")
+    return f"Not connected: {'; '.join(parts)}" + (f"; and {more} more" if more else "")

@@ -135,11 +135,15 @@ class Node:
             if recorded := other_members(base, settings):
                 self.replica.close()
                 raise StorageError(
-                    f"{recorded}; start it with the same FOLLOWER_URLS, or with none, or with "
-                    "another DATA_DIR"
+                    f"{recorded}. Start the node with those FOLLOWER_URLS, without FOLLOWER_URLS, "
+                    "or with another DATA_DIR."
                 )
             if has_led(hard_state, base):
-                logger.warning("led epoch %d and was restarted: it begins a new one", base.epoch)
+                logger.warning(
+                    "This node was the leader of epoch %d before it restarted. It will try to "
+                    "start a new epoch.",
+                    base.epoch,
+                )
                 self._self_promotion.begin(after_s=0)
         elif kept_role(hard_state, settings) is Role.LEADER:
             # It led once, lost its data, and was a learner of its old cluster when it stopped.
@@ -231,7 +235,7 @@ class Node:
             check_outranks(hello, self.replica.hard_state, urls, is_forming=is_forming)
             self._stop_leading(hello.epoch)
         if self.follower is None:
-            raise RuntimeError("a node has a role")
+            raise RuntimeError("the node has no role")
         return self.follower
 
     def step_down(self, promised: int, cluster_id: str) -> None:
@@ -243,7 +247,10 @@ class Node:
     def promote_itself(self, urls: tuple[str, ...]) -> None:
         """Begins a new epoch, unless the node leads, is about to, or follows a leader."""
         if self.is_leaderless and not self.is_draining:
-            logger.warning("led the cluster of %s, and lost its data", ", ".join(urls))
+            logger.warning(
+                "This node has lost its data. It was the leader of the cluster with %s.",
+                ", ".join(urls),
+            )
             self._self_promotion.begin(0, urls)
 
     def _stop_leading(self, promised: int) -> None:
@@ -255,7 +262,12 @@ class Node:
                 continue
             self._delays = one.delays
             self._retire(one, promised)
-            logger.warning("leads epoch %d no more: epoch %d is promised", one.epoch, promised)
+            logger.warning(
+                "This node is no longer the leader of epoch %d, because epoch %d has been "
+                "promised.",
+                one.epoch,
+                promised,
+            )
         if self.follower is None:
             self.follower = Follower(self.replica)
         if leader is not None:
@@ -301,7 +313,7 @@ class Node:
         """Begins to lead a new epoch, which opens once enough other nodes hold its base."""
         recorded = other_members(promotion.base, self.settings)
         if recorded:  # the node had lost its data, else its start would have been refused
-            logger.warning("FOLLOWER_URLS is ignored: %s", recorded)
+            logger.warning("FOLLOWER_URLS is ignored, because %s.", recorded)
         candidate = Leader(
             self.replica,
             promotion.promise,
@@ -368,7 +380,7 @@ class Node:
     def _role(self) -> Leader | Follower:
         role = self.leader or self.follower
         if role is None:
-            raise RuntimeError("a node has a role")
+            raise RuntimeError("the node has no role")
         return role
 
     def require_leader(self) -> Leader:
@@ -410,8 +422,12 @@ class Node:
 
 def not_leader(leader_url: str | None) -> NotLeaderError:
     """Returns the error for a request that only a leader can answer."""
-    where = f"send it to {leader_url}" if leader_url else "its leader is not known yet"
-    return NotLeaderError(f"This node is a follower; {where}.", leader_url=leader_url)
+    where = (
+        f"Send the request to the leader, {leader_url}"
+        if leader_url
+        else "It does not know the leader yet"
+    )
+    return NotLeaderError(f"This node is a follower. {where}.", leader_url=leader_url)
 
 
 def leads_soon(last_failure: str) -> NotAttemptedError:
@@ -420,9 +436,9 @@ def leads_soon(last_failure: str) -> NotAttemptedError:
     Args:
         last_failure: Why its last attempt failed; empty if none did.
     """
-    why = last_failure or "the others are asked what they hold"
+    why = last_failure or "It is still asking the other nodes for their log positions."
     return NotAttemptedError(
-        f"This node does not lead its new epoch yet: {why}",
+        f"This node is not yet the leader of its new epoch. {why}",
         reason=str(Condition.RECOVERING),
     )
 
@@ -435,10 +451,10 @@ def not_reached(asked: Position, held: Position, role: Role) -> PositionNotReach
         held: The node's epoch and contiguous position.
         role: The node's role.
     """
-    elsewhere = "" if role is Role.LEADER else " or read from the leader"
+    elsewhere = "" if role is Role.LEADER else ", or read from the leader"
     return PositionNotReachedError(
-        f"This {role} cannot show {asked[0]}.{asked[1]} yet: of epoch {held[0]} it holds "
-        f"everything up to {held[1]}; try again later{elsewhere}.",
+        f"This {role} has not reached position {asked[0]}.{asked[1]} yet. It has all entries up "
+        f"to {held[0]}.{held[1]}. Try again later{elsewhere}.",
         epoch=asked[0],
         seq=asked[1],
         contiguous=held[1],

@@ -70,7 +70,7 @@ class Opening:
         if leader.decision == before:  # most calls of this function change nothing
             return
         if leader.decision.standing is Condition.RECOVERING:
-            logger.error("writes are refused: %s", leader.decision.reason)
+            logger.error("The leader refuses writes: %s.", leader.decision.reason)
             self._on_recovering()
         elif leader.decision.standing is Condition.OPEN:
             self._form()
@@ -100,7 +100,7 @@ class Opening:
         # knowing of the cluster, and form a second one.
         replica.save(promise=self._promise, base=leader.base)
         leader.decision = Readiness(
-            Condition.FORMING, f"epoch {leader.epoch} is not on a majority of the nodes yet"
+            Condition.FORMING, f"a majority of the nodes has not joined epoch {leader.epoch} yet"
         )
         for link in leader.links:
             link.offer_base()
@@ -138,10 +138,14 @@ class Opening:
 
     def _log_open(self) -> None:
         quorums, settings = self._leader.quorums, self._replica.settings
-        opens = f"open for writes with k={quorums.write_quorum} in epoch {self._leader.epoch}"
+        opens = (
+            f"The leader accepts writes with k={quorums.write_quorum} in epoch "
+            f"{self._leader.epoch}."
+        )
         if settings.is_write_quorum_set and settings.write_quorum != quorums.wanted:
             logger.warning(
-                "%s; WRITE_QUORUM=%d is for a new cluster only, change k with POST /admin/quorum",
+                "%s WRITE_QUORUM=%d is ignored, because it applies only to a new cluster. Change "
+                "k with POST /admin/quorum.",
                 opens,
                 settings.write_quorum,
             )

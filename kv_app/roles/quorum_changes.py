@@ -72,8 +72,8 @@ class QuorumChanges:
         leader = self._leader
         if not 0 <= write_quorum <= len(leader.links):
             raise MalformedError(
-                f"write_quorum={write_quorum} must be from 0 to {len(leader.links)}, "
-                "the number of followers."
+                f"write_quorum={write_quorum} is invalid. It must be between 0 and the number of "
+                f"followers, {len(leader.links)}."
             )
         if leader.base is None:
             self._set(Quorums(write_quorum, write_quorum, write_quorum))
@@ -86,8 +86,9 @@ class QuorumChanges:
             return self._newest
         if self.now.lowering is not None:
             raise ChangeUnderWayError(
-                f"The write quorum is being lowered to {self.now.lowering.write_quorum}, and more "
-                "followers have to acknowledge that first; try again later."
+                f"The write quorum is still being lowered to {self.now.lowering.write_quorum}. "
+                "More followers must acknowledge that change before another can start. Try again "
+                "later."
             )
         now, record = reconfiguration.begin(self.now, write_quorum, self._writes.log.last_seq + 1)
         self._set(now)
@@ -121,7 +122,7 @@ class QuorumChanges:
             except TimeoutError:
                 raise unknown(record, "too few followers acknowledged it in time") from None
             if self._leader.decision.standing is Condition.SUPERSEDED:
-                raise unknown(record, f"epoch {record.entry.epoch} is over")
+                raise unknown(record, f"epoch {record.entry.epoch} has ended")
             if self.now.lowering is not None:
                 raise unknown(record, "the leader stopped")
         await self._writes.wait_committed(record)
@@ -140,7 +141,12 @@ class QuorumChanges:
             self._set(now)
             self._tracker.set_write_quorum(k)
             self._newest = self._writes.append_config(record)
-            logger.info("k=%d again, of %d that were asked for", k, now.wanted)
+            logger.info(
+                "The write quorum is raised to k=%d, because more followers are available. The "
+                "configured value is k=%d.",
+                k,
+                now.wanted,
+            )
 
     def go_on(self) -> None:
         """Completes the change under way if enough followers hold its record."""

@@ -79,12 +79,13 @@ class Voters:
         for other in self._leader.links:
             if other is not link and other.is_welcome and other.progress.node_id == welcome.node_id:
                 raise ChannelError(
-                    f"NODE_ID {welcome.node_id!r} is also that of {other.url}; give each node its "
-                    "own"
+                    f"this follower and {other.url} have the same NODE_ID {welcome.node_id!r}, "
+                    "which must be unique"
                 )
         if welcome.node_id == self._replica.settings.node_id:
             raise ChannelError(
-                f"NODE_ID {welcome.node_id!r} is also that of its leader; give each node its own"
+                f"this node and its leader have the same NODE_ID {welcome.node_id!r}, which must "
+                "be unique"
             )
         self._forget(welcome.node_id)
         cluster_id = self._replica.hard_state.cluster_id
@@ -154,17 +155,19 @@ class Voters:
         await leader.formed(request_timeout_s)
         followers, floor = len(leader.links), leader.quorums.floor
         if not leader.is_open:
-            raise NotConfirmedError(f"This node does not lead: {leader.decision.reason}.")
+            raise NotConfirmedError(f"This node is not an active leader: {leader.decision.reason}.")
         if floor == 0 < followers:
             raise NotConfirmedError(
-                "With a write quorum of 0, no follower can confirm that this node leads; raise it, "
-                "or read without consistency=linearizable."
+                "A linearizable read is not possible with k=0, because no follower can confirm "
+                "that this node is still the leader. Increase the write quorum, or omit "
+                "consistency=linearizable."
             )
         needed = confirmations_of(floor, followers)
         if not await self._confirmations.wait(needed, request_timeout_s):
             raise NotConfirmedError(
-                f"{needed} followers have to confirm that this node leads, and did not in time; "
-                "bring followers back, or ask who leads."
+                "Too few followers confirmed in time that this node is still the leader "
+                f"({needed} required). Restore the missing followers, or check which node is the "
+                "leader."
             )
 
     def _ask_all(self, number: int) -> None:
@@ -267,8 +270,8 @@ class ReadIndex:
             return True
         if sum(map(len, self._waits.values())) >= self._limit:
             raise TooManyInFlightError(
-                f"Reads that wait for a confirmation: {self._limit} of {self._limit} already; try "
-                "again later or raise MAX_IN_FLIGHT.",
+                f"Too many linearizable reads are waiting for confirmation ({self._limit} of "
+                f"{self._limit}). Try again later, or increase MAX_IN_FLIGHT.",
                 limit="MAX_IN_FLIGHT",
             )
         wait: asyncio.Future[bool] = self._loop.create_future()

@@ -209,35 +209,36 @@ class WritePath:
         leader, tracker = self._leader, self.tracker
         if leader.decision.standing is not Condition.OPEN:
             raise NotAttemptedError(
-                f"The write was not tried: {leader.readiness().reason}.",
+                f"The write was not attempted: {leader.readiness().reason}.",
                 reason=str(leader.decision.standing),
             )
         k = tracker.write_quorum
         counting = sum([link.counts for link in leader.links]) if k else 0
         if counting < k:
             raise NotAttemptedError(
-                f"The write was not tried: it needs {k} followers and {counting} of "
-                f"{len(leader.links)} count now; {self._what_helps(counting)}.",
+                f"The write was not attempted: the write quorum is {k}, but the number of "
+                f"available followers is {counting} of {len(leader.links)}. "
+                f"{self._what_helps(counting)}.",
                 reason=str(Condition.TOO_FEW_FOLLOWERS),
             )
         if tracker.uncommitted >= self._max_in_flight:
             raise TooManyInFlightError(
-                f"Writes that wait for their quorum: {tracker.uncommitted} of "
-                f"{self._max_in_flight} already; try again later or raise MAX_IN_FLIGHT.",
+                f"Too many writes are waiting for the write quorum ({tracker.uncommitted} of "
+                f"{self._max_in_flight}). Try again later, or increase MAX_IN_FLIGHT.",
                 limit="MAX_IN_FLIGHT",
             )
         if not self.log.has_room(tracker.stable_seq):
             raise TooManyInFlightError(
-                "The log is full of entries behind one that is not committed yet; try again later "
-                f"or raise {self.log.limit}.",
+                "The log is full, and cannot be trimmed until its oldest uncommitted entry is "
+                f"committed. Try again later, or increase {self.log.limit}.",
                 limit=self.log.limit,
             )
 
     def _what_helps(self, counting: int) -> str:
         """Returns advice: a lower k helps only if enough followers are left to hold its record."""
         enough = confirmations_of(self._leader.quorums.floor, len(self._leader.links))
-        back = "bring followers back"
-        return f"{back} or lower the write quorum" if counting >= enough else back
+        back = "Restore the missing followers"
+        return f"{back}, or lower the write quorum" if counting >= enough else back
 
     # --- to the followers and the disk --------------------------------------------------------
 

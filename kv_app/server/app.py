@@ -90,12 +90,12 @@ class NodeApp(FastAPI):
 
 def _cut_off(method: str, path: str) -> StoreError:
     """Returns the error for a call that was not finished when the node stopped."""
-    call = f"The node stopped in the middle of {method} {path}"
+    call = f"The node shut down during {method} {path}"
     if method in _READS:
-        return NotAttemptedError(f"{call}; send it to another node.", reason="draining")
+        return NotAttemptedError(f"{call}. Send the request to another node.", reason="draining")
     return OutcomeUnknownError(
-        f"{call}, which may still take effect; check GET /admin/status of another node before you "
-        "repeat it."
+        f"{call}. The request may still take effect, so check GET /admin/status on another node "
+        "before you repeat it."
     )
 
 
@@ -192,7 +192,10 @@ def _openapi(app: NodeApp) -> dict[str, Any]:
         document = get_openapi(
             title=app.title,
             version=app.version,
-            description="A replicated key-value store whose write quorum you can change.",
+            description=(
+                "A replicated key-value store with a write quorum that can be changed while "
+                "it runs."
+            ),
             routes=[*keys.documented.routes, *app.routes],
         )
         _drop_framework_errors(document)

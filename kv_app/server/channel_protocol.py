@@ -54,7 +54,7 @@ class ChannelProtocol(WebSocketsSansIOProtocol):
         if self._channel is None:
             super().shutdown()
         else:
-            self._channel.close(CLOSE_NORMAL, "this node stops")
+            self._channel.close(CLOSE_NORMAL, "this node is shutting down")
             self.transport.close()
 
     def handle_connect(self, event: Request) -> None:

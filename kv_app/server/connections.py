@@ -156,8 +156,8 @@ class ConnectionGuard:
         """Returns the error for one connection too many."""
         self._refused += 1
         return NotAttemptedError(
-            f"The node has {self.max_connections} connections from clients, and accepts no more; "
-            "close some or raise MAX_CONNECTIONS.",
+            f"The node has reached its limit of client connections ({self.max_connections}). "
+            "Close some connections, or increase MAX_CONNECTIONS.",
             reason="too_many_connections",
             limit="MAX_CONNECTIONS",
         )
@@ -170,8 +170,8 @@ class ConnectionGuard:
         """
         if self._unfinished_bytes + size > self.max_unfinished_bytes:
             raise TooManyInFlightError(
-                f"The node holds {self._unfinished_bytes} bytes of incomplete requests, and has no "
-                "room for more; send the request later, and without pauses.",
+                f"The node's buffer for incomplete requests is full ({self._unfinished_bytes} "
+                "bytes). Try again later, and send the request without pauses.",
                 limit="UNFINISHED_REQUESTS",
             )
         self._unfinished_bytes += size
@@ -211,7 +211,8 @@ class ConnectionGuard:
             self.keep_alive_s = min(CROWDED_KEEP_ALIVE_S, self._keep_alive_s)
         if self._refused:
             logger.warning(
-                "%d connections were refused: MAX_CONNECTIONS=%d are open",
+                "The node refused connections (count: %d), because it had reached "
+                "MAX_CONNECTIONS=%d.",
                 self._refused,
                 self.max_connections,
             )

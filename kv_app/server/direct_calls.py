@@ -77,8 +77,8 @@ class DirectCalls:
             if method == "GET":
                 return None
             # The write may be in the log: if the application tried again, it could be there twice.
-            logger.exception("%s %s failed", method, PATH if path == PATH else "of a key")
-            call.set_exception(bug_error("a batch" if path == PATH else f"{method} of a key"))
+            logger.exception("%s %s failed.", method, PATH if path == PATH else "/kv/{key}")
+            call.set_exception(bug_error("The batch" if path == PATH else f"The {method} request"))
             return call
         if appended.record.committed:
             call.set_result(None)

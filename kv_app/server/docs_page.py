@@ -48,7 +48,8 @@ def page_of(document: dict[str, Any]) -> str:
             '<meta name="viewport" content="width=device-width, initial-scale=1">',
             f"<style>{_STYLE}</style>",
             f"<h1>{title}</h1>",
-            f'<p>{about} For programs: <a href="/openapi.json">openapi.json</a>.</p>',
+            f"<p>{about}</p>",
+            '<p>The machine-readable description is <a href="/openapi.json">openapi.json</a>.</p>',
             *calls,
             "</html>",
         ]

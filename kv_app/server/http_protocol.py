@@ -150,8 +150,8 @@ class NodeProtocol(HttpToolsProtocol):
         if is_upgrade:
             if self.cycle is not None and not self.cycle.response_complete:
                 raise MalformedError(
-                    "An earlier request on this connection has no answer yet; wait for it, or open "
-                    "the WebSocket on another connection."
+                    "An earlier request on this connection is still in progress. Wait for its "
+                    "response, or open the WebSocket on another connection."
                 )
             self._guard.check_channels()
         elif self._is_guest:
@@ -413,7 +413,7 @@ class NodeProtocol(HttpToolsProtocol):
         if not getattr(self.transport.get_protocol(), "handshake_initiated", True):
             # The WebSocket library has refused the head, and uvicorn would wait for ever.
             error = MalformedError(
-                "This WebSocket handshake cannot be read; send fewer headers, and no body."
+                "The WebSocket handshake is invalid. Send it with fewer headers and without a body."
             )
             self.transport.write(last_answer(error))
             self.transport.close()

@@ -28,7 +28,7 @@ def check_head(url: bytes, headers: Headers, came_bytes: int) -> None:
         TooLargeError: The head exceeds ``MAX_HEAD_BYTES``.
     """
     if b"#" in url:
-        raise MalformedError("A path must not have a #; write %23 instead.")
+        raise MalformedError("The path must not contain #. Encode it as %23.")
     if came_bytes <= MAX_HEAD_BYTES:
         return
     if len(url) + sum(len(name) + len(value) + 4 for name, value in headers) > MAX_HEAD_BYTES:
@@ -39,7 +39,8 @@ def check_announced_size(headers: Headers, max_bytes: int) -> None:
     """Raises TooLargeError if the ``Content-Length``, which is a number, exceeds ``max_bytes``."""
     if next((int(value) for name, value in headers if name == b"content-length"), 0) > max_bytes:
         raise TooLargeError(
-            f"The body has more than {max_bytes} bytes; shorten it or raise MAX_BODY_BYTES.",
+            f"The request body is larger than {max_bytes} bytes. Send a smaller body, or increase "
+            "MAX_BODY_BYTES.",
             limit="MAX_BODY_BYTES",
         )
 
@@ -57,8 +58,8 @@ def opens_websocket(method: bytes, headers: Headers) -> bool:
     opens_it = found.get(b"sec-websocket-version") == b"13" and b"sec-websocket-key" in found
     if not (is_websocket and opens_it and method == b"GET"):
         raise MalformedError(
-            "This is no valid handshake of a WebSocket (RFC 6455), and the node supports no other "
-            "protocol but HTTP/1.1."
+            "The request is not a valid WebSocket handshake (RFC 6455). The node supports only "
+            "HTTP/1.1 and WebSocket."
         )
     return True
 
@@ -73,22 +74,23 @@ def check_pipeline(length: int) -> None:
     """Raises MalformedError if too many requests wait on a connection."""
     if length >= MAX_PIPELINED_REQUESTS:
         raise MalformedError(
-            f"More than {MAX_PIPELINED_REQUESTS} requests wait on this connection; "
-            "wait for answers before you send more."
+            f"This connection has more than {MAX_PIPELINED_REQUESTS} pipelined requests. Wait for "
+            "responses before you send more."
         )
 
 
 def head_too_large() -> TooLargeError:
     return TooLargeError(
-        f"The request line and the headers have more than {MAX_HEAD_BYTES} bytes; send less.",
+        f"The request line and headers are larger than {MAX_HEAD_BYTES} bytes. Send a shorter "
+        "path or fewer headers.",
         limit="MAX_HEAD_BYTES",
     )
 
 
 def too_slow(timeout_s: float) -> MalformedError:
     return MalformedError(
-        f"The request was not complete within {timeout_s:g} s; "
-        "send it without pauses, or raise REQUEST_READ_TIMEOUT_S."
+        f"The request did not arrive completely within {timeout_s:g} s. Send it without pauses, "
+        "or increase REQUEST_READ_TIMEOUT_S."
     )
 
 
@@ -100,4 +102,4 @@ def unreadable(error: Exception) -> StoreError:
     why = error.__context__ or error
     if isinstance(why, StoreError):
         return why
-    return MalformedError(f"The request cannot be read as HTTP/1.1: {str(why)[:MAX_REASON_CHARS]}.")
+    return MalformedError(f"The request is not valid HTTP/1.1: {str(why)[:MAX_REASON_CHARS]}.")

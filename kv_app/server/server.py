@@ -58,7 +58,8 @@ class NodeServer(uvicorn.Server):
         self._node.end_waits()
         self._guard.refuse_unfinished(
             NotAttemptedError(
-                "The node stopped before the request was complete; send it to the next leader.",
+                "The node shut down before it had received the whole request. Send the request to "
+                "the next leader.",
                 reason="draining",
             )
         )
@@ -123,8 +124,8 @@ def fit_connections(wanted: int, reserved: int) -> int:
         return wanted
     fitting = min(wanted, max(MIN_CONNECTIONS, allowed - reserved - OWN_DESCRIPTORS))
     logger.warning(
-        "MAX_CONNECTIONS=%d needs %d open files and the system allows %d: the node takes %d "
-        "connections; raise the limit (ulimit -n) or lower MAX_CONNECTIONS",
+        "MAX_CONNECTIONS=%d requires %d open files, but the system allows %d. The node will "
+        "accept at most %d connections. Increase the limit (ulimit -n), or lower MAX_CONNECTIONS.",
         wanted,
         needed,
         allowed,
@@ -179,18 +180,18 @@ def environment_under(config: uvicorn.Config | None) -> dict[str, str]:
         return dict(os.environ)
     if config.workers > 1:
         raise WorkersError(
-            f"A node is one process: each of {config.workers} workers would be a store of its own "
-            "behind one port; start it without --workers and WEB_CONCURRENCY."
+            f"A node must run as a single process, because each of the {config.workers} workers "
+            "would be a separate store on the same port. Remove --workers and WEB_CONCURRENCY."
         )
     if config.uds is not None or config.fd is not None:
         raise SettingsError(
-            "Other nodes reach a node at a host and a port; start it with --host and --port, "
-            "without --uds or --fd."
+            "A node cannot use --uds or --fd, because other nodes connect to it by host and port. "
+            "Use --host and --port."
         )
     if config.is_ssl:
         raise SettingsError(
-            "Nodes speak plain HTTP to each other; start it without --ssl-keyfile and "
-            "--ssl-certfile, on a network that you trust."
+            "A node cannot use TLS, because nodes connect to each other over plain HTTP. Remove "
+            "--ssl-keyfile and --ssl-certfile, and run the node on a trusted network."
         )
     told = {"HOST": config.host, "PORT": str(config.port)}
     if config.timeout_keep_alive != UVICORN_KEEP_ALIVE_S:

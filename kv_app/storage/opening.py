@@ -55,8 +55,8 @@ def open_storage(data_dir: Path, node_id: str, role: Role) -> Storage:
         owner = storage.hard_state.node_id
         storage.close()
         raise StorageError(
-            f"DATA_DIR={data_dir} holds the data of node {owner!r}; start it with NODE_ID={owner}, "
-            "or choose another DATA_DIR."
+            f"DATA_DIR={data_dir} contains the data of node {owner!r}. Start the node with "
+            f"NODE_ID={owner}, or choose another DATA_DIR."
         )
     storage.begin()
     return storage
@@ -90,8 +90,8 @@ def _remove_unfinished(folder: Path) -> None:
         return
     if not all(_ENGINE_FILE.fullmatch(path.name) for path in folder.iterdir()):
         raise StorageError(
-            f"{folder} is in the way, and has files that no node has made; move it, or choose "
-            "another DATA_DIR. Nothing was changed."
+            f"{folder} cannot be used, because it contains files that were not created by a node. "
+            "Move it, or choose another DATA_DIR. Nothing was changed."
         )
     shutil.rmtree(folder, ignore_errors=True)
 
@@ -107,11 +107,11 @@ def _open(folder: Path) -> Storage:
         database.close()
         raise
     if hard_state is None or hard_state.format != FORMAT:
-        found = "no record of a node" if hard_state is None else f"format {hard_state.format}"
+        found = "no node metadata" if hard_state is None else f"format {hard_state.format}"
         database.close()
         raise StorageError(
-            f"{folder} has {found}, but this version reads format {FORMAT}; use the version that "
-            "wrote it, or choose another DATA_DIR."
+            f"{folder} has {found}, but this version reads format {FORMAT}. Use the version that "
+            "wrote the data, or choose another DATA_DIR."
         )
     return Storage(database, hard_state, notice)
 
@@ -121,9 +121,9 @@ def _open_database(folder: Path) -> tuple[Rdict, str]:
     # Checked first, because RocksDB changes files in the folder even if it then fails to open.
     if wal_check.manifest_of(folder) is None:
         raise StorageError(
-            f"{folder} cannot be opened, because its file CURRENT names no manifest: no node has "
-            "made this folder, or it is damaged. Bring back its files, or choose another DATA_DIR. "
-            "Nothing was changed."
+            f"{folder} cannot be opened, because its CURRENT file does not point to a manifest. "
+            "The folder is corrupt, or was not created by a node. Restore its files, or choose "
+            "another DATA_DIR. Nothing was changed."
         )
     if (damage := wal_check.find_damage(folder)) is not None:
         raise damaged(damage)
@@ -135,7 +135,8 @@ def _open_database(folder: Path) -> tuple[Rdict, str]:
             torn = _torn_end(folder, error)
         torn.cut()  # the manifest and the log may each have one
         notices.append(
-            f"{torn.path}: cut off {torn.size_bytes} bytes of a write that never finished"
+            f"An incomplete write of {torn.size_bytes} bytes was removed from the end of "
+            f"{torn.path}."
         )
 
 
@@ -147,11 +148,11 @@ def _torn_end(folder: Path, error: Exception) -> wal_check.TornEnd:
     """
     if "LOCK:" in str(error):  # as in ".../store/LOCK: Resource temporarily unavailable"
         raise StorageError(
-            f"{folder} is used by another process; end it, or choose another DATA_DIR."
+            f"{folder} is in use by another process. Stop that process, or choose another DATA_DIR."
         ) from error
     if not is_damage(error):
         raise StorageError(
-            f"{folder} cannot be opened ({in_one_line(error)}); check the disk, or choose another "
+            f"{folder} cannot be opened ({in_one_line(error)}). Check the disk, or choose another "
             "DATA_DIR. Nothing was changed."
         ) from error
     torn = wal_check.find_torn_end(folder)

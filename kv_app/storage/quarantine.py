@@ -37,11 +37,16 @@ def quarantine(data_dir: Path | None, node_id: str, epoch: int, entries: Sequenc
     """
     shown = ", ".join(f"{entry.epoch}.{entry.seq}" for entry in entries[:SHOWN])
     more = f" and {len(entries) - SHOWN} more" if len(entries) > SHOWN else ""
-    where = "they are lost, because DATA_DIR is not set"
+    where = "They are lost, because DATA_DIR is not set"
     if data_dir is not None:
-        where = f"they are kept in {_write(data_dir / FOLDER, epoch, entries)}"
+        where = f"They are saved in {_write(data_dir / FOLDER, epoch, entries)}"
     logger.warning(
-        "%s drops what epoch %d began without: %s%s; %s", node_id, epoch, shown, more, where
+        "%s is discarding the entries that are not part of epoch %d: %s%s. %s.",
+        node_id,
+        epoch,
+        shown,
+        more,
+        where,
     )
 
 

@@ -72,6 +72,6 @@ def in_one_line(error: Exception) -> str:
 
 def damaged(what: str) -> StorageError:
     return StorageError(
-        f"the data on disk is damaged ({what}); bring back the files of DATA_DIR, or move them "
-        "away: a follower then gets its data from the leader"
+        f"the data on disk is corrupt ({what}). Restore the files in DATA_DIR, or move them away. "
+        "A follower that starts with an empty DATA_DIR gets its data from the leader"
     )

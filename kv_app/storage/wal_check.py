@@ -177,9 +177,9 @@ def find_damage(folder: Path) -> str | None:
     # RocksDB makes a new log before it deletes the old one, so there always is one.
     logs = [path for path in _log_files(folder) if int(path.stem) >= log_number]
     if not (logs and is_whole) and _begins_after(logs, log_number, last_sequence):
-        return f"the log does not continue where {manifest} ends"
+        return f"the write-ahead log does not continue where {manifest} ends"
     if (log := _log_with_gap(logs)) is not None:
-        return f"writes are missing in {log}, or before it"
+        return f"writes are missing in or before {log}"
     return None
 
 
