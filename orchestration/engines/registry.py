@@ -10,11 +10,14 @@ from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from typing import Final, Literal, get_args
 
+from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import Link
 from orchestration.errors import UsageError
+from orchestration.system.installation import install_command
+from orchestration.text import plural, series
 
 Place = Literal["local", "compose", "attached"]
-"""Nodes are started as processes of this machine or as containers, or they run already."""
+"""Where nodes run: as local processes, in containers, or in an existing cluster."""
 Ack = Literal["memory", "fsync", "apply", "waitaof", "majority", ""]
 """When nodes acknowledge a write; "" for an existing cluster, which has its own setting."""
 DelayModel = Literal["independent", "fifo"]
@@ -25,7 +28,7 @@ DEFAULT_FOLLOWERS: Final = 5
 OWN_RULE: Final = "own"
 """The promotion rule of engines whose nodes elect their leader."""
 FORCED: Final = "forced"
-"""No rule for users: "quorum" without its refusal, though acknowledged writes may be missing."""
+"""An internal promotion rule: like "quorum", but it promotes even if that can lose data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,9 +70,9 @@ class Manual:
         names: what operators have to put in place of these, as a sentence.
         at_k0: the same for k=0.
         by_ack: the lines beside it, by when nodes acknowledge.
-        change: how a running cluster takes another k, as a sentence.
+        change: how to change k in a running cluster, as a sentence.
         too_few: what happens while fewer than k followers are up, as a clause.
-        next_leader: what makes which node the next leader, as a sentence.
+        next_leader: who chooses the next leader, as a sentence.
     """
 
     setting: str = "k = {k}"
@@ -78,7 +81,7 @@ class Manual:
     by_ack: Mapping[str, str] = field(default_factory=dict)
     change: str = ""
     too_few: str = "writes stop"
-    next_leader: str = "Promote the follower that has received most."
+    next_leader: str = "Promote the follower that has received the most writes."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,9 +105,10 @@ class Engine:
         largest_k: the largest write quorum that its servers support; 0 is n.
         largest_size: the most members that a cluster can have; 0 is no limit.
         library: the Python package that its client needs, as pip takes it; empty if none.
-        waits_for: which followers a write waits for, as a clause; {k} stands for the write quorum.
-        promise: what its makers promise for acknowledged writes, in a sentence.
-        program: the server's program; our own store has none.
+        waits_for: which followers a write waits for, as a noun phrase. {k} stands for the write
+            quorum, and {fastest} for a phrase such as "the 2 fastest standbys".
+        promise: what the engine guarantees for acknowledged writes, in full sentences.
+        program: the server's program; the built-in store has none.
         companions: further programs that its nodes need.
         agent_of: the engine whose servers this one starts and promotes; empty if there is none.
         has_one_thread: whether a node does its work in one thread.
@@ -155,7 +159,7 @@ class Engine:
     largest_k: int = 0
     largest_size: int = 0
     library: str = ""
-    waits_for: str = "the {k} fastest of all followers"
+    waits_for: str = "{fastest}"
     promise: str = ""
     program: Program = Program("")
     companions: tuple[Program, ...] = ()
@@ -193,13 +197,14 @@ class Engine:
 
     def tolerated_failures(self, followers: int, k: int) -> int:
         """How many followers can fail while writes continue with this k."""
-        return min(followers - k, followers // 2) if self.needs_majority else followers - k
+        layout = Layout([""] * followers, needs_majority=self.needs_majority)
+        return guarantees(layout, k).failures_without_blocking
 
     def check_followers(self, followers: int) -> None:
         if self.largest_followers and followers > self.largest_followers:
             raise UsageError(
-                f"--followers: {self.name} supports at most {self.largest_followers} voting "
-                f"{self.follower_noun} members."
+                f"--followers is too large: {self.name} supports at most "
+                f"{self.largest_followers} voting {plural(self.follower_noun)}."
             )
 
     def quorums(self, followers: int, acks: Iterable[str] = ()) -> range:
@@ -209,17 +214,28 @@ class Engine:
         return range(min(followers, self.largest_k or followers) + 1)
 
     def who_counts(self, k: int | str, settings: Iterable[str] = ()) -> str:
-        """Which followers a write waits for with these values of ``--set``, as a clause."""
+        """Return which followers a write waits for with these values of ``--set``.
+
+        The result is a noun phrase, such as "the 2 fastest standbys". k may be the letter "k".
+        """
+        noun = self.follower_noun
         if not k:
-            return "nobody"
-        text = "the first {k} of the list" if waits_for_first(settings) else self.waits_for
-        return text.format(k=k).replace(" 1 ", " ")
+            return f"no {noun}"
+        is_one = 1 in {k, self.largest_k}
+        if waits_for_first(settings):
+            first = f"first {noun}" if is_one else f"first {k} {plural(noun)}"
+            return f"the {first} in priority order"
+        fastest = f"the fastest {noun}" if is_one else f"the {k} fastest {plural(noun)}"
+        return self.waits_for.format(k=k, fastest=fastest)
 
     def missing_client(self) -> str:
-        """How to install the client package, if it is missing."""
+        """Return how to install the client library; "" if it is installed."""
         if not self.library or find_spec(self.library.partition("[")[0]):
             return ""
-        return f"The client of {self.name} is missing: pip install '{self.library}'."
+        return (
+            f"The client library for {self.name} is not installed. Install it with: "
+            f"{install_command(self.library)}"
+        )
 
     @property
     def is_own(self) -> bool:
@@ -233,16 +249,19 @@ class Engine:
 
 KV: Final = Engine(
     name="kv",
-    title="this project's own store",
+    title="The built-in key-value store",
     module="orchestration.engines.kv",
     places={"local": 3.0, "compose": 45.0, "attached": 0.0},
     fixed_followers={"compose": 5},  # those that docker-compose.yml declares
     acks={
-        "memory": "the follower holds the write in memory; a power loss takes it",
-        "fsync": "the follower has the write on disk (fsync), and so has the leader",
+        "memory": "the follower has the write in memory, where a power failure can erase it",
+        "fsync": "the follower and the leader have both flushed the write to disk (fsync)",
     },
-    promise="An acknowledged write survives the loss of any k nodes if a promotion finds enough of "
-    "the others; quorumeter failover refuses without them.",
+    promise=(
+        "An acknowledged write survives the failure of any k nodes, provided that enough of the "
+        "other nodes are reachable during the failover. Otherwise, quorumeter failover refuses "
+        "to promote a node."
+    ),
     delay_ms=(0.0, 100.0),
     delay_models=DELAY_MODELS,
     reads=("leader", "followers"),
@@ -253,9 +272,10 @@ KV: Final = Engine(
     is_kept=True,
     runbook="orchestration.engines.runbooks.kv",
     manual=Manual(
-        too_few="the leader refuses writes",
-        next_leader="You have to promote a node with `quorumeter failover`, unless `quorumeter "
-        "watch` runs, which does it by itself.",
+        too_few="the leader rejects writes",
+        next_leader=(
+            "Failover is manual (`quorumeter failover`) unless `quorumeter watch` is running."
+        ),
     ),
 )
 VALKEY: Final = Engine(
@@ -267,14 +287,20 @@ VALKEY: Final = Engine(
     schemes=("valkey",),
     quorum_is_of="client",
     acks={
-        "memory": "the replica holds the write in memory; a power loss takes it",
-        "fsync": "the replica has the write in its append-only file, synced (appendfsync always), "
-        "and so has the primary; its makers do not promise that",
-        "waitaof": "the replica says that the write is synced to its append-only file "
-        "(WAITAOF 1 k), and so does the primary",
+        "memory": "the replica has the write in memory, where a power failure can erase it",
+        "fsync": (
+            "the replica and the primary have both flushed the write to their append-only files "
+            "(appendfsync always), although WAIT does not guarantee this"
+        ),
+        "waitaof": (
+            "the replica and the primary both report that they have flushed the write to their "
+            "append-only files (WAITAOF 1 k)"
+        ),
     },
-    promise="WAIT makes the loss of a write less likely, and replicas are still no consistent "
-    "store: a failover can lose acknowledged writes (documentation of WAIT).",
+    promise=(
+        "WAIT makes data loss less likely, but it does not make the store strongly consistent. "
+        "According to the documentation of WAIT, a failover can still lose acknowledged writes."
+    ),
     program=Program("valkey-server", package="valkey-server", conda="valkey-server"),
     password_variable="REDISCLI_AUTH",  # noqa: S106 - a name
     delay_ms=(0.0, 0.0),
@@ -284,8 +310,8 @@ VALKEY: Final = Engine(
     follower_noun="replica",
     url_parameters={"wait": ("aof",)},
     manual=Manual(
-        too_few="`WAIT` returns less than k",
-        next_leader="You or Sentinel have to promote a replica.",
+        too_few="`WAIT` times out and returns a number below k",
+        next_leader="Promote a replica manually, or use Sentinel to automate failover.",
     ),
 )
 REDIS: Final = replace(
@@ -312,21 +338,30 @@ LIBPQ_PARAMETERS: Final = (
 )
 POSTGRES: Final = Engine(
     name="postgres",
-    title="PostgreSQL with ANY k",
+    title="PostgreSQL, synchronous replication",
     module="orchestration.engines.postgres",
     has_one_thread=False,
     places={"local": 4.0, "attached": 0.0},
     schemes=("postgresql", "postgres"),
     acks={
-        "memory": "the standby's system has the write (remote_write), and the primary has "
-        "synced it",
-        "fsync": "the standby has the write on disk (synchronous_commit on), and so has the "
-        "primary",
-        "apply": "the standby has the write on disk and shows it to readers (remote_apply)",
+        "memory": (
+            "the standby has passed the write to its operating system (remote_write), and the "
+            "primary has flushed it to disk"
+        ),
+        "fsync": (
+            "the standby and the primary have both flushed the write to disk (synchronous_commit "
+            "= on)"
+        ),
+        "apply": (
+            "the standby has flushed the write to disk and made it visible to queries "
+            "(remote_apply)"
+        ),
     },
     library="psycopg[binary]",
-    promise="A commit that waited for its standbys survives the loss of the primary if one of them "
-    "is promoted.",
+    promise=(
+        "A synchronous commit survives the failure of the primary, provided that one of the "
+        "standbys that acknowledged it is promoted."
+    ),
     program=Program(
         "postgres",
         places=("/usr/lib/postgresql/*/bin/postgres",),
@@ -339,7 +374,7 @@ POSTGRES: Final = Engine(
     settings={
         "synchronous_standbys": {
             "ANY": "a commit waits for any k standbys",
-            "FIRST": "a commit waits for k certain standbys, the first that are connected",
+            "FIRST": "a commit waits for the first k connected standbys, in priority order",
         }
     },
     delay_ms=(0.0, 0.0),
@@ -352,22 +387,26 @@ POSTGRES: Final = Engine(
     has_row_locks=True,
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
-        too_few="commits wait",
-        next_leader="You or a tool such as Patroni have to promote a standby.",
+        too_few="commits block",
+        next_leader=(
+            "Promote a standby manually, or use a tool such as Patroni to automate failover."
+        ),
     ),
 )
 ETCD: Final = Engine(
     name="etcd",
-    title="etcd, a majority of its members",
+    title="etcd, majority quorum",
     module="orchestration.engines.etcd",
     reads=("leader", "followers"),
     has_one_thread=False,
     places={"local": 3.0, "attached": 0.0},
     axis="size",
-    acks={"fsync": "the member has the write on disk"},
-    waits_for="the {k} fastest of all followers, and for the leader's own disk",
-    promise="An acknowledged write survives the loss of any minority, and every read shows it "
-    "(linearizable).",
+    acks={"fsync": "the member has flushed the write to disk"},
+    waits_for="{fastest} and the leader's own disk",
+    promise=(
+        "An acknowledged write survives the failure of any minority of the members. Every later "
+        "linearizable read reflects it."
+    ),
     program=Program("etcd", package="etcd-server", conda="etcd", oldest="3.4"),
     needs_disk=True,
     delay_ms=(0.0, 0.0),
@@ -377,28 +416,33 @@ ETCD: Final = Engine(
     manual=Manual(
         setting="members: {members}",
         at_k0="members: 1",
-        change="`etcdctl member remove` takes out one member at a time.",
+        change="`etcdctl member remove` removes one member at a time.",
         too_few="writes fail",
-        next_leader="The members elect the next leader themselves.",
+        next_leader="The members elect a new leader automatically.",
     ),
 )
 NATS: Final = Engine(
     name="nats",
-    title="NATS JetStream, a majority of a stream's replicas",
+    title="NATS JetStream, majority quorum",
     module="orchestration.engines.nats",
     has_one_thread=False,
     places={"local": 3.0},
     schemes=("nats",),
     axis="size",
     acks={
-        "memory": "the server has passed the write to its system, which syncs it every two minutes",
-        "fsync": "the server has the write on disk (sync_interval always)",
+        "memory": (
+            "the server has passed the write to its operating system, and flushes it to disk "
+            "within two minutes"
+        ),
+        "fsync": "the server has flushed the write to disk (sync_interval: always)",
     },
     largest_size=5,  # replicas of a stream
-    waits_for="the {k} fastest of all followers, and for the leader's own file",
-    promise="An acknowledged message survives the loss of any minority of processes; with the "
-    "default sync_interval the crash of one machine's system can take it, if another one is slow "
-    "just then (jepsen.io/analyses/nats-2.12.1).",
+    waits_for="{fastest} and the leader's own file write",
+    promise=(
+        "An acknowledged message survives the failure of any minority of the server processes. "
+        "With the default sync_interval, an operating system crash on one machine can lose it if "
+        "another server is slow at the same time (jepsen.io/analyses/nats-2.12.1)."
+    ),
     program=Program("nats-server", package="nats-server"),
     needs_disk=True,
     delay_ms=(0.0, 0.0),
@@ -409,9 +453,9 @@ NATS: Final = Engine(
         setting="num_replicas: {members}",
         at_k0="num_replicas: 1",
         by_ack={"fsync": "sync_interval: always"},
-        change="`nats stream edit --replicas` does that without a restart.",
+        change="`nats stream edit --replicas` changes the number of replicas without a restart.",
         too_few="writes fail",
-        next_leader="The servers elect the next leader themselves.",
+        next_leader="The servers elect a new leader automatically.",
     ),
 )
 MARIADB: Final = Engine(
@@ -423,14 +467,21 @@ MARIADB: Final = Engine(
     schemes=("mysql", "mariadb"),
     reads=("leader", "followers"),
     acks={
-        "memory": "a replica's system has the write in the relay log, not yet synced",
-        "fsync": "a replica has the write on disk in its relay log, and so has the primary",
+        "memory": (
+            "the replica has appended the write to its relay log, but has not flushed it to disk"
+        ),
+        "fsync": (
+            "the replica has flushed the write to its relay log, and the primary has flushed it "
+            "to disk"
+        ),
     },
     largest_k=1,
     library="pymysql[rsa]",
-    waits_for="the fastest of all followers",
-    promise="A commit that waited for a replica survives the loss of the primary if that replica "
-    "is promoted; after a timeout commits stop waiting, and only a status variable tells.",
+    promise=(
+        "A commit that a replica acknowledged survives the failure of the primary, provided that "
+        "this replica is promoted. After a timeout, replication becomes asynchronous. Clients "
+        "get no error; only a status variable shows the change."
+    ),
     program=Program(
         "mariadbd",
         places=("/usr/sbin/mariadbd", "/usr/sbin/mysqld"),
@@ -442,13 +493,13 @@ MARIADB: Final = Engine(
     needs_disk=True,
     settings={
         "rpl_semi_sync_master_wait_point": {
-            "AFTER_SYNC": "a write is visible only once a replica has it",
-            "AFTER_COMMIT": "a write is visible while its client still waits",
+            "AFTER_SYNC": "a write becomes visible only after a replica has acknowledged it",
+            "AFTER_COMMIT": "a write becomes visible before a replica has acknowledged it",
         },
         "rpl_semi_sync_master_timeout": {
             # Shorter than the default of 10 s, at which the load generator gives up.
-            "5000": "a commit waits for 5 s, then replication becomes asynchronous",
-            "4294967295": "a commit waits for 49 days",
+            "5000": "a commit waits up to 5 s, and then replication becomes asynchronous",
+            "4294967295": "a commit waits up to 49 days",
         },
     },
     delay_ms=(0.0, 0.0),
@@ -461,8 +512,13 @@ MARIADB: Final = Engine(
     has_row_locks=True,
     url_parameters={"ssl-mode": ("DISABLED",), "charset": ("utf8mb4",)},
     manual=Manual(
-        too_few="commits wait for `rpl_semi_sync_master_timeout`, then succeed without a replica",
-        next_leader="You or a tool such as MaxScale have to promote a replica.",
+        too_few=(
+            "commits block until `rpl_semi_sync_master_timeout` expires, and then succeed "
+            "without waiting for a replica"
+        ),
+        next_leader=(
+            "Promote a replica manually, or use a tool such as MaxScale to automate failover."
+        ),
     ),
 )
 MYSQL: Final = replace(
@@ -472,11 +528,18 @@ MYSQL: Final = replace(
     module="orchestration.engines.mysql",
     client="mariadb",
     places={"local": 15.0, "attached": 0.0},
+    acks={
+        **MARIADB.acks,
+        "fsync": "the replica has flushed the write to its relay log, and the source has flushed "
+        "it to disk",
+    },
     schemes=("mysql",),
     largest_k=0,
-    waits_for=KV.waits_for,
-    promise="A commit that waited for its replicas survives the loss of the source if one of them "
-    "is promoted; after a timeout commits stop waiting, and only a status variable tells.",
+    promise=(
+        "A commit that replicas acknowledged survives the failure of the source, provided that "
+        "one of those replicas is promoted. After a timeout, replication becomes asynchronous. "
+        "Clients get no error; only a status variable shows the change."
+    ),
     program=Program(
         "mysqld",
         places=("/usr/sbin/mysqld",),
@@ -489,8 +552,13 @@ MYSQL: Final = replace(
     },
     leader_noun="source",
     manual=Manual(
-        too_few="commits wait for `rpl_semi_sync_source_timeout`, then succeed without a replica",
-        next_leader="You or a tool such as Orchestrator have to promote a replica.",
+        too_few=(
+            "commits block until `rpl_semi_sync_source_timeout` expires, and then succeed "
+            "without waiting for a replica"
+        ),
+        next_leader=(
+            "Promote a replica manually, or use a tool such as Orchestrator to automate failover."
+        ),
     ),
 )
 # Those that the client applies as they are given.
@@ -511,22 +579,26 @@ MONGODB: Final = Engine(
     schemes=("mongodb",),
     quorum_is_of="client",
     acks={
-        "memory": "the member has applied the write in memory (j: false)",
-        "fsync": "the member has the write on disk in its journal, and so has the primary "
-        "(j: true)",
-        "majority": "a majority of the members has the write on disk in its journal "
-        '(w: "majority")',
+        "memory": "the secondary has applied the write in memory (j: false)",
+        "fsync": (
+            "the secondary and the primary have both flushed the write to their journals (j: true)"
+        ),
+        "majority": (
+            'a majority of the members have flushed the write to their journals (w: "majority")'
+        ),
     },
     library="pymongo",
-    promise="A write that a majority has acknowledged survives the loss of the primary; with "
-    "fewer members it can be rolled back.",
+    promise=(
+        "A write that a majority of the members acknowledged survives the failure of the "
+        "primary. A write that fewer members acknowledged can be rolled back."
+    ),
     program=Program("mongod", conda="mongodb", oldest="5.0", licence="SSPL"),
     has_password=True,
     needs_disk=True,
     settings={
         "electionTimeoutMillis": {
-            "10000": "the members elect another primary after 10 s without one, the default",
-            "1000": "they do so after 1 s",
+            "10000": "the members elect a new primary after 10 s without one (MongoDB's default)",
+            "1000": "the members elect a new primary after 1 s without one",
         }
     },
     delay_ms=(0.0, 0.0),
@@ -548,29 +620,34 @@ MONGODB: Final = Engine(
         "retryReads": ("false",),
     },
     manual=Manual(
-        too_few="writes stay on the primary, and report a `wtimeout`",
-        next_leader="The members elect the next primary themselves.",
+        too_few="writes report a `wtimeout` error, but remain on the primary",
+        next_leader="The members elect a new primary automatically.",
     ),
 )
 PATRONI: Final = replace(
     POSTGRES,
     name="patroni",
-    title="PostgreSQL, promoted by Patroni",
+    title="PostgreSQL with Patroni failover",
     module="orchestration.engines.patroni",
     client="postgres",
     places={"local": 12.0},
     schemes=(),
-    promise="In a synchronous mode Patroni promotes only a standby that has all acknowledged "
-    "commits; unless the mode is strict, commits stop waiting when no standby is left.",
+    promise=(
+        "In synchronous mode, Patroni promotes only a standby that has every acknowledged "
+        "commit. Unless strict mode is on, commits stop waiting when no standby is left."
+    ),
     program=Program("patroni", pypi="patroni[etcd3]", oldest="4.1"),
     companions=(POSTGRES.program, ETCD.program),
     agent_of=POSTGRES.name,
     settings={
         "synchronous_mode": {
             "quorum": "a commit waits for any k standbys",
-            "quorum-strict": "as quorum, and commits wait even if no standby is left",
+            "quorum-strict": "a commit waits for any k standbys, and blocks if no standby is left",
             "on": "a commit waits for k standbys that Patroni chooses",
-            "strict": "as on, and commits wait even if no standby is left",
+            "strict": (
+                "a commit waits for k standbys that Patroni chooses, and blocks if no standby is "
+                "left"
+            ),
         }
     },
     promotes=(OWN_RULE,),
@@ -579,8 +656,8 @@ PATRONI: Final = replace(
     can_name_followers=False,
     fallback_s=5.0,
     manual=Manual(
-        too_few="Patroni lowers k; with `synchronous_mode_strict` not below 1",
-        next_leader="Patroni promotes a standby by itself.",
+        too_few="Patroni lowers k (to no less than 1 if `synchronous_mode_strict` is on)",
+        next_leader="Patroni promotes a standby automatically.",
     ),
 )
 ENGINES: Final[dict[str, Engine]] = {
@@ -591,6 +668,11 @@ ENGINES: Final[dict[str, Engine]] = {
 # Before there were other engines, --engine said where the nodes of kv run: old scenario files and
 # manifests still do.
 ALIASES: Final[Mapping[str, Place]] = {"local": "local", "compose": "compose"}
+_PLACE_PHRASES: Final[Mapping[Place, str]] = {
+    "local": "as local processes (--in local)",
+    "compose": "in Docker Compose (--in compose)",
+    "attached": "as an existing cluster (--attach)",
+}
 
 
 def choices() -> list[str]:
@@ -607,7 +689,7 @@ def find(name: str | None) -> Engine:
     if name is None or name in get_args(Place):
         return KV
     if name not in ENGINES:
-        raise UsageError(f"There is no engine {name!r}: choose one of {', '.join(choices())}.")
+        raise UsageError(f"Unknown engine {name!r}. Choose one of: {', '.join(choices())}.")
     return ENGINES[name]
 
 
@@ -621,7 +703,10 @@ def promoted_by(name: str | None, promoter: str | None) -> Engine:
         return find(name)
     agent = find(promoter)
     if name not in {None, agent.agent_of, agent.name}:
-        raise UsageError(f"--promoter {promoter} is for {agent.agent_of}: give that --engine.")
+        raise UsageError(
+            f"--promoter {promoter} works only with {agent.agent_of}. Pass --engine "
+            f"{agent.agent_of}, or omit --promoter."
+        )
     return agent
 
 
@@ -647,12 +732,13 @@ def settings_of(engine: Engine, texts: Sequence[str]) -> dict[str, str]:
         name, _, value = (part.strip() for part in text.partition("="))
         values = engine.settings.get(name)
         if values is None:
-            has = f"it has {', '.join(engine.settings)}" if engine.settings else "it has none"
-            raise UsageError(f"--set {text}: {engine.name} has no setting {name!r}; {has}.")
+            names = series(engine.settings, "or")
+            hint = f"Use {names}." if names else "This engine does not support --set."
+            raise UsageError(f"--set {text}: {engine.name} has no setting {name!r}. {hint}")
         if value not in values:
-            raise UsageError(f"--set {text}: {name} is {' or '.join(values)}.")
+            raise UsageError(f"--set {text}: the value of {name} must be {series(values, 'or')}.")
         if name in found:
-            raise UsageError(f"--set {text}: {name} is given twice.")
+            raise UsageError(f"--set {text}: {name} was specified more than once. Keep one value.")
         found[name] = value
     return found
 
@@ -664,7 +750,7 @@ def waits_for_first(settings: Iterable[str]) -> bool:
 
 
 def counted(links: tuple[Link, ...], k: int, settings: Iterable[str]) -> tuple[Link, ...]:
-    """Return the links of the followers that can confirm a write with these values of ``--set``."""
+    """Return the links of the followers that can acknowledge a write, given ``--set``."""
     return links[:k] if waits_for_first(settings) else links
 
 
@@ -676,11 +762,15 @@ def place_of(name: str | None, place: Place | None) -> Place:
     """
     engine, said = find(name), ALIASES.get(name or "")
     if said is not None and place not in {None, said}:
-        raise UsageError(f"--engine {name} means kv in {said}: leave it out, or --in {place}.")
-    found = place or said or engine.place
-    if found not in engine.places:
         raise UsageError(
-            f"{engine.name} cannot be measured in this place ({found}): choose "
-            f"{' or '.join(engine.places)}."
+            f"--engine {name} conflicts with --in {place}, because it is short for --engine kv "
+            f"--in {said}. Omit one of the two options."
         )
-    return found
+    chosen = place or said or engine.place
+    if chosen not in engine.places:
+        supported = series((_PLACE_PHRASES[each] for each in engine.places), "or")
+        raise UsageError(
+            f"{engine.name} cannot be measured {_PLACE_PHRASES[chosen]}. It can be measured only "
+            f"{supported}."
+        )
+    return chosen

@@ -51,9 +51,9 @@ def test_name_of_a_place_means_kv_there(name, place, found):
 @pytest.mark.parametrize(
     ("name", "place", "words"),
     [
-        ("local", "compose", "--engine local means kv in local"),
-        ("valkey", "compose", "valkey cannot be measured in this place"),
-        ("redish", None, "no engine 'redish'"),
+        ("local", "compose", "--engine local conflicts with --in compose"),
+        ("valkey", "compose", "valkey cannot be measured in Docker Compose"),
+        ("redish", None, "Unknown engine 'redish'"),
     ],
 )
 def test_contradiction_is_refused(name, place, words):
@@ -93,3 +93,21 @@ def test_links_that_differ_fit_one_size():
         to_scenario(request, followers=2, fresh_seed=1)
     assert len(to_scenario(replace(request, sizes="3"), followers=2, fresh_seed=1).links) == 2
     assert make_plan(ChaosRequest(engine="etcd", links=request.links), fresh_seed=1).followers == 2
+
+
+@pytest.mark.parametrize(
+    ("name", "k", "settings", "phrase"),
+    [
+        ("kv", 0, (), "no follower"),
+        ("kv", 1, (), "the fastest follower"),
+        ("postgres", 11, (), "the 11 fastest standbys"),
+        ("postgres", 1, ("synchronous_standbys=FIRST",), "the first standby in priority order"),
+        ("patroni", "k", ("synchronous_mode=on",), "the first k standbys in priority order"),
+        ("mariadb", "k", (), "the fastest replica"),
+        ("mysql", "k", (), "the k fastest replicas"),
+        ("mongodb", 2, (), "the 2 fastest secondaries"),
+        ("etcd", 1, (), "the fastest follower and the leader's own disk"),
+    ],
+)
+def test_followers_that_a_write_waits_for_have_the_engines_noun(name, k, settings, phrase):
+    assert ENGINES[name].who_counts(k, settings) == phrase
