@@ -1,13 +1,13 @@
 """The list of all runs in a folder: ``index.html`` and ``quorumeter runs``.
 
-It reads the results that each run has stored, of any version, and computes nothing anew.
+It reads the results that each run has stored, whichever version wrote them, and recomputes nothing.
 """
 
 import re
 import shlex
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
-from html import unescape
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +16,11 @@ from rich.padding import Padding
 from rich.text import Text
 
 from orchestration.report.document import Point, Tone
-from orchestration.report.media import STYLES, render_template
+from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import LATEST_NAME, SATURATE, kind_of, to_json
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
+from orchestration.text import decimals_for, fixed
 
 INDEX = "index.html"
 # A page without this is the user's own.
@@ -44,6 +45,7 @@ class ListedRun(msgspec.Struct, kw_only=True):
     label: str = ""
     command: str = ""
     verdict: str = ""
+    is_loss_expected: bool = False
     sentence: str = ""
     has_page: bool = False
     unit: str = ""
@@ -51,7 +53,12 @@ class ListedRun(msgspec.Struct, kw_only=True):
 
     @property
     def tone(self) -> Tone:
-        return TONES.get(self.verdict, "doubtful")
+        return "good" if self.is_loss_expected else TONES.get(self.verdict, "doubtful")
+
+    @property
+    def status(self) -> str:
+        """The verdict as the run's own page presents it."""
+        return "data loss (expected)" if self.is_loss_expected else self.verdict
 
     @property
     def when(self) -> str:
@@ -59,9 +66,14 @@ class ListedRun(msgspec.Struct, kw_only=True):
 
     @property
     def bars(self) -> list[tuple[float, float]]:
-        """The first of its figures, for each k that has it."""
+        """The run's first metric, for each k that has a value."""
         lines = next(iter(self.figures.values()), {})
         return [(k, value) for line in lines.values() for k, value in line if value is not None]
+
+    @property
+    def bars_in_words(self) -> str:
+        decimals = decimals_for(value for _, value in self.bars) if self.unit == "ms" else 0
+        return ", ".join(f"k={k:.0f}: {fixed(value, decimals)}" for k, value in self.bars)
 
 
 def print_runs(root: Path, *, is_json: bool) -> int:
@@ -73,13 +85,13 @@ def print_runs(root: Path, *, is_json: bool) -> int:
         return 0
     console = make_console()
     for run in runs:
-        verdict, label = (run.verdict, STYLES[run.tone]), (one_line(run.label), "bold")
+        verdict, label = (run.status, STYLES[run.tone]), (one_line(run.label), "bold")
         head = (run.when, one_line(root / run.folder), verdict, label)
         console.print(Text("  ").join(Text.assemble(part) for part in head), soft_wrap=True)
         for line, style in ((run.command, "dim"), (run.sentence, "")):
             console.print(Padding.indent(Text(one_line(line), style), 2))
     if not runs:
-        print_note(f"{root} has no runs: `quorumeter sweep` makes one.")
+        print_note(f"There are no runs in {root}. Run `quorumeter sweep` to create one.")
     return 0
 
 
@@ -87,25 +99,47 @@ def write_index(root: Path, runs: list[ListedRun] | None = None) -> bool:
     """Write the page; if that is not possible, say why and return False."""
     path = root / INDEX
     try:
-        if path.is_symlink() or (path.exists() and MARK.encode() not in path.read_bytes()):
-            print_note(f"{path} was not made by quorumeter, and stays as it is.")
+        if path.is_symlink() or (path.exists() and not _is_index(path)):
+            print_note(
+                f"The list of runs was not updated, because Quorumeter did not create {path}."
+            )
             return False
         page = render_template("index", name="all runs", mark=MARK, runs=runs or find_runs(root))
         replace_file(path, page.encode())
     except OSError as problem:
-        print_note(f"{path} could not be written: {problem.strerror}.")
+        print_note(f"Cannot write the list of runs to {path}: {problem.strerror}.")
         return False
     return True
+
+
+def _is_index(path: Path) -> bool:
+    return MARK.encode() in path.read_bytes()
+
+
+def url_of_index(run_dir: Path, name: str) -> str:
+    """Return the relative address of the page that lists a run; empty if there is none."""
+    folder = run_dir.resolve()
+    if folder.parts[-2:] == tuple(name.split("/")):
+        # The run is where it was measured. The page is written after the run's first report.
+        return f"../../{INDEX}"
+    for levels, root in enumerate(folder.parents[: len(MANIFESTS)], 1):
+        with suppress(OSError):
+            if _is_index(root / INDEX):
+                return "../" * levels + INDEX
+    return ""
 
 
 def find_runs(root: Path) -> list[ListedRun]:
     """Return the runs below a folder, the newest first."""
     sources = {path: kind_of(path.parent) for pattern in MANIFESTS for path in root.glob(pattern)}
-    sources |= {root / name: kind for kind, name in JOINED.items()}
+    for kind, name in JOINED.items():
+        sources |= dict.fromkeys([root / name, *root.glob(f"*/{name}")], kind)
     runs = []
     for path, kind in sources.items():
         folder = path.parent.relative_to(root)
-        if not path.is_file() or any(one == LATEST_NAME or one[0] == "." for one in folder.parts):
+        if not path.is_file() or any(
+            part == LATEST_NAME or part[0] == "." for part in folder.parts
+        ):
             continue
         known = {
             "folder": folder.as_posix().encode(errors="replace").decode(),
@@ -121,7 +155,10 @@ def find_runs(root: Path) -> list[ListedRun]:
         except _DAMAGED:
             if "verdict" not in known and not _TIMESTAMP.match(folder.name):
                 continue  # another program's file of that name
-            known |= {"verdict": "damaged", "sentence": "Its manifest or results are unreadable."}
+            known |= {
+                "verdict": "damaged",
+                "sentence": "The run's manifest or results cannot be read.",
+            }
         runs.append(msgspec.convert(known, ListedRun))
     return sorted(runs, key=lambda run: (run.started_at.timestamp(), run.folder), reverse=True)
 
@@ -129,8 +166,7 @@ def find_runs(root: Path) -> list[ListedRun]:
 def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
     """Yield fields of `ListedRun` file by file, so that a damaged file costs only its own."""
     if kind in JOINED:
-        title, _, _ = path.with_name("summary.md").read_text(encoding="utf-8").partition("\n")
-        yield {"sentence": unescape(title.removeprefix("# "))}
+        yield {"sentence": sentence_of(path.with_name("summary.md").read_text(encoding="utf-8"))}
         return
     manifest = msgspec.json.decode(path.read_bytes())
     status = manifest["status"]
@@ -139,25 +175,35 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
         "label": manifest.get("label", ""),
         "command": shlex.join(manifest["command"]),
         "verdict": "unfinished" if status == "running" else status,
-        "sentence": "It has no report: `quorumeter report FOLDER` writes one.",
+        "sentence": "This run has no report. Run `quorumeter report FOLDER` to write one.",
     }
     results = path.with_name("saturation.json" if kind == SATURATE else "summary.json")
     if results.exists():
         summary = msgspec.json.decode(results.read_bytes())
         yield {"sentence": summary["sentence"], **_figures(summary)}
         if summary["verdict"] == "violated":
-            yield {"verdict": "violated"}
+            is_expected = status == "complete" and _is_loss_expected(summary)
+            yield {"verdict": "violated", "is_loss_expected": is_expected}
         elif status == "complete":
             is_decided = summary.get("result") in {None, "passed"}
             yield {"verdict": summary["verdict" if is_decided else "result"]}
 
 
+def _is_loss_expected(summary: dict[str, Any]) -> bool:
+    """Whether a chaos run lost data only at a k that was too small for its faults."""
+    if "is_loss_expected" in summary:
+        return bool(summary["is_loss_expected"])
+    quorums = summary.get("goods", ())  # of version 0.2.0 or earlier
+    losing = [quorum["k"] for quorum in quorums if quorum["verdict"] != "valid"]
+    return 0 < len(losing) < len(quorums) and max(losing) <= summary.get("most_taken", -1)
+
+
 def _figures(summary: dict[str, Any]) -> dict[str, Any]:
     if "goods" in summary:
-        lost = [(one["k"], one["lost"]) for one in summary["goods"]]
+        lost = [(quorum["k"], quorum["lost"]) for quorum in summary["goods"]]
         return {"unit": "lost writes", "figures": {"lost": {"": lost}}}
     if "results" in summary:
-        rates = [(one["k"], one["rate"]) for one in summary["results"]]
+        rates = [(result["k"], result["rate"]) for result in summary["results"]]
         return {"unit": "requests/s", "figures": {"rate": {"": rates}}}
     figures: dict[str, Lines] = {name: {} for name in ("mean", "p50", "p95", "p99")}
     for cell in summary["cells"]:

@@ -6,14 +6,17 @@ and the folder's name to `KINDS`. Its runs name it as ``kind`` in their ``manife
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from orchestration.errors import UsageError
+from orchestration.experiments.index import url_of_index
 from orchestration.report.media import pages
 from orchestration.runs import folder
+from orchestration.runs.records import read_manifest
 from orchestration.system.files import replace_file
+from orchestration.text import series
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,7 +49,7 @@ class Kind(Generic[Found, Summary]):
         files: The content of the files beside the document's pages, by name.
         may_be_stale: A pattern of files. If only an earlier report has them, they are removed.
         conclude: The exit code that the results ask for, and why it is not 0, in a sentence. With
-            ``is_strict`` a sweep's code is not 0 if any of its cells is not ok.
+            ``is_strict`` a sweep's code is not 0 if any configuration is not ok.
         to_finish: How to measure the rest of a run that was stopped, a sentence with its {folder}
             and {seed}.
         why_incomparable: Completes "RUN is ..." if `quorumeter compare` refuses such runs.
@@ -70,7 +73,13 @@ class Kind(Generic[Found, Summary]):
         """
         found = self.read(run_dir)
         summary = self.summarise(found)
-        report = Report(summary, self.document(found, summary))
+        document = self.document(found, summary)
+        document = replace(
+            document,
+            label=str(read_manifest(run_dir).get("label") or ""),
+            index_url=url_of_index(run_dir, document.name),
+        )
+        report = Report(summary, document)
         files = self.files(found, summary) | pages(report.document)
         for name, content in files.items():
             replace_file(run_dir / name, content)
@@ -85,8 +94,8 @@ def kind_of(run_dir: Path) -> Kind[Any, Any]:
     name = folder.kind_of(run_dir)
     if name not in KINDS:
         raise UsageError(
-            f"{run_dir} is a run of kind {name!r}, this version knows {', '.join(KINDS)}: "
-            "use the version that measured it."
+            f"Cannot open {run_dir}: it is a run of kind {name!r}, and this version of Quorumeter "
+            f"supports only {series(KINDS)}. Open it with the version that measured it."
         )
     found: Kind[Any, Any] = import_module(f"orchestration.experiments.{name}.report").KIND
     return found

@@ -1,7 +1,7 @@
-"""What all charts share: style, colours, labels that do not overlap, and the files.
+"""What all charts share: style, colors, labels that do not overlap, and the files.
 
-Figures are made and saved without pyplot, which keeps global state. Colours are those of Okabe
-and Ito, which colour-blind readers can distinguish; vermillion is darker here, for text.
+Figures are made and saved without pyplot, which keeps global state. Blue and vermillion come from
+Okabe and Ito's palette for color-blind readers; vermillion is darker here, so that it suits text.
 
 matplotlib takes half a second to import, so only functions that draw do so. Before any of them,
 `new_figure` or `style` has to import it: these leave out the user's settings.
@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import numpy as np
 
 from orchestration.analysis import stats
+from orchestration.report.markup import printable
 from orchestration.system.files import MADE_BY
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from hdrh.histogram import HdrHistogram
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
+    from matplotlib.transforms import Bbox
     from matplotlib.typing import RcKeyType
 
 BLUE = "#0072B2"
@@ -38,14 +40,20 @@ VERMILLION = "#C25500"
 INK = "#1A1A1A"
 GREY = "#595959"
 PALE = "#D9D9D9"
+# From k=0 to k=n. Each is darker than the one before, which orders them for any color vision.
+QUORUM_COLOURS = ("#3A8226", "#00737D", "#2F55C8", "#8A2496", "#7D0F32", "#33200F")
 LineEnd: TypeAlias = tuple[float, float, str, str]
 """A line's label: x and y of the line's end in data coordinates, text, colour."""
 # With more k than this, labels are smaller and there are no words under the axis.
 MANY_KS = 10
 TITLE_SIZE = 18
-# A longer title takes two lines.
-LEAST_TITLE_SIZE = 11.5
-FOOTNOTE_CHARACTERS = 125
+# A title that would have to be smaller to fit one line is wrapped.
+LEAST_TITLE_SIZE = 14
+SUBTITLE_CHARACTERS = 105
+FOOTNOTE_CHARACTERS = 135
+# Between the plot and each text around it.
+GAP_INCHES = 0.1
+POINTS_PER_INCH = 72
 SIZE_INCHES = (10.0, 6.6)
 PNG_DOTS_PER_INCH = 160
 
@@ -123,44 +131,104 @@ def style() -> Iterator[None]:
 
 
 def to_png(figure: Figure) -> bytes:
-    return _saved(figure, format="png", dpi=PNG_DOTS_PER_INCH, metadata={"Software": MADE_BY})
+    with style():
+        _, whole = _arrange(figure)
+        about = {"Software": MADE_BY}
+        return _saved(
+            figure, format="png", bbox_inches=whole, dpi=PNG_DOTS_PER_INCH, metadata=about
+        )
 
 
 def to_svg(figure: Figure) -> bytes:
-    """Return the figure as SVG, the same bytes for the same figure."""
-    return _saved(figure, format="svg", metadata={"Date": None, "Creator": None})
+    """Return the figure as SVG, the same bytes for the same figure.
+
+    The attribute ``data-plot`` is the view box without title, subtitle and footnote.
+    """
+    with style():
+        plot, whole = _arrange(figure)
+        about = {"Date": None, "Creator": None}
+        svg = _saved(figure, format="svg", bbox_inches=whole, metadata=about).decode()
+    inches = (plot.x0 - whole.x0, whole.y1 - plot.y1, plot.width, plot.height)
+    box = " ".join(f"{length * POINTS_PER_INCH:.1f}" for length in inches)
+    # Tick labels are created while the figure is drawn, so `_arrange` cannot clean them.
+    return printable(svg).replace("<svg ", f'<svg data-plot="{box}" ', 1).encode()
 
 
 def _saved(figure: Figure, **options: Any) -> bytes:
     buffer = io.BytesIO()
-    with style():
-        figure.savefig(buffer, **options)
+    figure.savefig(buffer, **options)
     return buffer.getvalue()
 
 
+def _arrange(figure: Figure) -> tuple[Bbox, Bbox]:
+    """Move the title, the subtitle and the footnote outward until nothing overlaps.
+
+    Returns:
+        The extent of the plot and that of the whole image, in inches.
+    """
+    from matplotlib.backends.backend_agg import FigureCanvasAgg
+    from matplotlib.text import Text
+    from matplotlib.transforms import Bbox
+
+    for text in figure.findobj(Text):
+        text.set_text(printable(text.get_text()))
+    # Otherwise a text is measured with the renderer, and at the resolution, of its last file.
+    renderer = FigureCanvasAgg(figure).get_renderer()
+    to_inches = figure.dpi_scale_trans.inverted()
+    around = {text.get_gid(): text for text in figure.texts if text.get_gid() in _TEXT_SIDES}
+    parts = [part for part in figure.get_children()[1:] if part not in around.values()]
+    extents = [extent for part in parts if (extent := part.get_tightbbox(renderer)) is not None]
+    if not extents:
+        return figure.bbox_inches, figure.bbox_inches
+    plot = Bbox.union(extents).transformed(to_inches).padded(GAP_INCHES)
+    used = plot
+    for name, is_above in _TEXT_SIDES.items():
+        if (text := around.get(name)) is None or not text.get_text():
+            continue
+        extent = text.get_window_extent(renderer).transformed(to_inches)
+        shift = max(0.0, used.y1 - extent.y0) if is_above else min(0.0, used.y0 - extent.y1)
+        text.set_y(text.get_position()[1] + shift / figure.get_figheight())
+        used = Bbox.union([used, extent.translated(0, shift).padded(GAP_INCHES)])
+    # A page scales the plot to its own width, which would blow up a narrow one.
+    left, right = min(plot.x0, GAP_INCHES), max(plot.x1, figure.get_figwidth() - GAP_INCHES)
+    return Bbox([[left, plot.y0], [right, plot.y1]]), Bbox.union([used, figure.bbox_inches])
+
+
+# Whether each text is above the plot, from the inside out.
+_TEXT_SIDES = {"subtitle": True, "title": True, "footnote": False}
+
+
 def _set_heading(figure: Figure, title: str, subtitle: str, footnote: str) -> None:
-    heading = figure.text(0.02, 0.975, title, size=TITLE_SIZE, weight="bold", va="top")
+    heading = figure.text(
+        0.02, 0.975, printable(title), size=TITLE_SIZE, weight="bold", va="top", gid="title"
+    )
     width = heading.get_window_extent().width / figure.bbox.width
-    size = TITLE_SIZE * min(1.0, 0.96 / width)
+    size = TITLE_SIZE * 0.96 / max(width, 0.96)
     if size < LEAST_TITLE_SIZE:
-        characters = int(len(title) * size / LEAST_TITLE_SIZE)
-        lines = textwrap.wrap(
-            title, characters, max_lines=2, placeholder=" \N{HORIZONTAL ELLIPSIS}"
-        )
-        heading.set_text("\n".join(lines))
-        heading.set_linespacing(1.05)
+        heading.set_text(_wrapped(title, int(0.95 * len(title) * size / LEAST_TITLE_SIZE)))
     heading.set_fontsize(max(size, LEAST_TITLE_SIZE))
-    figure.text(0.02, 0.912, subtitle, size=12, color=GREY, va="top")
-    lines = [textwrap.fill(line, FOOTNOTE_CHARACTERS) for line in footnote.splitlines()]
-    figure.text(0.02, 0.018, "\n".join(lines), size=9, color=GREY, va="bottom", linespacing=1.4)
+    subtitle = _wrapped(subtitle, SUBTITLE_CHARACTERS)
+    figure.text(0.02, 0.912, subtitle, size=12, color=GREY, va="top", gid="subtitle")
+    footnote = _wrapped(footnote, FOOTNOTE_CHARACTERS)
+    figure.text(
+        0.02, 0.018, footnote, size=9, color=GREY, va="bottom", linespacing=1.4, gid="footnote"
+    )
+
+
+def _wrapped(text: str, characters: int) -> str:
+    """Break lines only at spaces, so that a page can join them again."""
+    return "\n".join(
+        textwrap.fill(line, max(characters, 1), break_long_words=False, break_on_hyphens=False)
+        for line in printable(text).splitlines()
+    )
 
 
 def quorum_colour(k: int, followers: int) -> str:
-    """Return the colour of a k: viridis without its pale end, ordered for any colour vision."""
-    import matplotlib as mpl
-    from matplotlib.colors import to_hex
-
-    return to_hex(mpl.colormaps["viridis"](0.78 * (1 - k / max(1, followers))))
+    """Return the color of a k in all charts of a page. It is dark enough for text."""
+    channels = np.array([list(bytes.fromhex(colour[1:])) for colour in QUORUM_COLOURS]).T
+    shares = np.linspace(0, 1, len(QUORUM_COLOURS))
+    mixed = (round(np.interp(k / max(1, followers), shares, channel)) for channel in channels)
+    return f"#{bytes(mixed).hex()}"
 
 
 def readable(colour: str) -> str:
@@ -172,7 +240,7 @@ def readable(colour: str) -> str:
         weight * part**gamma
         for weight, part in zip((0.2126, 0.7152, 0.0722), to_rgb(colour), strict=True)
     )
-    share = min(1.0, luminance / light) ** (1 / gamma)
+    share = (luminance / max(light, luminance)) ** (1 / gamma)
     red, green, blue = (share * part for part in to_rgb(colour))
     return to_hex((red, green, blue))
 

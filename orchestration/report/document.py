@@ -1,7 +1,8 @@
 """A report as a document of blocks, for all kinds of runs and all media.
 
-Each kind of run makes one `Document`; ``media`` shows it on the console, as HTML and as Markdown.
-So a figure that is added to a document appears in all media.
+Each kind of run builds one `Document`, and ``media`` renders it on the console, as HTML and as
+Markdown. All strings are plain text with optional code spans. Include a user's text with
+``markup.literal``, and a command with ``markup.code``.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from matplotlib.figure import Figure
 
@@ -128,6 +129,8 @@ class Curves:
             where a point has no value.
         x_label: What the horizontal axis counts.
         shades: Ranges of that axis that are shaded.
+        colours: The color of each line by name, so that it matches the page's other charts.
+        dashed: The names of the lines that are dashed.
     """
 
     kind: ClassVar = "curves"
@@ -137,6 +140,8 @@ class Curves:
     x_label: str
     unit: str = "ms"
     shades: Sequence[tuple[float, float]] = ()
+    colours: Mapping[str, str] = field(default_factory=dict)
+    dashed: Collection[str] = ()
 
     @property
     def is_empty(self) -> bool:
@@ -186,6 +191,8 @@ class Section:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
+    """Names with their values, which a page shows verbatim."""
+
     kind: ClassVar = "facts"
     heading: str
     facts: Sequence[tuple[str, str]]
@@ -207,7 +214,9 @@ class Document:
     """The whole content of a report.
 
     Attributes:
-        name: The run's name.
+        name: The run's name, shown verbatim.
+        label: The run's ``--label``, shown verbatim.
+        index_url: The relative address of the list of all runs, if there is one.
         sentence: The main result.
         next_command: What to type next, on lines of its own for pasting: the command that would
             find out more.
@@ -215,10 +224,12 @@ class Document:
         missing: A sentence on trials that were planned and did not run.
         notes: Sentences on single figures.
         blocks: In the order of a page.
-        footnote: The run's conditions, on several lines.
+        footnote: The run's conditions on several lines, shown verbatim.
     """
 
     name: str
+    label: str = ""
+    index_url: str = ""
     sentence: str
     next_command: str | None = None
     judgements: Sequence[Judgement] = ()

@@ -27,7 +27,7 @@ HEADING = f"{'Value':>12} {'Percentile':>14} {'TotalCount':>10} {'1/(1-Percentil
 def to_hgrm(histogram: HdrHistogram) -> bytes:
     """Return the text of the file; ValueError for an empty histogram."""
     if not histogram.get_total_count():
-        raise ValueError("an empty histogram has no distribution: look at its count first")
+        raise ValueError("The histogram is empty, so it has no percentile distribution.")
     lines = [_line(*step) for step in percentile_steps(histogram)]
     return (HEADING + "".join(lines) + _foot(histogram)).encode("ascii")
 

@@ -50,9 +50,10 @@ class Suite(NamedTuple):
     """All test cases of a run.
 
     Attributes:
-        name: The run's name; the part before a slash is in the class names of its cases.
-        usual: The default settings. Class names contain all settings that differ from these, since
-            CI systems take cases with the same class and name for one case.
+        name: The run's name. The part before a slash is in the class names of its cases.
+        usual: The default settings. Those that differ are listed in the property ``settings``.
+            They are not in class names, which users filter by and CI systems split at dots.
+        label: The run's ``--label``.
     """
 
     name: str
@@ -62,6 +63,7 @@ class Suite(NamedTuple):
     sentence: str
     settings: Mapping[str, Any]
     usual: Mapping[str, Any]
+    label: str = ""
 
 
 def render(suite: Suite) -> bytes:
@@ -83,13 +85,12 @@ def render(suite: Suite) -> bytes:
     }
     element = ET.SubElement(root, "testsuite", about | totals)
     properties = ET.SubElement(element, "properties")
-    for name, value in suite.properties.items():
-        ET.SubElement(properties, "property", name=name, value=_clean(value))
     chosen = sorted(differing(suite.settings, suite.usual).items())
     settings = ", ".join(f"{name}={value}" for name, (value, _) in chosen)
-    classes = ".".join(filter(None, ["quorumeter", suite.name.partition("/")[0], settings]))
+    for name, value in {**suite.properties, "label": suite.label, "settings": settings}.items():
+        ET.SubElement(properties, "property", name=name, value=_clean(value))
     for case in suite.cases:
-        _append(element, case, classes)
+        _append(element, case, f"quorumeter.{suite.name.partition('/')[0]}")
     ET.SubElement(element, "system-out").text = _clean(suite.sentence)
     ET.indent(root)
     text: bytes = ET.tostring(root, encoding="utf-8", xml_declaration=True)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 import textwrap
+from html import unescape
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from markupsafe import Markup, escape
 from msgspec.json import encode
@@ -15,6 +16,7 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from orchestration.report.document import Chart, Curves, Table
+from orchestration.report.markup import code, fence, literal, printable, spans
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -66,42 +68,49 @@ UNBOUNDED = 1_000
 
 
 def print_document(console: Console, document: Document) -> None:
-    """Print the document, its sentence last: a terminal is read from its end."""
+    """Print the document with its main result last, because a terminal is read from the end."""
     for line in document.warnings:
-        console.print(Text(line, style="bold yellow"))
+        console.print(_line(line, "bold yellow"))
     shown = [table for table in document.tables if not table.is_detail and not table.folded]
     for table in shown:
         if not table.leads:
             _print_table(console, table)
     for line in [*document.notes, *filter(None, [document.missing])]:
-        console.print(Text(line, style="yellow"))
+        console.print(_line(line, "yellow"))
     for table in shown:
         if table.leads:
             _print_table(console, table)
     console.print()
-    console.print(Text(document.sentence, style="bold"))
+    console.print(_line(document.sentence, "bold"))
     if document.next_command:
         # The terminal wraps the command: a line break of ours would be pasted with it.
-        console.print(Text(document.next_command), soft_wrap=True)
+        console.print(Text(printable(document.next_command)), soft_wrap=True)
     for section in filter(attrgetter("is_on_console"), document.sections):
         _print_section(console, section)
     for name, text, tone in document.judgements:
-        console.print(Text.assemble(f"{name}: ", (text, STYLES[tone])))
+        console.print(Text.assemble(_line(f"{name}: "), _line(text, STYLES[tone])))
+
+
+def _line(text: str, style: str = "") -> Text:
+    """Return a text without line breaks, so that a name in it cannot pass for a line of ours."""
+    parts = (f"`{span.text}`" if span.is_code else span.text for span in spans(text))
+    return Text("".join(parts), style=style)
 
 
 def _print_section(console: Console, section: Section) -> None:
-    console.print(Text(f"\n{section.heading}", style="bold"))
-    for text, code, _ in section.passages:
-        console.print(Text(text))
-        if code:
-            console.print(Text(f"\n{code}\n"), soft_wrap=True)
+    console.print()
+    console.print(_line(section.heading, "bold"))
+    for passage in section.passages:
+        console.print(_line(passage.text))
+        if passage.code:
+            console.print(Text(f"\n{printable(passage.code)}\n"), soft_wrap=True)
 
 
 def _print_table(console: Console, table: Table) -> None:
     columns = fitting_columns(console, table)
     console.print(drawn(columns, is_grouped=table.is_grouped))
     if not table.brief and (caption := table.caption(columns)):
-        console.print(Text(caption, style="dim"))
+        console.print(_line(caption, "dim"))
 
 
 def fitting_columns(console: Console, table: Table) -> list[Column]:
@@ -135,7 +144,7 @@ def drawn(columns: Sequence[Column], *, is_grouped: bool = False) -> RichTable:
     table = RichTable(box=box.SIMPLE_HEAD, pad_edge=False, padding=padding)
     for column in columns:
         table.add_column(
-            column.heading,
+            _line(column.heading),
             justify="right" if column.is_number else "left",
             overflow="fold",
         )
@@ -151,7 +160,7 @@ def drawn(columns: Sequence[Column], *, is_grouped: bool = False) -> RichTable:
 
 def _styled(text: str, column: Column) -> Text:
     tone = column.tones.get(text)
-    return Text(text, style=STYLES[tone] if tone else "bold" if column.is_key else "")
+    return _line(text, STYLES[tone] if tone else "bold" if column.is_key else "")
 
 
 # --------------------------------------------------------------------------------------------------
@@ -169,10 +178,8 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
     charts = document.charts if has_charts else []
     tables = [table for table in document.tables if not table.folded]
     yield f"# {escaped(document.sentence)}"
-    yield f"```\n{document.next_command}\n```" if document.next_command else ""
-    if document.judgements:
-        texts = "".join(f"{name}: **{text}**. " for name, text, _ in document.judgements)
-        yield f"{texts}The run `{document.name}`." if "/" in document.name else texts.rstrip()
+    yield _code_block(document.next_command or "")
+    yield " ".join(_status_line(document))
     yield from (f"**{escaped(line)}**" for line in document.warnings)
     yield escaped(document.missing or "")
     for section in document.sections:
@@ -187,55 +194,103 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
             yield from _section(table)
     yield "\n".join(f"- {escaped(line)}" for line in document.notes)
     yield from (_picture(chart) for chart in charts if chart.is_supplement)
-    yield "\n".join(f"> {escaped(line)}  " for line in document.footnote.splitlines())
+    footnote = printable(document.footnote).splitlines()
+    yield "\n".join(f"> {_escape_start(_escape_plain(line.strip()))}  " for line in footnote)
+
+
+def _status_line(document: Document) -> Iterator[str]:
+    for name, text, _ in document.judgements:
+        yield f"{escaped(name)}: **{escaped(text)}**."
+    if document.judgements and "/" in document.name:
+        yield f"Run: {code(document.name)}."
+    if document.label:
+        yield f"Label: {escaped(literal(document.label))}."
 
 
 def _memo_section(section: Section) -> Iterator[str]:
-    yield f"## {section.heading}"
-    for number, (text, code, language) in enumerate(section.passages, 1):
-        fence = "`" * max([3, *(len(ticks) + 1 for ticks in re.findall("`+", code))])
-        block = f"{fence}{language}\n{code}\n{fence}" if code else ""
-        if section.is_numbered:
-            yield f"{number}. {_outside_code(text)}"
-            yield textwrap.indent(block, "   ")
-        else:
-            yield _outside_code(text)
-            yield block
+    yield f"## {escaped(section.heading)}"
+    for number, passage in enumerate(section.passages, 1):
+        marker = f"{number}. " if section.is_numbered else ""
+        yield marker + escaped(passage.text)
+        yield textwrap.indent(_code_block(passage.code, passage.language), " " * len(marker))
 
 
-def _outside_code(text: str) -> str:
-    """Return a paragraph `escaped` except between backticks, where Markdown needs no escapes."""
-    return "`".join(part if at % 2 else escaped(part) for at, part in enumerate(text.split("`")))
+def _code_block(text: str, language: str = "") -> str:
+    ticks = fence(text, shortest=3)
+    return f"{ticks}{language}\n{printable(text)}\n{ticks}" if text else ""
 
 
 def _section(block: Table) -> Iterator[str]:
     if block.heading:
-        yield f"{', '.join(filter(None, (block.heading, block.brief)))}:"
+        yield f"{escaped(', '.join(filter(None, (block.heading, block.brief))))}:"
     yield table(block.columns)
     if not block.brief:
         yield escaped(block.caption(block.columns))
 
 
 def _picture(chart: Chart) -> str:
-    return f"![{chart.brief or chart.name.replace('_', ' ')}]({chart.name}.png)"
+    return f"![{escaped(chart.brief or chart.name.replace('_', ' '))}]({chart.name}.png)"
 
 
 def table(columns: Sequence[Column]) -> str:
     rows = [
-        [column.heading for column in columns],
+        [_cell(column.heading) for column in columns],
         ["--:" if column.is_number else ":--" for column in columns],
-        *zip(*(map(escaped, column.texts) for column in columns), strict=True),
+        *zip(*(map(_cell, column.texts) for column in columns), strict=True),
     ]
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
+def _cell(text: str) -> str:
+    # A pipe ends a cell even within a code span.
+    parts = (
+        code(span.text).replace("|", r"\|") if span.is_code else _escape_plain(span.text)
+        for span in spans(text)
+    )
+    return "".join(parts)
+
+
 def escaped(text: str) -> str:
-    """Return a text that Markdown shows unchanged, also in a table."""
-    return text.replace("|", "\\|").replace("<", "&lt;").replace("\n", " ")
+    """Return one line of Markdown that shows the text unchanged, with its code spans as code."""
+    parts = (code(span.text) if span.is_code else _escape_plain(span.text) for span in spans(text))
+    return _escape_start("".join(parts).strip())
+
+
+# An underscore within a word starts no emphasis, and # only matters at the end of a heading. GitHub
+# also interprets ~ (strikethrough) and $ (formulas).
+_INLINE_MARKUP = re.compile(r"[\\`*\[|~$]|(?<![^\W_])_|_(?![^\W_])|&(?=#?\w+;)|#(?=#*\s*$)")
+# What would begin a heading, a quotation, a list or a rule; the match ends before that character.
+_BLOCK_MARKUP = re.compile(r"^(?=[#>=]|[-+](?![\w.]))|^\d+(?=[.)](?: |$))")
+
+
+def _escape_plain(text: str) -> str:
+    return _INLINE_MARKUP.sub(r"\\\g<0>", text).replace("<", "&lt;")
+
+
+def _escape_start(line: str) -> str:
+    return _BLOCK_MARKUP.sub(r"\g<0>\\", line)
+
+
+def sentence_of(markdown: str) -> str:
+    """Return the sentence of the document that `render_markdown` made this text from."""
+    title = markdown.partition("\n")[0].removeprefix("# ")
+    escape_or_code = r"\\([^\w\s]|_)|(&lt;)|(`+).+?(?<!`)\3(?!`)"
+    return re.sub(
+        escape_or_code, lambda match: match[1] or unescape(match[2] or "") or match[0], title
+    )
 
 
 # --------------------------------------------------------------------------------------------------
 # A document as one HTML file that loads no other, for screens, phones and paper.
+
+
+class _Drawing(NamedTuple):
+    """A chart on a page. Its texts are HTML, because a phone would shrink them with the SVG."""
+
+    svg: Markup
+    title: str
+    subtitle: str
+    footnote: str
 
 
 def render_html(document: Document, drawings: Mapping[str, str]) -> str:
@@ -244,31 +299,60 @@ def render_html(document: Document, drawings: Mapping[str, str]) -> str:
     Args:
         drawings: The SVG text of each chart by its name. It is trusted; all else is escaped.
     """
-    figures = {
-        # Safe: matplotlib has escaped all texts in it.
-        chart.name: Markup(inline(drawings[chart.name], chart.shows, prefix=f"chart{index}-"))  # noqa: S704
-        for index, chart in enumerate(document.charts)
-    }
-    blocks = [block for block in document.blocks if _has_content(block)]
     title, rest = _split_title(document.sentence)
     return render_template(
         "page",
-        name=document.name,
+        name=" · ".join(filter(None, [document.label, document.name])),
         document=document,
         title=title,
         rest=rest,
         notes=[*document.warnings, *filter(None, [document.missing]), *document.notes],
-        blocks=blocks,
-        figures=figures,
+        blocks=[block for block in document.blocks if _has_content(block)],
+        figures=dict(_drawings(document, drawings)),
     )
 
 
+def _drawings(document: Document, svgs: Mapping[str, str]) -> Iterator[tuple[str, _Drawing]]:
+    """Yield each chart by name, without the texts that the page already shows."""
+    footnotes = set()
+    for index, chart in enumerate(chart for chart in document.charts if not chart.is_empty):
+        plot, (title, subtitle, footnote) = _split_texts(svgs[chart.name])
+        is_repeated = any(title.rstrip(".") in text for text in (document.sentence, chart.heading))
+        drawing = _Drawing(
+            # Safe: matplotlib has escaped all texts in it.
+            svg=Markup(inline(plot, chart.shows, prefix=f"chart{index}-")),  # noqa: S704
+            title="" if is_repeated else title,
+            subtitle=subtitle,
+            footnote="" if footnote in footnotes else footnote,
+        )
+        footnotes.add(footnote)
+        yield chart.name, drawing
+
+
+def _split_texts(svg: str) -> tuple[str, list[str]]:
+    """Return the plot of a chart from `charts.to_svg`, and its title, subtitle and footnote."""
+    texts = []
+    for name in ("title", "subtitle", "footnote"):
+        group = re.search(f'<g id="{name}">.*?</g>', svg, flags=re.DOTALL)
+        lines = re.findall("<text[^>]*>([^<]*)</text>", group[0] if group else "")
+        texts.append(unescape(" ".join(lines)))
+        svg = svg.replace(group[0], "") if group else svg
+    if plot := re.search('<svg data-plot="([^"]*)"', svg):
+        svg = re.sub(
+            ' width="[^"]*" height="[^"]*" viewBox="[^"]*"', f' viewBox="{plot[1]}"', svg, count=1
+        )
+    return svg, texts
+
+
 def _split_title(sentence: str) -> tuple[str, str]:
-    """Split off the first clause: "Take k=2: it is safe." is "Take k=2." and "It is safe."."""
-    title, *rest = re.split(r"[.:;] (?![^(]*\))", sentence, maxsplit=1)
-    if not rest:
-        return title, ""
-    return f"{title}.", re.sub(r"^[a-z]+(?= )", lambda word: word[0].capitalize(), rest[0])
+    """Split off the first clause: "Use k=2: it is safe." becomes "Use k=2." and "It is safe."."""
+    # Punctuation within a code span ends no clause.
+    masked = re.sub(r"(`+).+?\1", lambda span: "x" * len(span[0]), sentence)
+    end = re.search(r"[.:;] (?![^(]*\))", masked)
+    if end is None:
+        return sentence, ""
+    rest = re.sub(r"^[a-z]+(?= )", lambda word: word[0].capitalize(), sentence[end.end() :])
+    return f"{sentence[: end.start()]}.", rest
 
 
 def render_template(template: str, **values: object) -> str:
@@ -278,6 +362,7 @@ def render_template(template: str, **values: object) -> str:
     environment = Environment(
         loader=PackageLoader("orchestration.report"),
         autoescape=True,
+        finalize=lambda value: printable(value) if type(value) is str else value,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
@@ -288,8 +373,11 @@ def render_template(template: str, **values: object) -> str:
 
 
 def _with_code(text: str) -> Markup:
-    """Return the text as HTML, with parts in backticks as code."""
-    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 - is escaped
+    """Return the text as HTML, with its code spans as code."""
+    return Markup().join(
+        Markup("<code>{}</code>").format(span.text) if span.is_code else span.text
+        for span in spans(text)
+    )
 
 
 def _has_content(block: Block) -> bool:
@@ -305,5 +393,6 @@ def inline(svg: str, name: str, *, prefix: str) -> str:
     """
     element = svg[svg.index("<svg") :]
     element = re.sub(r"<metadata>.*?</metadata>", "", element, flags=re.DOTALL)
-    element = re.sub(r'( id="|href="#|url\(#)', rf"\g<1>{prefix}", element)
-    return element.replace("<svg", f'<svg role="img" aria-label="{escape(name)}"', 1)
+    reference = re.compile(r'( id="|href="#|url\(#)')
+    element = re.sub("<[^>]*>", lambda tag: reference.sub(rf"\g<1>{prefix}", tag[0]), element)
+    return element.replace("<svg", f'<svg role="img" aria-label="{escape(printable(name))}"', 1)

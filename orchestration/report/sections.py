@@ -1,23 +1,25 @@
-"""What the pages of several kinds of runs show: settings, tables, every trial."""
+"""The blocks that several kinds of reports share: status, latency tables, every trial."""
 
 from __future__ import annotations
 
-import json
 import math
 import shlex
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from orchestration.engines.registry import known
+from orchestration.engines.registry import KV, known
 from orchestration.findings import wording
 from orchestration.findings.cells import PARITIES
 from orchestration.findings.threshold_results import finding
 from orchestration.findings.validity import STAMPS, Reason
 from orchestration.findings.wording import labels, listed, merge_similar, with_interval
+from orchestration.report.charts import quorum_colour
 from orchestration.report.document import Column, Curves, Facts, Judgement, Prose, Table, words
+from orchestration.report.markup import code, literal
+from orchestration.report.settings import describe
 from orchestration.spec.thresholds import OPERATIONS
-from orchestration.text import ABSENT, decimals_for, fixed
+from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -34,50 +36,53 @@ if TYPE_CHECKING:
 
 VERDICTS: Mapping[str, tuple[str, Tone]] = {
     "valid": ("valid", "good"),
-    "violated": ("violated, replicas differ", "bad"),
-    "unknown": ("unknown, no valid figures", "doubtful"),
+    "violated": ("violated (the replicas differ)", "bad"),
+    "unknown": ("unknown (no valid results)", "doubtful"),
 }
 
 
 def measured(verdict: str, status: str, stamps: Sequence[str] = ()) -> Judgement:
     """Return "valid", or for example "valid, but incomplete (interrupted)".
 
-    Objectives do not matter here: a valid measurement can show that an objective was missed.
+    Thresholds do not matter here: a valid measurement can show that a threshold was breached.
     """
     text, tone = VERDICTS[verdict]
     if status != "complete":
         text += f"{', but' if verdict == 'valid' else ','} incomplete ({status})"
         tone = "doubtful"
     elif verdict == "valid" and (gaps := sum(stamp != "ok" for stamp in stamps)):
-        text, tone = f"valid, but no response times in {gaps} of {len(stamps)} rows", "doubtful"
+        total = count(len(stamps), "configuration")
+        text, tone = f"partly valid (no valid latency for {gaps} of {total})", "doubtful"
     return Judgement("Measurement", text, tone)
 
 
 def acknowledgment(run: Run, *more: str) -> Prose:
     """Return what an acknowledgment guarantees in this run; `more` adds consequences."""
     manifest = run.manifest
+    engine = known(manifest.engine) or KV
     text = (
-        f"A write with write quorum k is answered once k of {manifest.followers} followers have "
-        "acknowledged it; the leader never counts. An acknowledgment means: "
+        f"With write quorum k, a write succeeds once k of "
+        f"{count(manifest.followers, engine.follower_noun)} have acknowledged it. The "
+        f"{engine.leader_noun} does not count toward k. Meaning of an acknowledgment in this run: "
         f"{wording.ack_meaning(manifest.ack, manifest.engine)}."
     )
     return Prose(
-        heading="What an acknowledgment means here",
+        heading="What an acknowledgment means",
         paragraphs=[" ".join((text, *more)), *_engine(run)],
     )
 
 
 def _engine(run: Run) -> list[str]:
-    """Return a paragraph on an engine that is not ours: which followers count, and what ran."""
+    """Return a paragraph on a real database: which followers count, and which version ran."""
     manifest = run.manifest
     engine = known(manifest.engine)
     if engine is None or engine.is_own:
         return []
     waits_for = engine.who_counts("k", manifest.scenario.get("settings") or ())
-    where = f" ({manifest.engine_program})" if manifest.engine_program else ""
+    program = f" ({code(manifest.engine_program)})" if manifest.engine_program else ""
     text = (
-        f"With k above 0 a write of {engine.name} waits for {waits_for}. What ran: "
-        f"{manifest.engine_version or engine.name}{where}. What its makers promise: "
+        f"With k above 0, a write on {engine.name} waits for {waits_for}. This run used "
+        f"{literal(manifest.engine_version or engine.name)}{program}. Documented guarantee: "
         f"{engine.promise}"
     )
     return [text]
@@ -85,34 +90,33 @@ def _engine(run: Run) -> list[str]:
 
 def settings(run: Run) -> Facts:
     manifest = run.manifest
-    of_other_engines = {
-        "program": manifest.engine_program,
-        "version": manifest.engine_version,
-        "relay's own time, ms": manifest.relay_ms,
-    }
-    found = {
-        **manifest.scenario,
+    values = {
         "engine": manifest.engine,
+        "engine_version": manifest.engine_version,
+        "engine_program": manifest.engine_program,
+        **{name: value for name, value in manifest.scenario.items() if name != "engine"},
         "followers": manifest.followers,
-        **{name: value for name, value in of_other_engines.items() if value},
-        "leader": manifest.leader_url,
+        "relay_ms": manifest.relay_ms and round(manifest.relay_ms, 2),
+        "leader_url": manifest.leader_url if wording.is_attached(manifest) else "",
         "seed": manifest.seed,
     }
-    return facts(manifest, found)
+    if not any(name.startswith("read") for row in run.rows for name in row.operations):
+        values |= {"read_share": None, "read_from": None}
+    return facts(manifest, values)
 
 
 def facts(manifest: Any, settings: Mapping[str, Any]) -> Facts:
     """Return these settings of a run, with its command, times, versions and machine."""
-    found: dict[str, Any] = {
+    versions = ", ".join(f"{name} {version}" for name, version in manifest.versions.items())
+    values = {
         "command": shlex.join(manifest.command),
         **settings,
-        "started": manifest.started_at,
-        "finished": manifest.finished_at,
-        **{f"version of {name}": text for name, text in manifest.versions.items()},
+        "started_at": manifest.started_at,
+        "finished_at": manifest.finished_at,
         "machine": wording.machine_line(manifest.machine) or "unknown",
+        "versions": versions,
     }
-    texts = {n: one if isinstance(one, str) else json.dumps(one) for n, one in found.items()}
-    return Facts(heading="Settings and machine", facts=list(texts.items()))
+    return Facts(heading="Settings and machine", facts=describe(values))
 
 
 def every_trial(run: Run) -> Table:
@@ -125,24 +129,22 @@ def every_trial(run: Run) -> Table:
         Column("achieved/s", [fixed(row.achieved_rate, 1) for row in rows]),
         Column("dropped", [f"{row.dropped:,}" for row in rows]),
         Column(
-            "send delay p99, ms",
-            [fixed(row.send_delay_ms.p99 if row.stamp == "ok" else None, 3) for row in rows],
+            "p99 send delay (ms)",
+            [fixed(row.send_delay_ms.p99 if row.stamp == "ok" else None, 2) for row in rows],
         ),
-        Column("loop lag p99, ms", [fixed(row.generator_lag_ms, 3) for row in rows]),
+        Column("p99 scheduling lag (ms)", [fixed(row.generator_lag_ms, 2) for row in rows]),
         Column(
-            "generator CPU",
+            "load generator CPU",
             [ABSENT if (cpu := row.generator_cpu_share) is None else f"{cpu:.0%}" for row in rows],
         ),
-        words("stamp", [row.stamp for row in rows]),
+        words("status", [row.stamp for row in rows]),
         words("reason", [row.reason for row in rows]),
     ]
-    return Table(
-        heading="Every trial", columns=columns, folded=f"{len(rows)} trials with their audit"
-    )
+    return Table(heading="All trials", columns=columns, folded=f"Show {count(len(rows), 'trial')}")
 
 
 # --------------------------------------------------------------------------------------------------
-# The table of a run's cells: their response times, and whether these are valid.
+# The main table: the latency of each configuration, and what is wrong with it.
 
 RESPONSE = ("mean", "p50", "p95", "p99")
 # On a narrow terminal the mean keeps its interval longest.
@@ -153,45 +155,75 @@ PARITY_TONES: Mapping[str, Tone] = {
 }
 
 
+PREDICTED = "predicted mean"
+
+
 def cell_columns(cells: Sequence[Cell]) -> list[Column]:
-    """Return the columns of a table with a row for each cell; response times are in ms."""
-    uncorrected = _three_digits([cell.uncorrected_ms.p99 for cell in cells])
-    has_uncorrected = any(text != ABSENT for text in uncorrected)  # the first version had none
+    """Return a row for each configuration. Diagnostic columns appear only for problems."""
+    decimals = _decimals(cells)
+    status = words("status", [cell.stamp for cell in cells], tones=STAMP_TONES)
+    prediction = [
+        Column(PREDICTED, [fixed(cell.theory_ms.mean, decimals) for cell in cells], rank=2),
+        Column(
+            "overhead",
+            [fixed(cell.residual_ms.mean, decimals, sign=True) for cell in cells],
+            rank=2,
+        ),
+    ]
+    replica_check = words("replica check", [cell.parity for cell in cells], tones=PARITY_TONES)
     return [
-        *_if_different("ack", [cell.ack for cell in cells]),
-        *_if_different("offered/s", [f"{cell.rate or 0:,g}" for cell in cells]),
-        Column("k", [str(cell.k) for cell in cells], is_key=True),
-        # Beside k, which every width shows: the stamp decides whether the row is valid.
-        words(
-            "stamp",
-            [cell.stamp for cell in cells],
-            plain=all(cell.stamp == "ok" and cell.is_quotable for cell in cells),
-            tones=STAMP_TONES,
-        ),
+        *_key_columns(cells),
+        *[status] * any(cell.stamp != "ok" for cell in cells),
         *(_response(cells, name) for name in RESPONSE),
-        *([Column("p99 uncorrected", uncorrected, rank=4)] if has_uncorrected else []),
-        Column("theory", _three_digits([cell.theory_ms.mean for cell in cells]), rank=1),
-        Column("residual", _residuals(cells), rank=1),
-        Column("rate/s", [fixed(cell.achieved_rate, 1) for cell in cells], rank=2),
-        Column("samples", [f"{cell.headline_ok:,}" for cell in cells], rank=3),
-        words(
-            "parity",
-            [cell.parity for cell in cells],
-            plain=all(cell.parity == "match" for cell in cells),
-            tones=PARITY_TONES,
-        ),
-        words(
-            "errors",
-            [errors(cell) for cell in cells],
-            rank=4,
-            plain=not any(cell.errors or cell.dropped for cell in cells),
-        ),
+        *prediction * any(cell.theory_ms.mean is not None for cell in cells),
+        *[replica_check] * any(cell.parity not in {"match", "none"} for cell in cells),
+        *[words("errors", [errors(cell) for cell in cells], rank=1)] * _has_errors(cells),
     ]
 
 
-def _if_different(heading: str, texts: list[str]) -> list[Column]:
-    """Return the column of a setting, or none if all cells have the same value."""
-    return [Column(heading, texts, is_number=heading != "ack")] if len(set(texts)) > 1 else []
+def diagnostics(cells: Sequence[Cell]) -> Table:
+    """Return a folded table of the load that each configuration received."""
+    decimals = _decimals(cells)
+    columns = [
+        *_key_columns(cells),
+        Column("achieved/s", [fixed(cell.achieved_rate, 1) for cell in cells]),
+        Column("samples", [f"{cell.headline_ok:,}" for cell in cells]),
+        Column("uncorrected p99 (ms)", [fixed(c.uncorrected_ms.p99, decimals) for c in cells]),
+    ]
+    caption = (
+        "The uncorrected p99 estimates what clients would measure if each waited for a response "
+        "before it sent its next request (coordinated omission). It omits the requests that such "
+        "clients would not have sent. A dash means that too few requests remain, or that the "
+        "trials are not valid."
+    )
+    return Table(
+        heading="Load and samples",
+        columns=columns,
+        caption=lambda _: caption,
+        folded=f"Show {count(len(cells), 'configuration')}",
+    )
+
+
+def _key_columns(cells: Sequence[Cell]) -> list[Column]:
+    return [
+        *_if_different(words("ack", [cell.ack for cell in cells])),
+        *_if_different(Column("offered/s", [exact(cell.rate or 0) for cell in cells])),
+        Column("k", [str(cell.k) for cell in cells], is_key=True),
+    ]
+
+
+def _decimals(cells: Sequence[Cell]) -> int:
+    """Return the decimals of all latencies on a page."""
+    return latency_decimals(cell.response_ms.mean for cell in cells)
+
+
+def _has_errors(cells: Sequence[Cell]) -> bool:
+    return any(cell.errors or cell.dropped for cell in cells)
+
+
+def _if_different(setting: Column) -> list[Column]:
+    """Return the column of a setting, unless all rows have the same value."""
+    return [setting] if len(set(setting.texts)) > 1 else []
 
 
 def errors(cell: Cell) -> str:
@@ -201,59 +233,59 @@ def errors(cell: Cell) -> str:
 
 
 def counted(errors: Mapping[str, int]) -> str:
-    return ", ".join(f"{number:,} {code}" for code, number in sorted(errors.items())) or "0"
+    return (
+        ", ".join(f"{number:,} {literal(name)}" for name, number in sorted(errors.items())) or "0"
+    )
 
 
 def _response(cells: Sequence[Cell], name: str) -> Column:
-    found = [cell.response_ms.estimate(name) for cell in cells]
-    decimals = decimals_for(cell.response_ms.mean for cell in cells)
+    estimates = [cell.response_ms.estimate(name) for cell in cells]
+    decimals = _decimals(cells)
     return Column(
         name,
-        [with_interval(each, decimals) for each in found],
+        [with_interval(estimate, decimals) for estimate in estimates],
         rank=0 if name in {"mean", "p50", "p99"} else 1,
-        short=[fixed(each.value if each else None, decimals) for each in found],
+        short=[fixed(estimate.value if estimate else None, decimals) for estimate in estimates],
         spares_at=SPARES_INTERVAL_AT[name],
     )
 
 
-def _three_digits(values: Sequence[float | None]) -> list[str]:
-    decimals = decimals_for(values)
-    return [fixed(value, decimals) for value in values]
-
-
-def _residuals(cells: Sequence[Cell]) -> list[str]:
-    values = [cell.residual_ms.mean for cell in cells]
-    decimals = max(1, decimals_for(values) - 1)
-    return [fixed(value, decimals, sign=True) for value in values]
-
-
 def cell_caption(cells: Sequence[Cell], shown: Sequence[Column]) -> str:
-    """Return what these columns mean, and the values of columns that were left out."""
-    operations = " and ".join(dict.fromkeys(OPERATIONS[cell.operation].many for cell in cells))
-    what = f"Response time of {operations} in ms, from the intended start: means over trials"
-    has_intervals = any("±" in text for column in shown for text in column.texts)
-    parts = [f"{what}, ± half the 95% interval." if has_intervals else f"{what}."]
-    if any(" to " in text for column in shown for text in column.texts if column.is_number):
-        parts.append("In brackets: an interval that would reach below 0.")
-    if any(column.heading == "theory" for column in shown):
-        parts.append("Theory: the mean that link delays alone give; residual: what the store adds.")
-    if any(column.heading == "p99 uncorrected" for column in shown):
-        parts.append("Uncorrected: about what clients that wait for answers would have measured.")
-    if all(cell.stamp == "ok" for cell in cells):
-        parts.append("All cells ok.")
-    parities = {cell.parity for cell in cells}
-    if parities == {"none"}:
-        parts.append("No replica was compared: there was none, or none was named (--follower).")
-    elif parities <= {"match", "none"}:  # a cluster of one member has none
+    """Explain the columns that are shown, and report the checks that have no column."""
+    operations = series(dict.fromkeys(OPERATIONS[cell.operation].many for cell in cells))
+    estimates = [cell.response_ms.estimate(name) for cell in cells for name in RESPONSE]
+    parts = [f"Latency of {operations} in ms, averaged over trials."]
+    # A narrow terminal replaces a column by its short form, which has no interval.
+    if any(column.short not in (None, column.texts) for column in shown):
+        parts.append("The value after ± is the margin of the 95% confidence interval.")
+        if any(
+            estimate and estimate.interval and not estimate.interval[0] for estimate in estimates
+        ):
+            parts.append("An interval that is cut off at 0 is shown in parentheses.")
+    if any(column.heading is PREDICTED for column in shown):
+        parts.append(
+            "The predicted mean follows from the link delays alone. Overhead is the measured mean "
+            "minus that prediction."
+        )
+    if None in estimates:
+        parts.append("A dash means that there is no valid value.")
+    replica_checks = {cell.parity for cell in cells}
+    if replica_checks == {"none"}:
+        parts.append(
+            "No replica check was run, because the cluster has no replicas or none was named with "
+            "`--follower`."
+        )
+    elif replica_checks <= {"match", "none"}:  # a cluster of one member has none
         parts.append("All replicas matched after every trial.")
-    if not any(cell.errors or cell.dropped for cell in cells):
-        parts.append("No errors.")
-    if any(not cell.is_quotable for cell in cells):
-        parts.append(f"{ABSENT}: no valid response time.")
+    if not _has_errors(cells):
+        parts.append("No request failed.")
     return " ".join(parts)
 
 
-BASE_IS_SMALL = "the differences from it are still valid: its error is at most a fifth of each."
+BASE_IS_SMALL = (
+    "The added latencies relative to this baseline are still valid, because its error is at most "
+    "one fifth of each."
+)
 
 
 def cell_notes(cells: Sequence[Cell]) -> list[str]:
@@ -273,17 +305,18 @@ def cell_notes(cells: Sequence[Cell]) -> list[str]:
 
 
 # --------------------------------------------------------------------------------------------------
-# The table of what each k costs, in paired differences.
+# The table of the latency that each k adds, from paired differences.
 
 EFFECT_CAPTION = (
-    "Response time in ms minus that of the other cell, trial by trial within a block: means over "
-    "blocks with their 95% intervals. All k are compared with the same trials, so chance in those "
-    "trials is in each difference. One of 20 such intervals is expected to miss the true value."
+    "Added latency in ms, with its 95% confidence interval in parentheses. Each trial is compared "
+    "with the baseline trial of the same block, and the differences are averaged. All values of k "
+    "share the same baseline trials, so noise in those trials affects every row. About one in 20 "
+    "such intervals does not contain the true value."
 )
 
 
 def effect_columns(cells: Sequence[Cell]) -> list[Column]:
-    """Return the columns of a table with a row for each comparison of two cells."""
+    """Return the columns of a table with a row for each comparison of two configurations."""
     named = list(zip(labels([cell.key for cell in cells]), cells, strict=True))
     rows: list[tuple[str, str, Difference]] = []
     for label, cell in named:
@@ -293,10 +326,10 @@ def effect_columns(cells: Sequence[Cell]) -> list[Column]:
             rows.append((label, "memory", cell.disk_cost_ms))
     if not rows:
         return []
-    decimals = decimals_for(difference.mean for _, _, difference in rows)
+    decimals = _decimals(cells)
     return [
-        words("cell", [label for label, _, _ in rows]),
-        words("over", [against for _, against, _ in rows]),
+        words("configuration", [label for label, _, _ in rows]),
+        words("baseline", [against for _, against, _ in rows]),
         *(
             Column(name, [_with_ends(each.estimate(name), decimals) for _, _, each in rows])
             for name in RESPONSE
@@ -306,26 +339,27 @@ def effect_columns(cells: Sequence[Cell]) -> list[Column]:
 
 
 def _with_ends(found: Estimate | None, decimals: int) -> str:
-    """Return "+4.1 [3.9, 4.4]", or "+4.1" for a single trial."""
+    """Return "+4.1 (3.9 to 4.4)", or "+4.1" for a single trial."""
     if found is None:
         return ABSENT
     value = fixed(found.value, decimals, sign=True)
     if found.interval is None:
         return value
     low, high = (fixed(end, decimals) for end in found.interval)
-    return f"{value} [{low}, {high}]"
+    return f"{value} ({low} to {high})"
 
 
 # --------------------------------------------------------------------------------------------------
 # The table of the operations beside the headline.
 
 OPERATION_CAPTION = (
-    "Response times in ms, from the intended start: means over trials, ± half the 95% interval."
+    "Latency in ms, averaged over trials. The value after ± is the margin of the 95% confidence "
+    "interval."
 )
 
 
 def operation_columns(cells: Sequence[Cell]) -> list[Column]:
-    """Return the columns of a table with a row for each operation of each cell."""
+    """Return the columns of a table with a row for each operation of each configuration."""
     named = zip(labels([cell.key for cell in cells]), cells, strict=True)
     rows = [
         (label, name, operation)
@@ -335,15 +369,15 @@ def operation_columns(cells: Sequence[Cell]) -> list[Column]:
     if not rows:
         return []
     latencies = [operation.response_ms for _, _, operation in rows]
-    decimals = decimals_for(latency.mean for latency in latencies)
+    decimals = latency_decimals(latency.mean for latency in latencies)
     return [
-        words("cell", [label for label, _, _ in rows]),
+        words("configuration", [label for label, _, _ in rows]),
         words("operation", [name.replace("_", "-") for _, name, _ in rows]),
         *(
             Column(figure, [with_interval(each.estimate(figure), decimals) for each in latencies])
             for figure in ("mean", "p50", "p99")
         ),
-        Column("ok", [f"{operation.ok:,}" for _, _, operation in rows]),
+        Column("succeeded", [f"{operation.ok:,}" for _, _, operation in rows]),
         words("errors", [counted(operation.errors) for _, _, operation in rows]),
     ]
 
@@ -379,10 +413,14 @@ MOST_POINTS = 600
 def over_time(run: Run) -> Curves:
     """Return a line for each k: its trials one after the other, with a gap between them."""
     trials: dict[str, dict[str, list[TrialSecond]]] = {}
-    has_acks = len({second.ack for second in run.timeline}) > 1
+    acks = sorted({second.ack for second in run.timeline}, reverse=True)  # memory before fsync
+    colours, dashed = {}, set()
     for second in sorted(run.timeline, key=lambda second: (second.ack, second.k)):
-        name = f"k={second.k}, {second.ack}" if has_acks else f"k={second.k}"
+        name = f"k={second.k}, {second.ack}" if len(acks) > 1 else f"k={second.k}"
         trials.setdefault(name, {}).setdefault(second.trial, []).append(second)
+        colours[name] = quorum_colour(second.k, run.manifest.followers)
+        if second.ack in acks[1:]:
+            dashed.add(name)
     # All trials get the same room, so that those of one block lie over each other.
     room_s = math.ceil(max((second.t_s for second in run.timeline), default=0))
     warmup_s = max((row.warmup_s for row in run.rows), default=0)
@@ -400,22 +438,28 @@ def over_time(run: Run) -> Curves:
 
     starts = [index * room_s for index in range(max(map(len, trials.values()), default=0))]
     return Curves(
-        heading="Second by second",
-        caption="The response time in each second, from `timeline.csv`: a stall is a peak here. "
-        "The trials of a k follow each other, also those that are not valid. Shaded: warm-up.",
+        heading="Latency over time",
+        caption="Each point is one second of `timeline.csv`, so a stall appears as a peak. The "
+        "trials of each k are drawn one after another, including those that are not valid. Shaded "
+        "areas are warm-up periods.",
         views={
             percentile: {name: line(of_k, percentile) for name, of_k in trials.items()}
             for percentile in PERCENTILES
         },
         x_label="seconds",
         shades=[(start, start + warmup_s) for start in starts],
+        colours=colours,
+        dashed=sorted(dashed),
     )
 
 
 def _thinned(points: Sequence[Point]) -> list[Point]:
-    """Keep the worst of neighbouring points: a gap, else the highest."""
+    """Keep the worst of neighboring points: a gap if there is one, otherwise the highest."""
     step = math.ceil(len(points) / MOST_POINTS)
     return [
-        max(points[first : first + step], key=lambda one: math.inf if one[1] is None else one[1])
+        max(
+            points[first : first + step],
+            key=lambda point: math.inf if point[1] is None else point[1],
+        )
         for first in range(0, len(points), step)
     ]

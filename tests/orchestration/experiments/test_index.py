@@ -66,6 +66,24 @@ def test_verdict_is_the_worst_that_is_known(root, listed, status, summary, verdi
     assert listed()["sweep"]["verdict"] == verdict
 
 
+@pytest.mark.parametrize(
+    ("most_taken", "shown"),
+    [(1, '"good">data loss (expected)<'), (-1, '"bad">violated<')],
+)
+def test_chaos_run_has_the_status_of_its_own_page(root, listed, most_taken, shown):
+    """The stored verdict stays as it is, for programs that read it."""
+    path = root / "sweep" / "chaos" / "summary.json"
+    summary = json.loads(path.read_bytes()) | {"most_taken": most_taken}
+    summary.pop("is_loss_expected", None)
+    path.write_text(json.dumps(summary))
+    assert listed()["sweep/chaos"]["verdict"] == "violated"
+    assert shown in (root / "index.html").read_text("utf-8")
+
+
+def test_advice_in_a_subfolder_is_listed(listed):
+    assert "k=2" in listed()["sweep/advice"]["sentence"]
+
+
 def test_deleted_run_is_gone_and_a_manifest_of_another_program_is_no_run(root, listed):
     listed()
     shutil.rmtree(root / "sweep")
@@ -81,7 +99,7 @@ def test_index_of_the_user_stays_and_the_list_is_printed(root, capsys):
     assert run(["runs", "--out", str(root)]) == 0
     printed = capsys.readouterr()
     assert "valid  [bold]new disks" in printed.out
-    assert "stays as it is" in printed.err
+    assert "Quorumeter did not create" in printed.err
     assert (root / "index.html").read_text() == "My notes on quorumeter"
 
 

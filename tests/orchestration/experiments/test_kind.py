@@ -112,5 +112,5 @@ def test_kind_says_what_cannot_be_done_with_its_runs(toy):
 
 def test_kind_that_is_not_known_is_refused(toy):
     """A run of a newer version is not taken for a sweep."""
-    with pytest.raises(UsageError, match=r"of kind 'toy', this version knows sweep, saturate"):
+    with pytest.raises(UsageError, match=r"of kind 'toy', .* supports only sweep, saturate"):
         kind_of(toy)

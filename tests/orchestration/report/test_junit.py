@@ -97,8 +97,8 @@ def fault_of(case):
     return case[0].tag if len(case) else None
 
 
-def names_of(make_run, **options):
-    """What CI systems tell cases apart by: class and name, of a sweep with these options."""
+def suite_with(make_run, **options):
+    """Return the parsed document of a sweep with these options."""
     request = with_environment(SweepRequest(**options), {})
     scenario = to_scenario(request, followers=options.get("followers", 5), fresh_seed=3)
     run = make_run(
@@ -108,12 +108,25 @@ def names_of(make_run, **options):
         leader_url=options.get("attach_url", "http://127.0.0.1:20001"),
         scenario=scenario.as_dict(),
     )
-    root = parse(junit.render(suite_of(run, summarise(run))))
+    return parse(junit.render(suite_of(run, summarise(run))))
+
+
+def names_of(root):
     return {(case.attrib["classname"], case.attrib["name"]) for case in root.iter("testcase")}
 
 
-def test_cases_of_unlike_sweeps_have_unlike_names(make_run):
-    """Else a CI system takes two for one, and one's failure for the other's first attempt."""
+def settings_of(root):
+    return root.find(".//property[@name='settings']").attrib["value"]
+
+
+def test_settings_are_a_property_and_no_part_of_a_class_name(make_run):
+    """Users filter by class, and CI systems split a class name at the dot of 1.5."""
+    root = suite_with(make_run, followers=2, quorums="1", rate_per_s=150.0, duration_s=1.5)
+    assert names_of(root) == {("quorumeter.writes.cells", "k=1")}
+    assert settings_of(root) == "duration_s=1.5, followers=2, rate_per_s=150"
+
+
+def test_different_sweeps_differ_in_their_classes_or_settings(make_run):
     attached = {"quorums": "0,1", "attach_url": "http://10.0.0.1:8000"}
     sweeps: list[dict[str, Any]] = [
         {},
@@ -133,7 +146,8 @@ def test_cases_of_unlike_sweeps_have_unlike_names(make_run):
         attached,
         attached | {"attach_url": "http://10.0.0.2:8000"},
     ]
-    found = [names_of(make_run, **options) for options in sweeps]
+    roots = [suite_with(make_run, **options) for options in sweeps]
+    found = [{(*name, settings_of(root)) for name in names_of(root)} for root in roots]
     assert len(set.union(*found)) == sum(map(len, found))
 
 
@@ -145,7 +159,9 @@ def test_cases_of_a_sweep_as_it_is_by_itself_keep_their_names(make_run, options)
     """From run to run, so that a CI system has their history: chance and length are no part."""
     name = options.get("name", options.get("workload", "writes"))
     again = options | {"seed": 7, "trials": 9, "quorums": "1,3"}
-    assert names_of(make_run, **again) == {(f"quorumeter.{name}.cells", f"k={k}") for k in (1, 3)}
+    assert names_of(suite_with(make_run, **again)) == {
+        (f"quorumeter.{name}.cells", f"k={k}") for k in (1, 3)
+    }
 
 
 @pytest.mark.parametrize(

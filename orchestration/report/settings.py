@@ -1,0 +1,104 @@
+"""Names and formats the settings of a run for people to read."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from orchestration.analysis.links import Link
+from orchestration.engines.registry import KV, known
+from orchestration.text import exact, ms
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+# The label and the unit of each setting whose name does not explain itself.
+LABELS: Final[Mapping[str, tuple[str, str]]] = {
+    "ack": ("acknowledgment", ""),
+    "acks": ("acknowledgment", ""),
+    "cpu": ("CPU", ""),
+    "cpu_quota": ("CPU quota", "cores"),
+    "delay_ms": ("link delay", "ms"),
+    "duration_s": ("trial duration", "s"),
+    "finished_at": ("finished", ""),
+    "is_pinned": ("pinned to separate cores", ""),
+    "is_quick": ("quick mode", ""),
+    "leader_url": ("cluster URL", ""),
+    "links": ("link delays", ""),
+    "machine_id": ("machine ID", ""),
+    "memory_gib": ("memory", "GiB"),
+    "name": ("scenario", ""),
+    "place": ("deployment", ""),
+    "processes": ("load generator processes", ""),
+    "python": ("Python", ""),
+    "quorums": ("write quorums", ""),
+    "rate_per_s": ("request rate", "per second"),
+    "read_share": ("fraction of reads", ""),
+    "relay_ms": ("latency of the delay relay", "ms"),
+    "settings": ("engine settings", ""),
+    "started_at": ("started", ""),
+    "total_requests": ("requests per trial", ""),
+    "trials": ("trials per configuration", ""),
+    "users": ("clients (closed loop)", ""),
+    "value_bytes": ("value size", "bytes"),
+    "warmup_s": ("warm-up", "s"),
+}
+RANGES: Final = {"delay_ms", "value_bytes"}
+# A link with only these two quantiles is uniform between them.
+UNIFORM_QUANTILES: Final = 2
+
+
+def describe(settings: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return the label and the value of each setting that is in use."""
+    # With links, the range of delays is only their smallest and largest value.
+    redundant = {"delay_ms"} if settings.get("links") else set()
+    return [
+        (label[:1].upper() + label[1:], value_text(name, value))
+        for name, value in settings.items()
+        if (label := label_of(name)) and name not in redundant and _is_set(value)
+    ]
+
+
+def label_of(name: str) -> str:
+    return LABELS[name][0] if name in LABELS else name.replace("_", " ")
+
+
+def value_text(name: str, value: Any) -> str:
+    """Return a setting's value with its unit: "0 to 100 ms", "0, 1, 2", "yes"."""
+    if value is None or value in ([], (), ""):
+        return "none"
+    if name == "links":
+        return _links(value)
+    if name == "engine" and known(str(value)) is KV:
+        return "the built-in store"
+    if name == "seed":
+        return str(value)  # without separators, so that it can be pasted after --seed
+    parts = [_scalar(part) for part in (value if isinstance(value, list | tuple) else [value])]
+    text = " to ".join(dict.fromkeys(parts)) if name in RANGES else ", ".join(parts)
+    return f"{text} {LABELS.get(name, ('', ''))[1]}".rstrip()
+
+
+def _is_set(value: Any) -> bool:
+    return value is not False and value not in (None, "", "default", [], (), [""])
+
+
+def _scalar(value: Any) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return exact(value) if isinstance(value, int | float) else str(value)
+
+
+def _links(value: Any) -> str:
+    try:
+        links = msgspec.convert(msgspec.to_builtins(value), list[Link])
+    except msgspec.ValidationError:  # the manifest was edited, or a later version wrote it
+        return str(value)
+    return "; ".join(map(_link, links))
+
+
+def _link(link: Link) -> str:
+    text = value_text("delay_ms", (round(link.min_ms, 3), round(link.max_ms, 3)))
+    if len(link.delay_ms) > UNIFORM_QUANTILES:
+        text += f" (median {ms(link.median_ms)})"
+    return f"{text} to zone {link.zone}" if link.zone else text
