@@ -9,18 +9,20 @@ HALF = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """How long the way to one follower takes, and its acknowledgment's way back.
+    """The network path between the leader and one follower.
 
     Attributes:
-        delay_ms: quantiles of an entry's delay: (share, ms), both ascending, from share 0 to 1; on
-            straight lines between them. ((0, 2), (1, 5)) is uniform from 2 to 5 ms.
+        delay_ms: quantiles of a write's delay: (quantile, ms), both ascending, from quantile 0 to
+            1, interpolated linearly. ((0, 2), (1, 5)) is uniform from 2 to 5 ms.
         ack_ms: the delay of each acknowledgment.
-        zone: where the follower stands; empty if unknown.
+        zone: the follower's zone; empty if unknown.
+        leader_zone: the leader's zone, if the user named it; see `leaders_zone`.
     """
 
     delay_ms: tuple[tuple[float, float], ...]
     ack_ms: float = 0.0
     zone: str = ""
+    leader_zone: str = ""
 
     @property
     def min_ms(self) -> float:
@@ -48,8 +50,9 @@ def each_of(links: Sequence[Link], followers: int) -> tuple[Link, ...]:
 
 
 def leaders_zone(links: Sequence[Link]) -> tuple[str, frozenset[int]]:
-    """Return the leader's zone, the first that is named, and the indexes of the followers in it."""
-    zone = next((link.zone for link in links if link.zone), "")
+    """Return the leader's zone, by default the first that is named, and the followers in it."""
+    named = (*(link.leader_zone for link in links), *(link.zone for link in links))
+    zone = next(filter(None, named), "")
     return zone, frozenset(i for i, link in enumerate(links) if zone and link.zone == zone)
 
 

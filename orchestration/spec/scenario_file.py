@@ -3,10 +3,13 @@
 ``quorumeter sweep --scenario`` takes such a file, or the name of a shipped one.
 """
 
+import bisect
 import difflib
 import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
 from importlib import resources
 from pathlib import Path
 from typing import Any, NoReturn
@@ -15,15 +18,19 @@ from orchestration.engines import registry
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract import renamed
 from orchestration.spec import limits
+from orchestration.spec.follower_tables import TableError, read_followers
 from orchestration.spec.limits import Choice
-from orchestration.spec.links import parse_links, read_followers
+from orchestration.spec.links import parse_links
 from orchestration.spec.request import SweepRequest, parse_acks
 from orchestration.spec.scenario import WORKLOADS
 from orchestration.spec.target import parse_target
 from orchestration.spec.thresholds import parse_threshold
+from orchestration.text import count, series
 
 MAX_FILE_BYTES = 64 * 1024
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
+# tomllib needs time and memory quadratic in the number of parts of a dotted key.
+_DEEP_KEY = re.compile(r"(?:\.[^.,=\n]++){200}")
 # The folder of all runs uses these names for something else.
 RESERVED_NAMES = ("latest", "calibration")
 
@@ -62,23 +69,24 @@ def _find(name_or_path: str) -> tuple[str, str]:
     if _NAME.fullmatch(name_or_path) and not path.is_file():
         shipped = _folder() / f"{name_or_path}.toml"
         if not shipped.is_file():
-            names = ", ".join(shipped_scenarios())
+            names = series(shipped_scenarios(), "or")
             raise UsageError(
-                f"There is no scenario {name_or_path!r}: give a file, or one of {names}."
+                f"There is no scenario named {name_or_path!r}. Pass the path of a TOML file, or "
+                f"one of the built-in scenarios: {names}."
             )
         return f"{name_or_path}.toml", _text(shipped)
     try:
         if path.stat().st_size > MAX_FILE_BYTES:
-            raise UsageError(f"{path} is no scenario: it is larger than {MAX_FILE_BYTES:,} bytes.")
+            raise UsageError(
+                f"{path} is larger than {MAX_FILE_BYTES:,} bytes, the limit for a scenario file."
+            )
         return str(path), path.read_text(encoding="utf-8-sig")
     except OSError as problem:
         raise UsageError(
-            f"The scenario {path} cannot be read: {problem.strerror}; check its path."
+            f"Cannot read the scenario file {path}: {problem.strerror}. Check the path."
         ) from problem
     except UnicodeDecodeError as problem:
-        raise UsageError(
-            f"{path} is not UTF-8 text: save the scenario in that encoding."
-        ) from problem
+        raise UsageError(f"{path} is not UTF-8 text. Save the scenario file as UTF-8.") from problem
 
 
 def _typed(parse: Callable[[str, str], Any], separator: str = ":") -> Read:
@@ -120,19 +128,19 @@ def _sizes(text: str, key: str) -> str:
 
 def _name(value: Any, key: str) -> str:
     if not isinstance(value, str) or not _NAME.fullmatch(value):
-        raise UsageError(f"{key} must be lower-case letters, digits, - and _, up to 64")
+        raise UsageError(f"{key} must consist of at most 64 lowercase letters, digits, - and _")
     return value
 
 
 def _settings(value: Any, key: str) -> tuple[str, ...]:
     if not isinstance(value, dict) or {*map(type, value.values())} - {int, float, str}:
-        raise bad_value(key, value, "a table of texts and numbers")
-    return tuple(f"{name}={one}" for name, one in value.items())
+        raise bad_value(key, value, "a table of strings and numbers")
+    return tuple(f"{name}={setting}" for name, setting in value.items())
 
 
 def _thresholds(value: Any, key: str) -> tuple[str, ...]:
     if not isinstance(value, list) or {*map(type, value)} - {str}:
-        raise bad_value(key, value, "a list of texts")
+        raise bad_value(key, value, "a list of strings")
     for text in value:
         parse_threshold(text, key)
     return tuple(value)
@@ -142,7 +150,7 @@ TABLES = ("cluster", "load", "sweep")
 # By key: the field of the request ("" for none), and the function that reads its value.
 KEYS: Mapping[str, tuple[str, Read]] = {
     "name": ("name", _name),
-    "description": ("", _of(str, "a text")),
+    "description": ("", _of(str, "a string")),
     "thresholds": ("thresholds", _thresholds),
     "followers": ("links", read_followers),
     **{table: ("", _of(dict, "a table")) for table in TABLES},
@@ -178,27 +186,35 @@ class _Reader:
         self._path = path
         self._text = text
         self._noted = noted
+        folder = Path(path).parent
+        self._keys = {
+            **KEYS,
+            "followers": ("links", partial(read_followers, beside=folder)),
+            "cluster.delay_ms": ("links", _typed(partial(parse_links, beside=folder))),
+        }
 
     def request(self) -> SweepRequest:
-        try:
-            values = _parse(self._text, self._noted)
-        except (ValueError, RecursionError) as problem:  # also a huge number, or deep nesting
-            hint = ": a text stands in quotes" if "statement" in str(problem) else ""
-            raise UsageError(f"{self._path} is not TOML: {problem}{hint}.") from problem
+        values = self._values()
         stem = Path(self._path).stem
         options: dict[str, Any] = {"name": stem if _NAME.fullmatch(stem) else None}
-        for key, value in _by_key(values):
+        for key, value in values.items():
             if key not in KEYS:
-                self._fail(key, f"there is no setting {key}; {_meant(key)}")
-            option, read = KEYS[key]
+                self._fail(self._line(key), f"there is no setting {key}. {_meant(key)}")
+            option, read = self._keys[key]
             try:
                 options[option] = read(value, key)
+            except TableError as problem:
+                self._fail(self._line_in_table(problem.index, problem.key), str(problem))
             except UsageError as problem:
-                self._fail(key, str(problem).rstrip("."))
+                self._fail(self._line(key), str(problem))
         options.pop("", None)
+        if "followers" in values:
+            self._count_followers(values, options)
         if options["name"] in RESERVED_NAMES:
-            reserved = " and ".join(RESERVED_NAMES)
-            self._fail("name", f"{reserved} are taken: give the scenario another name")
+            self._fail(
+                self._line("name"),
+                f"the names {series(RESERVED_NAMES)} are reserved. Give the scenario another name",
+            )
         if "quorums" in options:
             # For errors: `to_scenario` checks the range.
             options["quorums_name"] = f"{self._path}, line {self._line('sweep.k')}: sweep.k"
@@ -207,38 +223,77 @@ class _Reader:
         except UsageError as problem:
             raise UsageError(f"{self._path}: {problem}") from problem
 
-    def _fail(self, key: str, message: str) -> NoReturn:
-        raise UsageError(f"{self._path}, line {self._line(key)}: {message}.")
+    def _values(self) -> dict[str, Any]:
+        if _DEEP_KEY.search(self._text):
+            raise UsageError(f"{self._path} has a key with more than 200 dotted parts.")
+        try:
+            return _parse(self._text, self._noted)
+        except (ValueError, RecursionError) as problem:  # also a huge number, or deep nesting
+            hint = " Strings must be in quotes." if "statement" in str(problem) else ""
+            raise UsageError(f"{self._path} is not valid TOML: {problem}.{hint}") from problem
+
+    def _count_followers(self, values: Mapping[str, Any], options: dict[str, Any]) -> None:
+        """Make the ``[[followers]]`` tables decide the number of followers, even a single table."""
+        described = len(options["links"])
+        if "cluster.delay_ms" in values:
+            self._fail(
+                self._line("cluster.delay_ms"),
+                "cluster.delay_ms conflicts with the [[followers]] tables. Remove one of them",
+            )
+        if options.get("followers", described) != described:
+            self._fail(
+                self._line("cluster.followers"),
+                f"cluster.followers is {options['followers']}, but the [[followers]] tables "
+                f"describe {count(described, 'follower')}. Remove it; count in a table repeats "
+                "that follower",
+            )
+        # A single link would otherwise stand for any number of followers.
+        if described == 1 and "attach_url" not in options:
+            options["followers"] = 1
+
+    def _fail(self, line: int, message: str) -> NoReturn:
+        end = "" if message.endswith((".", "?")) else "."
+        raise UsageError(f"{self._path}, line {line}: {message}{end}")
 
     def _line(self, key: str) -> int:
-        """The line on which the value of a key ends, counted from 1.
+        return self._first_line(lambda values: key in values)
 
-        Parses ever more lines until the key appears, since TOML can write a key in many ways.
+    def _line_in_table(self, index: int, key: str) -> int:
+        """The line of a key in a ``[[followers]]`` table, or of the table if the key is empty."""
+        return self._first_line(
+            lambda values: any(
+                not key or key in table for table in values.get("followers", [])[index:]
+            )
+        )
+
+    def _first_line(self, is_defined: Callable[[Mapping[str, Any]], bool]) -> int:
+        """The line on which a definition ends, counted from 1.
+
+        TOML can write a key in many ways, so this searches for the shortest part that has it.
         """
-        lines = self._text.splitlines()
-        for number in range(1, len(lines) + 1):
-            try:
-                values = _parse("\n".join(lines[:number]), {})
-            except ValueError:
-                continue
-            if key in dict(_by_key(values)):
-                return number
-        return len(lines)
+        lines = self._text.split("\n")
+
+        def is_defined_by(number: int) -> bool:
+            for end in range(number, 0, -1):
+                with suppress(ValueError):  # the part ends within a value of several lines
+                    return is_defined(_parse("\n".join(lines[:end]), {}))
+            return False
+
+        return bisect.bisect_left(range(len(lines)), True, key=is_defined_by)  # noqa: FBT003
 
 
 def _parse(text: str, noted: dict[str, str]) -> dict[str, Any]:
-    """The settings of a file by their current names."""
+    """The settings of a file by their current keys, such as ``sweep.k``."""
     values = tomllib.loads(text)
     if isinstance(load := values.get("load"), dict):
         values["load"] = renamed.settings(load, noted=noted)
-    return values
+    return dict(_by_key(values))
 
 
 def _by_key(values: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
-    """Each setting with its key, such as ``sweep.k``."""
     for name, value in values.items():
         if name in TABLES and isinstance(value, dict):
-            yield from ((f"{name}.{one}", setting) for one, setting in value.items())
+            yield from ((f"{name}.{key}", setting) for key, setting in value.items())
         else:
             yield name, value
 
@@ -247,10 +302,10 @@ def _meant(key: str) -> str:
     """A hint about an unknown setting: the right table, or a similar name."""
     wanted = key.lower().replace("-", "_")
     name = wanted.rpartition(".")[2]
-    found = [one for one in KEYS if one.rpartition(".")[2] == name]
-    found = found or difflib.get_close_matches(wanted, KEYS, 1)
-    if not found:
-        return "docs/running.md lists all settings"
-    table, _, last = found[0].rpartition(".")
+    same_name = [known for known in KEYS if known.rpartition(".")[2] == name]
+    similar = same_name or difflib.get_close_matches(wanted, KEYS, 1)
+    if not similar:
+        return "See docs/reference/scenarios.md for all settings."
+    table, _, last = similar[0].rpartition(".")
     where = f"in [{table}]" if table else "above the first table"
-    return f"{last} {where} may be what you mean"
+    return f"Did you mean {last} {where}?"

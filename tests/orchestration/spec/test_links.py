@@ -1,82 +1,22 @@
-"""Links as users give them: ranges, zones, and what ping printed."""
+"""Links as users give them: ranges, files, zones and tables."""
 
 import pytest
 
 from orchestration.analysis.links import Link, same_links
 from orchestration.errors import UsageError
+from orchestration.spec.follower_tables import read_followers
 from orchestration.spec.links import (
     as_option,
     delays_of,
+    describe_layout,
     followers_of,
+    layout_warnings,
     parse_links,
-    read_followers,
     read_link,
+    with_leader_zone,
 )
 
-ROUND_TRIPS = [0.8, 0.71, 0.9, 1.25, 0.8, 0.84, 12.3, 0.77, 0.95, 1.02, 0.8, 0.88]
-LINUX = "64 bytes from 10.0.0.2: icmp_seq={n} ttl=64 time={ms} ms"
-SUMMARIES = """
---- 10.0.0.2 ping statistics ---
-12 packets transmitted, 12 received, 0% packet loss, time 11005ms
-rtt min/avg/max/mdev = 0.710/1.752/12.300/3.180 ms
-"""
-
-
-def lines(form, comma="."):
-    return [
-        form.format(n=number, ms=str(ms).replace(".", comma))
-        for number, ms in enumerate(ROUND_TRIPS)
-    ]
-
-
-FILES = {
-    "Linux": "\n".join(["PING 10.0.0.2 56(84) bytes of data.", *lines(LINUX), SUMMARIES]),
-    "Linux, a duplicate": "\n".join(
-        [*lines(LINUX), LINUX.format(n=3, ms=99) + " (DUP!)", SUMMARIES]
-    ),
-    "macOS": "\n".join([*lines(LINUX), "Request timeout for icmp_seq 12"]),
-    "French": "\n".join(lines("64 octets de 10.0.0.2 : icmp_seq={n} ttl=64 temps={ms} ms", ",")),
-    "German": "\r\n".join(lines("Antwort von 10.0.0.2: Bytes=32 Zeit={ms}ms TTL=64", ",")),
-    "Windows' summary": "\r\n".join(
-        [
-            *lines("Reply from 10.0.0.2: bytes=32 time={ms}ms TTL=64"),
-            "    Minimum = 0ms, Maximum = 12ms, Average = 1ms",
-        ]
-    ),
-    "column": "\n".join(lines("{ms}")),
-    "column with a title": "rtt_ms\n" + "\n".join(lines("{ms}")) + "\n\n",
-    "column of a spreadsheet": "\r\n".join(['"RTT"', *lines('"{ms}";', ",")]),
-}
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
-@pytest.mark.parametrize("name", FILES)
-def test_round_trips_are_read_however_they_were_saved(name, encoding, tmp_path):
-    """Half of the least is the acknowledgment's way back, the rest the entry's."""
-    path = tmp_path / "ping.txt"
-    path.write_bytes(FILES[name].encode(encoding))
-    link = read_link(path)
-    assert link.ack_ms == pytest.approx(0.355)
-    assert link.delay_ms[0] == (0.0, pytest.approx(0.355))
-    assert link.delay_ms[-1] == (1.0, pytest.approx(12.3 - 0.355))
-    median = next(ms for share, ms in link.delay_ms if share == 0.5)
-    assert median == pytest.approx(0.86 - 0.355)
-
-
-@pytest.mark.parametrize(
-    ("text", "words"),
-    [
-        ("", "has 0 round trips"),
-        ("1\n2\n3\n", "has 3 round trips"),
-        ("time;rtt\n12:00;0.8\n", "'12:00;0.8' is no number of ms"),
-        ("ping: no such host\n", "has 0 round trips"),
-    ],
-)
-def test_file_without_round_trips_is_refused_with_what_to_do(text, words, tmp_path):
-    path = tmp_path / "other.txt"
-    path.write_text(text)
-    with pytest.raises(UsageError, match=words):
-        read_link(path)
+TIMES = "1.5\n2.5\n" * 5
 
 
 def test_one_link_is_for_all_followers_and_several_give_their_number():
@@ -84,7 +24,7 @@ def test_one_link_is_for_all_followers_and_several_give_their_number():
     assert one == same_links(1, (0.0, 100.0))
     assert [link.zone for link in three] == ["a", "b", ""]
     assert [followers_of(one, None, 5), followers_of(three, None, 5)] == [5, 3]
-    with pytest.raises(UsageError, match="3 links, and there are 5 followers"):
+    with pytest.raises(UsageError, match="describes 3 followers, but the cluster has 5"):
         followers_of(three, 5, 5)
     assert delays_of(one) == ((0.0, 100.0), ())
     assert delays_of(three) == ((0.3, 70.0), three)
@@ -93,7 +33,7 @@ def test_one_link_is_for_all_followers_and_several_give_their_number():
 
 def test_file_may_stand_among_ranges(tmp_path):
     path = tmp_path / "far.txt"
-    path.write_text(FILES["Linux"])
+    path.write_text(TIMES)
     near, far = parse_links(f"1:2,{path}", "--delay")
     assert near == Link(((0.0, 1.0), (1.0, 2.0)))
     assert far == read_link(path)
@@ -119,14 +59,87 @@ def test_tables_of_followers_give_zones_numbers_and_quantiles():
 @pytest.mark.parametrize(
     ("delay_ms", "words"),
     [
-        ([[0, 1], [0.5, 2]], "ascend, from share 0 to 1"),
-        ([[0, 1], [1, 0.5]], "ascend, from share 0 to 1"),
-        ([[0, 1], [1, 60_001]], "ascend, from share 0 to 1"),
+        ([[0, 1], [0.5, 2]], "from quantile 0 to 1"),
+        ([[0, 1], [1, 0.5]], "from quantile 0 to 1"),
+        ([[0, 1], [1, 60_001]], "from quantile 0 to 1"),
         ([5, 4], "a range of delays"),
         ([1, [1, 2]], "a range of delays"),
-        ({}, "cannot be read"),
+        ({}, "a file, or ascending pairs"),
     ],
 )
 def test_table_with_a_delay_that_cannot_be_is_refused(delay_ms, words):
     with pytest.raises(UsageError, match=words):
         read_followers([{"delay_ms": delay_ms}], "followers")
+
+
+@pytest.mark.parametrize("name", ["a,b.log", "to=db2.log", "with space.log", "зона.log", "2.log"])
+@pytest.mark.parametrize("zone", ["", "eu west", "eu.west"])
+def test_file_may_have_any_name_and_a_zone(name, zone, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / name).write_text(TIMES)
+    (link,) = parse_links(f"{zone}={name}" if zone else name, "--delay")
+    assert (link.zone, link.max_ms) == (zone, 2.5)
+
+
+def test_file_of_several_followers_is_reported_once(tmp_path, capsys, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("USERPROFILE", str(tmp_path))
+    (tmp_path / "far.log").write_text(TIMES)
+    assert len(parse_links("a=~/far.log,b=~/far.log", "--delay")) == 2
+    assert capsys.readouterr().err.count("Read 10 round-trip times") == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("db2.log", "no such file: 'db2.log'"),
+        ("a=1,b=db2.log", "no such file: 'db2.log'"),
+        ("x" * 300, "no such file"),
+        ("nul\0", "no such file"),
+        ("0:1,000", "thousands separators"),
+        (",".join(["1"] * 21), "21 followers, but the limit is 20"),
+        ("a=" * 2_000 + "1", "a range of delays"),
+        ("a=,b=1", "a range of delays"),
+        ("5:4", "a range of delays"),
+        (".", "a range of delays"),
+    ],
+    ids=lambda value: repr(value[:12]),
+)
+def test_delay_that_cannot_be_used_is_refused_with_the_cause(text, words):
+    with pytest.raises(UsageError, match=words):
+        parse_links(text, "--delay")
+
+
+def test_single_link_keeps_its_zone():
+    links = parse_links("a=1:2", "--delay")
+    assert delays_of(links) == ((1.0, 2.0), links)
+
+
+def test_layout_says_where_each_node_is():
+    links = parse_links("b=1:2,b=1:2,8", "--delay")
+    followers = "2 followers in zone b at 1 to 2 ms; 1 follower without a zone at 8 ms."
+    assert describe_layout(links) == f"Layout: leader in zone b (the first zone named); {followers}"
+    assert describe_layout(with_leader_zone(links, "a")) == f"Layout: leader in zone a; {followers}"
+
+
+@pytest.mark.parametrize(
+    ("delay", "words"),
+    [
+        ("dc2=5,dc2=5,dc1=0.3", "a follower in zone dc1 is nearer"),
+        ("dc2=5,dc2=5", "that zone is 5.0 ms away"),
+        ("b=1:2,b=1:2,c=8:10", "that zone is 1.5 ms away"),
+        ("a=0.3,a=0.3", "all nodes are in one zone"),
+        ("0.2,b=0.9", "a follower outside it is nearer"),
+    ],
+)
+def test_doubtful_leader_zone_is_questioned_until_it_is_named(delay, words):
+    links = parse_links(delay, "--delay")
+    (warning,) = layout_warnings(links)
+    assert words in warning
+    assert layout_warnings(with_leader_zone(links, "z")) == []
+
+
+def test_zones_that_are_spelled_almost_alike_are_questioned():
+    (warning,) = layout_warnings(with_leader_zone(parse_links("DC1=0.3,dc2=5", "--delay"), "dc-1"))
+    assert warning.startswith("'dc-1' and 'DC1' are treated as different zones")
+    assert layout_warnings(parse_links("a=0.5:1,b=2:3", "--delay")) == []

@@ -8,6 +8,7 @@ import pytest
 from orchestration.analysis.links import same_links
 from orchestration.errors import UsageError
 from orchestration.findings.threshold_results import foreseen
+from orchestration.spec.links import followers_of
 from orchestration.spec.request import SweepRequest, to_scenario
 from orchestration.spec.scenario_file import (
     MAX_FILE_BYTES,
@@ -116,11 +117,11 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
             "load.rate was given 'fast', but it must be a number from 0.1",
         ),
         ("[load]\nspeed = 3\n", 2, "there is no setting load.speed"),
-        ("[load]\nrecord-count = 3\n", 2, "record_count in [load] may be what you mean."),
-        ("[cluster]\ndelay = 3\n", 2, "delay_ms in [cluster] may be what you mean."),
-        ("Load.Rate = 3\n", 1, "load above the first table may be what you mean."),
-        ("[load]\nk = 3\n", 2, "k in [sweep] may be what you mean."),
-        ("[sweep]\nthresholds = []\n", 2, "thresholds above the first table may be what"),
+        ("[load]\nrecord-count = 3\n", 2, "Did you mean record_count in [load]?"),
+        ("[cluster]\ndelay = 3\n", 2, "Did you mean delay_ms in [cluster]?"),
+        ("Load.Rate = 3\n", 1, "Did you mean load above the first table?"),
+        ("[load]\nk = 3\n", 2, "Did you mean k in [sweep]?"),
+        ("[sweep]\nthresholds = []\n", 2, "Did you mean thresholds above the first table?"),
         ("speed = 3\n[load]\nrate = 10\n", 1, "there is no setting speed"),
         ("[load]\nrate = 10\nduration = '5 parsecs'\n", 3, "load.duration was given"),
         ("[cluster]\ndelay_ms = [\n  30,\n  10,\n]\n", 5, "cluster.delay_ms was given"),
@@ -142,7 +143,7 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
         ("load.rate = 10\nload.record_count = 0\n", 2, "load.record_count"),
         ("load.rate = 10\nload.keys = 0\nload.users = 1\n", 2, "load.record_count"),
         ("load.keys = 5\nload.record_count = 5\n", 2, "there is no setting load.keys"),
-        ("name = 'Not A Name'\n", 1, "name must be"),
+        ("name = 'Not A Name'\n", 1, "name must consist of"),
         ('thresholds = [\n "p99 < 1s",\n "p980 < 1s",\n]\n', 4, "p980"),
         (
             "[sweep]\ntrials = 1\nk = true\n",
@@ -151,7 +152,7 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
         ),
         ("[sweep]\nk = [1,\n'b']\n", 3, "sweep.k was given '1,b'"),
         ("[sweep]\nsize = [1, 2]\n", 2, "sweep.size was given '1,2', but it must be odd numbers"),
-        ("thresholds = 'p99 < 1s'\n", 1, "it must be a list of texts."),
+        ("thresholds = 'p99 < 1s'\n", 1, "it must be a list of strings."),
         ("[load]\nread_share = 50\n", 2, "a number from 0 to 1 (0 none, 1 all)."),
         ("[load]\narrivals = ['poisson']\n", 2, "it must be constant or poisson."),
         ("[cluster]\npin = 1\n", 2, "it must be true or false."),
@@ -160,7 +161,7 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
             2,
             "it must be a range of delays in ms, such as 0:100",
         ),
-        ("[cluster]\nsettings = {a = true}\n", 2, "it must be a table of texts and numbers."),
+        ("[cluster]\nsettings = {a = true}\n", 2, "it must be a table of strings and numbers."),
         ("\ncluster = 3\n", 2, "cluster was given '3', but it must be a table."),
     ],
 )
@@ -205,10 +206,10 @@ def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_pa
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("[load\n", "is not TOML: .*line 1"),
-        ("[sweep]\nk = 0-3\n", "a text stands in quotes"),
-        (f"[sweep]\nseed = {'9' * 5_000}", "is not TOML: Exceeds the limit"),
-        (f"thresholds = {'[' * 3_000}", "is not TOML: "),
+        ("[load\n", "is not valid TOML: .*line 1"),
+        ("[sweep]\nk = 0-3\n", "Strings must be in quotes"),
+        (f"[sweep]\nseed = {'9' * 5_000}", "is not valid TOML: Exceeds the limit"),
+        (f"thresholds = {'[' * 3_000}", "is not valid TOML: "),
         ("[load]\nrate = 10\nusers = 3\n", "give one of the two"),
         ("[cluster]\nattach = 'http://a'\nack = 'fsync'\n", "DATA_DIR"),
         ("#" * (MAX_FILE_BYTES + 1), "larger than"),
@@ -229,7 +230,7 @@ def test_a_file_of_64_kib_is_read_and_no_longer_one(tmp_path):
 
 def test_a_file_that_is_not_there_or_no_text_is_refused(tmp_path):
     """The path is in the message, and for a name those that there are."""
-    with pytest.raises(UsageError, match="cannot be read"):
+    with pytest.raises(UsageError, match="Cannot read"):
         read_scenario(str(tmp_path / "nowhere.toml"))
     (tmp_path / "mine.toml").write_bytes(b"\xff\xfe")
     with pytest.raises(UsageError, match="not UTF-8"):
@@ -287,9 +288,9 @@ def test_a_name_that_the_outputs_have_taken_is_refused(tmp_path, name):
     """Neither the file's name nor its setting may send a run to reports/latest."""
     named = tmp_path / f"{name}.toml"
     named.write_text("[sweep]\ntrials = 1\n")
-    with pytest.raises(UsageError, match=f"{name}.toml, .*give the scenario another name"):
+    with pytest.raises(UsageError, match=f"{name}.toml, .*Give the scenario another name"):
         read_scenario(str(named))
-    with pytest.raises(UsageError, match=r"line 2: .*give the scenario another name"):
+    with pytest.raises(UsageError, match=r"line 2: .*Give the scenario another name"):
         read_scenario(write(tmp_path, f"\nname = '{name}'\n"))
     named.write_text("name = 'mine'\n")
     assert read_scenario(str(named)).name == "mine"
@@ -301,7 +302,7 @@ def test_a_mark_of_the_byte_order_is_no_part_of_the_text(tmp_path):
     path.write_bytes(b"\xef\xbb\xbf[sweep]\ntrials = 2\n")
     assert read_scenario(str(path)).trials == 2
     path.write_bytes("[sweep]\ntrials = 2\n".encode("utf-16"))
-    with pytest.raises(UsageError, match="not UTF-8 text: save the scenario"):
+    with pytest.raises(UsageError, match=r"not UTF-8 text\. Save the scenario"):
         read_scenario(str(path))
 
 
@@ -309,3 +310,65 @@ def test_nothing_given_leaves_the_file_as_it_is(tmp_path):
     """No default of an option hides what a file says."""
     file = read_scenario(write(tmp_path, WHOLE))
     assert SweepRequest().over(file) == file
+
+
+TABLE = "[[followers]]\ndelay_ms = 1\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "followers"),
+    [(TABLE, 1), (f"{TABLE}count = 1", 1), (f"{TABLE}count = 3", 3), (TABLE * 2, 2)],
+)
+def test_each_table_describes_one_follower_unless_it_has_a_count(tmp_path, text, followers):
+    request = read_scenario(write(tmp_path, text))
+    assert followers_of(request.links, request.followers, 5) == followers
+
+
+def test_zone_within_the_delay_is_kept(tmp_path):
+    text = "[[followers]]\ndelay_ms = 'a=1'\n[[followers]]\ndelay_ms = 'b=2'\nzone = 'b '"
+    assert [link.zone for link in read_scenario(write(tmp_path, text)).links] == ["a", "b"]
+
+
+@pytest.mark.parametrize("section", ["[[followers]]", "[cluster]"])
+def test_file_of_round_trips_is_found_beside_the_scenario(tmp_path, section):
+    (tmp_path / "db2.log").write_text("7.5\n" * 10)
+    (link,) = read_scenario(write(tmp_path, f"{section}\ndelay_ms = 'db2.log'")).links
+    assert link.max_ms == 7.5
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "words"),
+    [
+        (f"{TABLE * 2}[[followers]]\nzone = 'c'\ndelay = 3\n", 7, "Did you mean delay_ms?"),
+        (f"{TABLE}\n[[followers]]\nzone = 'c'\n{TABLE}", 4, "needs delay_ms"),
+        (f"{TABLE}[[followers]]\ndelay_ms = '0,5'\n", 4, "Use a decimal point"),
+        (f"{TABLE}[[followers]]\ndelay_ms = 'a=1'\nzone = 'b'\n", 5, "names zone 'a'"),
+        (f"{TABLE}[[followers]]\ndelay_ms = 'gone.log'\n", 4, "no such file"),
+        (f"{TABLE}[[followers]]\ndelay_ms = [\n[0, 2],\n[1, 1]]\n{TABLE}", 6, "ascending"),
+        (f"{TABLE}count = 0\n", 3, "count"),
+        (f"{TABLE}count = true\n", 3, "count"),
+        (f"{TABLE}zone = 1\n", 3, "a name in quotes"),
+        (f"{TABLE}ack_ms = -1\n", 3, "ack_ms"),
+        ("[[followers]]\ndelay_ms = []\n", 2, "delay_ms"),
+        (f"{TABLE}count = 20\n{TABLE}", 1, "21 followers, but the limit is 20"),
+        (f"{TABLE}[cluster]\ndelay_ms = 50\n", 4, "conflicts with the [[followers]] tables"),
+        (f"[cluster]\ndelay_ms = 50\n{TABLE}", 2, "conflicts with the [[followers]] tables"),
+        (f"[cluster]\nfollowers = 3\n{TABLE}", 2, "tables describe 1 follower."),
+        ("followers = 3\n", 1, "put followers in [cluster]"),
+        ("[followers]\ndelay_ms = 1\n", 1, "[[followers]] tables"),
+        ("followers = [{delay_ms = 1}, {delay = 2}]\n", 1, "Did you mean delay_ms?"),
+        (f"{TABLE}[[followers]]\ndelay = 3\n".replace("\n", "\r\n"), 4, "Did you mean"),
+    ],
+)
+def test_error_in_a_table_of_followers_names_its_line(tmp_path, text, line, words):
+    path = tmp_path / "mine.toml"
+    path.write_bytes(text.encode())
+    with pytest.raises(UsageError) as refusal:
+        read_scenario(str(path))
+    assert str(refusal.value).startswith(f"{path}, line {line}: ")
+    assert words in str(refusal.value)
+
+
+def test_key_with_thousands_of_parts_is_refused_before_it_is_parsed(tmp_path):
+    with pytest.raises(UsageError, match="more than 200 dotted parts"):
+        read_scenario(write(tmp_path, "a." * 30_000 + "a = 1"))
