@@ -8,6 +8,8 @@ without its quorum, and that a follower that has every acknowledged write is pro
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from orchestration.analysis.links import Link, leaders_zone
+
 
 @dataclass(frozen=True, slots=True)
 class Layout:
@@ -33,6 +35,12 @@ class Layout:
         """How many followers count toward k, in all or in one zone."""
         indexes = range(len(self.zones)) if self.counted is None else self.counted
         return sum(zone is None or self.zones[index] == zone for index in indexes)
+
+
+def layout_of(links: Sequence[Link], *, needs_majority: bool = False) -> Layout:
+    """Return the layout of a cluster with one link per follower, all of which count."""
+    zones = [link.zone for link in links]
+    return Layout(zones, leaders_zone(links)[0], needs_majority=needs_majority)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Theory: how long an acknowledged write is on no node that survives a fault.
+"""Predicts how long an acknowledged write is on no node that survives a fault.
 
 A write is sent at 0 and acknowledged with the k-th answer, at T. Survivor i has it at S(i), when it
 has arrived. A fault that cuts the leader's links between T and the first S(i) takes the write: that
@@ -7,8 +7,7 @@ are rate * E[max(0, min S(i) - T)] writes a fault.
 
 from __future__ import annotations
 
-from collections import Counter
-from functools import lru_cache
+from functools import lru_cache, reduce
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -35,21 +34,36 @@ def exposed_ms(
         survivors: Indexes of links. The new leader is the one of them that has the write.
         spacing_ms: The mean time between writes, if no entry overtakes another one on its link.
     """
-    arrived_ms = _arrivals_ms(links, spacing_ms)
-    acks_ms = np.array([[link.ack_ms] for link in links])
-    told_ms = np.partition(arrived_ms + acks_ms, k - 1, axis=0)[k - 1] if k else 0.0
-    first_ms = arrived_ms[sorted(survivors)].min(axis=0)
-    return float(np.maximum(first_ms - told_ms, 0.0).mean())
+    first_ms = _first_arrival_ms(links, frozenset(survivors), spacing_ms)
+    acknowledged_ms = _acknowledgments(links, spacing_ms)[0][k - 1] if k else 0.0
+    return float(np.maximum(first_ms - acknowledged_ms, 0.0).mean())
 
 
-def last_to_answer(
+def shares_of_last_answer(
     links: tuple[Link, ...], k: int, spacing_ms: float | None = None
-) -> tuple[int, float]:
-    """Return the link whose acknowledgment is most often the k-th, and its share of the writes."""
-    acks_ms = np.array([[link.ack_ms] for link in links])
-    kth = np.argsort(_arrivals_ms(links, spacing_ms) + acks_ms, axis=0)[k - 1]
-    (last, times), *_ = Counter(kth.tolist()).most_common(1)
-    return last, times / len(kth)
+) -> list[float]:
+    """Return for each link the fraction of writes for which its acknowledgment is the k-th."""
+    kth = _acknowledgments(links, spacing_ms)[1][k - 1]
+    shares: list[float] = (np.bincount(kth, minlength=len(links)) / len(kth)).tolist()
+    return shares
+
+
+@lru_cache(maxsize=2)
+def _acknowledgments(
+    links: tuple[Link, ...], spacing_ms: float | None
+) -> tuple[NDArray[np.float64], NDArray[np.intp]]:
+    """Return when the first, second ... acknowledgment of each write arrives, and by which link."""
+    times_ms = _arrivals_ms(links, spacing_ms) + np.array([[link.ack_ms] for link in links])
+    order = np.argsort(times_ms, axis=0)
+    return np.take_along_axis(times_ms, order, axis=0), order
+
+
+@lru_cache(maxsize=32)
+def _first_arrival_ms(
+    links: tuple[Link, ...], survivors: frozenset[int], spacing_ms: float | None
+) -> NDArray[np.float64]:
+    arrivals_ms = _arrivals_ms(links, spacing_ms)
+    return reduce(np.minimum, (arrivals_ms[index] for index in survivors))
 
 
 @lru_cache(maxsize=4)

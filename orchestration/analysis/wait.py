@@ -1,11 +1,10 @@
-"""Theory: how long a write waits for its k-th acknowledgment if only the links took time."""
+"""Predicts how long a write waits for its k-th acknowledgment if only the links took time."""
 
 from __future__ import annotations
 
 import math
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import pairwise
 from statistics import NormalDist
 from typing import TYPE_CHECKING
 
@@ -27,7 +26,7 @@ DECIMALS = 6
 # A constant delay is a step; as a very steep line it needs no case of its own.
 STEP_MS = 1e-9
 # Entries before one on a FIFO link that are looked at one by one; more are summed by an integral.
-MAX_BEFORE = 1_000
+MAX_BEFORE = 300
 
 
 def _curve(link: Link) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
@@ -61,15 +60,15 @@ def choose_wait(
     The `delay_model` is "independent" or "fifo"; the latter needs `steady_spacing_ms`.
     """
     if links is None:
-        return "The delays of this cluster are not known, so there is no theory beside them."
+        return "Latency cannot be predicted, because the link delays of this cluster are not known."
     if delay_model == "independent":
         return QuorumWait(tuple(links), write_quorum)
     if delay_model == "fifo" and spacing_ms is not None:
         return QuorumWait(tuple(links), write_quorum, spacing_ms)
     return (
-        f"Theory does not apply: on a {delay_model} link an entry waits for those before it, and "
-        "there is a model of that only for evenly spaced writes and nothing else, after a warm-up "
-        "that is as long as the range of delays."
+        f"Latency cannot be predicted for this load. On a {delay_model} link a write waits for "
+        "earlier ones, and the model covers that only for a load of evenly spaced writes, after a "
+        "warm-up at least as long as the range of delays."
     )
 
 
@@ -141,28 +140,32 @@ class QuorumWait:
         return self.deviation_ms / math.sqrt(self.independent_writes(writes))
 
 
-@lru_cache(maxsize=64)
 def _distribution(
     links: tuple[Link, ...], k: int, spacing_ms: float | None
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return times in ms, and the share of writes that k followers have acknowledged by then.
+    """Return times in ms, and the fraction of writes that k followers have acknowledged by then."""
+    times_ms, at_least = _distributions(links, spacing_ms)
+    return times_ms, at_least[k]
 
-    With F_i(t) the share of link i, the number of acknowledgments by t has a Poisson binomial
-    distribution: row j has the share of exactly j, the last row that of k or more.
+
+@lru_cache(maxsize=16)
+def _distributions(
+    links: tuple[Link, ...], spacing_ms: float | None
+) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """Return times in ms, and a row of `_distribution` for every k.
+
+    With F_i(t) the distribution of link i, the number of acknowledgments by t has a Poisson
+    binomial distribution. A link adds to row k the writes that lacked exactly one acknowledgment.
     """
     knots = np.unique(np.concatenate([_curve(link)[0] for link in links]))
     pieces = max(2, CURVE_POINTS // len(knots))
-    times_ms = np.unique(np.concatenate([np.linspace(*ends, pieces) for ends in pairwise(knots)]))
-    counts = np.zeros((k + 1, len(times_ms)))
-    counts[0] = 1.0
-    shares: dict[Link, NDArray[np.float64]] = {}
+    times_ms = np.unique(np.linspace(knots[:-1], knots[1:], pieces))
+    at_least = np.zeros((len(links) + 1, len(times_ms)))
+    at_least[0] = 1.0
+    shares = {link: _share_by(link, times_ms, spacing_ms) for link in set(links)}
     for link in links:
-        if link not in shares:
-            shares[link] = _share_by(link, times_ms, spacing_ms)
-        arrived = counts[:-1] * shares[link]
-        counts[:-1] -= arrived
-        counts[1:] += arrived
-    return times_ms, np.maximum.accumulate(counts[k])
+        at_least[1:] += (at_least[:-1] - at_least[1:]) * shares[link]
+    return times_ms, np.maximum.accumulate(at_least, axis=1)
 
 
 def _share_by(
@@ -180,7 +183,10 @@ def _share_by(
     before = math.ceil((link.max_ms - link.min_ms) / spacing_ms)
     if before <= MAX_BEFORE:
         for number in range(1, before + 1):
-            shares = shares * np.interp(times_ms + number * spacing_ms, *curve)
+            # Before the link's range the product is 0 already, and after it the factor is 1.
+            ahead_ms = number * spacing_ms
+            part = slice(*np.searchsorted(times_ms, [curve[0][0], curve[0][-1] - ahead_ms]))
+            shares[part] *= np.interp(times_ms[part] + ahead_ms, *curve)
         return shares
     with np.errstate(divide="ignore"):
         logs = np.maximum(np.log(shares), -1e6)

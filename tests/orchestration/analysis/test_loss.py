@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from orchestration.analysis.links import Link, same_links
-from orchestration.analysis.loss import exposed_ms, last_to_answer
+from orchestration.analysis.loss import exposed_ms, shares_of_last_answer
 
 # Two followers near the leader, one further away, one far.
 LINKS = (
@@ -56,7 +56,7 @@ def test_entries_that_wait_for_earlier_ones_are_exposed_for_longer():
 
 
 def test_the_kth_answer_is_that_of_the_link_which_is_kth():
-    assert last_to_answer(LINKS, 4) == (3, 1.0)
-    link, share = last_to_answer(LINKS, 1)
+    assert shares_of_last_answer(LINKS, 4) == [0, 0, 0, 1]
+    share, link = max((share, link) for link, share in enumerate(shares_of_last_answer(LINKS, 1)))
     assert link in {0, 1}
     assert share == pytest.approx(0.5, abs=0.01)

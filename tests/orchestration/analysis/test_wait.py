@@ -113,8 +113,8 @@ def test_impossible_wait_is_refused(k, spacing_ms):
     ("links", "model", "spacing_ms", "words"),
     [
         (None, "independent", 4.0, "not known"),
-        (LAYOUT, "fifo", None, "on a fifo link"),
-        (LAYOUT, "lossy", 4.0, "on a lossy link"),
+        (LAYOUT, "fifo", None, "On a fifo link"),
+        (LAYOUT, "lossy", 4.0, "On a lossy link"),
     ],
 )
 def test_what_has_no_model_says_why(links, model, spacing_ms, words):

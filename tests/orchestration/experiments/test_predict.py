@@ -43,3 +43,31 @@ def test_one_row_is_limited_by_the_mean_wait(capsys):
     assert run(["predict", "--delay", "1,5", "--json"]) == 0
     limits = [quorum["commits_per_s_per_row"] for quorum in json.loads(capsys.readouterr().out)]
     assert limits == [None, pytest.approx(1_000, rel=0.01), pytest.approx(200, rel=0.01)]
+
+
+def printed(capsys, *options):
+    assert run(["predict", *options]) == 0
+    return " ".join(capsys.readouterr().out.split())
+
+
+def test_expected_loss_of_zero_is_not_presented_as_a_guarantee(capsys):
+    """With constant, equal delays the model loses nothing at k=1, but one follower can lag."""
+    text = printed(capsys, "--delay", "5", "--followers", "2")
+    assert "of the leader and one follower with k=2." in text
+    assert " 1 none < 0.01 2 none none " in text
+
+
+@pytest.mark.parametrize(("rate", "row"), [("0.1", " 0 < 0.01 "), ("100000", " 0 230 ")])
+def test_small_and_large_losses_are_readable(capsys, rate, row):
+    assert row in printed(capsys, "--delay", "2.3", "--followers", "2", "--writes-per-s", rate)
+
+
+def test_failure_of_the_second_data_center_is_reported(capsys):
+    text = printed(capsys, "--delay", "dc1=0.3,dc2=5,dc2=5")
+    assert "With k=2, writes stop if zone dc1 or dc2 fails" in text
+
+
+def test_equal_followers_are_not_told_apart(capsys):
+    text = printed(capsys, "--delay", "1:2", "--followers", "3")
+    assert "any follower" in text
+    assert "follower 2" not in text
