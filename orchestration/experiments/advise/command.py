@@ -64,7 +64,10 @@ def run(
         lacking = " and ".join(
             ["`quorumeter sweep`"] * (not sweeps) + ["`quorumeter chaos`"] * (not losses)
         )
-        raise UsageError(f"Prices and losses are both needed: run {lacking} first.")
+        raise UsageError(
+            f"Advice requires a latency measurement and a failover test. Run {lacking} first, or "
+            "pass the folders of existing runs."
+        )
     advice = advise(sweeps, losses, conditions, searches, folders)
     own = join(["quorumeter", *sys.argv[1:]])
     advice = replace(advice, commands=[*advice.commands, own])
@@ -72,7 +75,7 @@ def run(
     page = document(advice, _footnote(sweeps))
     report_page(root / FOLDER, "advice.json", advice, page, output)
     if not is_quiet and advice.chosen:
-        print_note(f"For a pull request: {root / FOLDER / 'summary.md'}")
+        print_note(f"Memo for a pull request: {root / FOLDER / 'summary.md'}")
     code = _code(advice)
     if code is not ExitCode.OK:
         tell(report.sentence(advice))
@@ -96,7 +99,7 @@ def _footnote(sweeps: Sequence[Run]) -> str:
 def _code(advice: Advice) -> ExitCode:
     if advice.chosen:
         # Without requirements, the advice has to include what the chosen k costs.
-        is_whole = all(one.added_ms is not None for one in advice.chosen_options)
+        is_whole = all(option.added_ms is not None for option in advice.chosen_options)
         return ExitCode.OK if is_whole or advice.conditions.requirements else ExitCode.UNKNOWN
     return ExitCode.UNKNOWN if advice.is_open else ExitCode.BREACHED
 
@@ -125,11 +128,11 @@ def _newest(root: Path) -> Runs:
                     searches.append(search)
 
     fitting: dict[str, SearchRun] = {}
-    for one in searches:
-        name = name_of(one.run)
+    for search in searches:
+        name = name_of(search.run)
         # The newest search may have had another number of followers than the sweep.
-        if name not in sweeps or one.run.manifest.followers == sweeps[name].manifest.followers:
-            fitting[name] = one
+        if name not in sweeps or search.run.manifest.followers == sweeps[name].manifest.followers:
+            fitting[name] = search
     known = _joinable(losses, sweeps) or losses[-1:]
     return Runs([*sweeps.values()], known, [*fitting.values()], folders)
 
@@ -137,16 +140,16 @@ def _newest(root: Path) -> Runs:
 def _joinable(losses: Sequence[ChaosSummary], sweeps: Mapping[str, Run]) -> list[ChaosSummary]:
     """The latest losses at each k, from runs with the followers and the ack of the sweep."""
     setups: dict[str, tuple[int, str]] = {}
-    found: dict[tuple[str, int], ChaosSummary] = {}
-    for one in reversed(losses):
-        sweep, setup = sweeps.get(one.engine), (one.followers, one.ack)
+    latest: dict[tuple[str, int], ChaosSummary] = {}
+    for summary in reversed(losses):
+        sweep, setup = sweeps.get(summary.engine), (summary.followers, summary.ack)
         fits = sweep is None or (
-            one.followers == sweep.manifest.followers and one.ack in acks_of(sweep)
+            summary.followers == sweep.manifest.followers and summary.ack in acks_of(sweep)
         )
-        if fits and not special_of(one) and setups.setdefault(one.engine, setup) == setup:
-            for each in one.goods:
-                found.setdefault((one.engine, each.k), replace(one, goods=[each]))
-    return list(found.values())
+        if fits and not special_of(summary) and setups.setdefault(summary.engine, setup) == setup:
+            for outcome in summary.goods:
+                latest.setdefault((summary.engine, outcome.k), replace(summary, goods=[outcome]))
+    return list(latest.values())
 
 
 def _is_whole(run: Run) -> bool:
@@ -172,28 +175,34 @@ def _read(runs: Sequence[Path]) -> Runs:
         elif kind == folder.SWEEP:
             sweep = read_run(path)
             if sweeps.setdefault(name_of(sweep), sweep) is not sweep:
-                raise UsageError(f"{path} is the second sweep of {name_of(sweep)}: give one.")
+                raise UsageError(
+                    f"{path} is a second sweep of {name_of(sweep)}. Pass only one per engine."
+                )
         elif kind == folder.SATURATE:
             search = read_search(path)
             if not _is_of_writes(search):
                 raise UsageError(
-                    f"{path} counts reads as well: run `quorumeter saturate` with --workload "
-                    "writes."
+                    f"{path} measured a workload with reads, but advice requires write throughput. "
+                    "Run `quorumeter saturate --workload writes`."
                 )
             if searches.setdefault(name_of(search.run), search) is not search:
                 raise UsageError(
-                    f"{path} is the second run of `quorumeter saturate` on "
-                    f"{name_of(search.run)}: give the one whose objective is yours."
+                    f"{path} is a second saturate run of {name_of(search.run)}. Pass only the one "
+                    "with your SLO."
                 )
         else:
             raise UsageError(
-                f"{path} is a run of `quorumeter {kind}`: give runs of sweep, chaos and saturate."
+                f"{path} is a {kind} run. Pass only runs of sweep, chaos and saturate."
             )
     return Runs([*sweeps.values()], losses, [*searches.values()], folders)
 
 
 def _check_other(new: ChaosSummary, known: Sequence[ChaosSummary], path: Path) -> None:
     """Check that two runs with faults have no write quorum in common."""
-    ks = {each.k for one in known if one.engine == new.engine for each in one.goods}
-    if again := sorted(each.k for each in new.goods if each.k in ks):
-        raise UsageError(f"{path} is the second run of {new.engine} with k={again[0]}: give one.")
+    ks = {
+        outcome.k for summary in known if summary.engine == new.engine for outcome in summary.goods
+    }
+    if again := sorted(outcome.k for outcome in new.goods if outcome.k in ks):
+        raise UsageError(
+            f"{path} is a second chaos run of {new.engine} at k={again[0]}. Pass only one."
+        )

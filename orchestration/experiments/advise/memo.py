@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING
 
+from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.engines.registry import OWN_RULE, find, settings_of
 from orchestration.engines.runbooks.base import Policy, runbook_of
-from orchestration.experiments.advise.results import leaving_zone, recommended_ack
+from orchestration.experiments.advise.results import leaving_zone, recommended_ack, resume_command
 from orchestration.experiments.chaos.results import share
 from orchestration.report.document import Passage, Section
+from orchestration.report.markup import code, literal
 from orchestration.spec.limits import format_quorums
-from orchestration.text import count, decimals_for, fixed
+from orchestration.text import count, fixed, latency_decimals, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -75,7 +78,7 @@ def sections(option: Option, advice: Advice) -> list[Section]:
         passages = [Passage(step.text, step.code, step.language) for step in of]
         return Section(heading=prefix + heading, passages=passages, **flags)
 
-    found = [
+    parts = [
         prose("Recommendation", [reasons(option, advice)], is_on_console=True),
         steps("Configuration", [*runbook.configuration], is_on_console=True),
         *_weaker_runs(option, advice, policy, runbook, prefix),
@@ -92,14 +95,14 @@ def sections(option: Option, advice: Advice) -> list[Section]:
         steps("Rollback", runbook.rollback),
         prose("Not tested", _not_tested(option, advice, runbook)),
     ]
-    return [section for section in found if section.passages]
+    return [section for section in parts if section.passages]
 
 
 def reasons(option: Option, advice: Advice) -> str:
     """Return why this k was chosen, what it costs, and what the failovers showed."""
     policy = policy_of(option, advice)
     engine, zones = policy.engine, advice.zones.get(option.engine, {})
-    goal = f"keeps acknowledged writes when the {engine.leader_noun} fails"
+    goal = f"prevents data loss when the {engine.leader_noun} fails"
     if advice.conditions.requirements:
         goal = "meets your requirements"
     elif option.k > 1 and option.k == leaving_zone(option.engine, zones, _measured_ack(option)):
@@ -107,7 +110,7 @@ def reasons(option: Option, advice: Advice) -> str:
     subject = f"On {option.engine}, k={option.k}" if advice.has_several_engines else "This"
     sentences = [f"{subject} is the smallest measured write quorum that {goal}."]
     if policy.wait.among:
-        sentences.append(f"Only {engine.follower_noun}s in other zones count toward it.")
+        sentences.append(f"Only {plural(engine.follower_noun)} in other zones count toward it.")
     priced = _priced_as(option, advice, policy)
     cost = priced.price.cost_ms if priced and priced.price else None
     if cost is not None and cost.p50 is not None:
@@ -117,10 +120,10 @@ def reasons(option: Option, advice: Advice) -> str:
         )
     elif option.added_ms is None:
         sentences.append(
-            "Its added latency is not known, because the sweep has no valid response times for it. "
+            "Its added latency is not known, because the sweep has no valid latency for it. "
             "Run `quorumeter sweep` again."
         )
-    return " ".join([*sentences, *_losses_seen(option)])
+    return " ".join([*sentences, *_losses_seen(option), *_blocking_zones(policy)])
 
 
 def _measured_ack(option: Option) -> str:
@@ -128,8 +131,7 @@ def _measured_ack(option: Option) -> str:
 
 
 def _ms(value: float) -> str:
-    """Return a latency with two digits, which is about the precision of a sweep."""
-    return fixed(value, max(decimals_for([value]) - 1, 0))
+    return fixed(value, latency_decimals([value]))
 
 
 def _weaker_runs(
@@ -144,11 +146,17 @@ def _weaker_runs(
         "reported here."
     )
     commands = advice.repeat_commands.get(option.engine, {}).get(policy.ack, [])
-    if any("--attach" in command for command in commands):
+    if any(word.startswith("--attach") for command in commands for word in shlex.split(command)):
         text += " Apply the configuration to the attached cluster before you repeat its sweep."
         text = " ".join([text, *runbook.attach_notes])
     passage = Passage(f"{text} To measure it:" if commands else text, "\n".join(commands), "sh")
-    return [Section(heading=f"{prefix}Measured with less", passages=[passage], is_on_console=True)]
+    return [
+        Section(
+            heading=f"{prefix}Measured with weaker durability",
+            passages=[passage],
+            is_on_console=True,
+        )
+    ]
 
 
 # --- latency --------------------------------------------------------------------------------------
@@ -174,10 +182,10 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
     cost = priced.price.cost_ms if priced and priced.price else None
     p50, p99 = (cost.estimate(name) if cost else None for name in ("p50", "p99"))
     if priced is None or cost is None or p50 is None:
-        yield "It is not known. It requires a sweep with valid results for this k and for k=0."
+        yield "The added latency is not known. It requires a valid sweep of this k and of k=0."
         return
     if priced.k != option.k:
-        yield f"The figures are those of k={priced.k}, which also waits for another zone."
+        yield f"The results are those of k={priced.k}, which also waits for another zone."
     yield f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
     if is_noise(p99):
         yield "The change in p99 latency is not statistically significant."
@@ -194,8 +202,8 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
 def _with_interval(estimate: Estimate) -> str:
     if estimate.interval is None:
         return f"{_ms(estimate.value)} ms"
-    low, high = estimate.interval
-    return f"{_ms(estimate.value)} ms (95% CI: {_ms(low)} to {_ms(high)} ms)"
+    low, high = (fixed(end, latency_decimals([estimate.value])) for end in estimate.interval)
+    return f"{_ms(estimate.value)} ms (95% CI: {low} to {high} ms)"
 
 
 # --- data loss ------------------------------------------------------------------------------------
@@ -203,6 +211,19 @@ def _with_interval(estimate: Estimate) -> str:
 
 def _followers(policy: Policy, number: int) -> str:
     return count(number, policy.engine.follower_noun)
+
+
+def _layout(policy: Policy) -> Layout:
+    needs_majority = policy.engine.needs_majority
+    if not policy.zones:
+        return Layout([""] * policy.followers, needs_majority=needs_majority)
+    leader, *followers = policy.zones
+    return Layout(
+        zones=[policy.zones[name] for name in followers],
+        leader_zone=policy.zones[leader],
+        counted=frozenset(map(followers.index, policy.wait.among)) or None,
+        needs_majority=needs_majority,
+    )
 
 
 def _guarantees(policy: Policy) -> Iterator[str]:
@@ -213,10 +234,11 @@ def _guarantees(policy: Policy) -> Iterator[str]:
             "The amount depends on replication lag."
         )
         return
-    further = f" together with {_followers(policy, policy.k - 1)}" * (policy.k > 1)
+    others = guarantees(_layout(policy), policy.k).failures_without_loss - 1
+    further = f" together with {_followers(policy, others)}" * (others > 0)
     yield (
-        f"Every acknowledged write is on at least {_followers(policy, policy.k)}, so it survives "
-        f"the loss of the {leader}{further}."
+        f"Every acknowledged write is on the {leader} and at least {_followers(policy, policy.k)}, "
+        f"so it survives the failure of the {leader}{further}."
     )
     if not policy.zones:
         yield (
@@ -224,13 +246,14 @@ def _guarantees(policy: Policy) -> Iterator[str]:
             "together; name the zones in `--delay` to take that into account."
         )
         return
-    present, *others = policy.zones
+    present, *followers = policy.zones
+    zone = literal(policy.zones[present])
     if not policy.survives_zone_of(present):
-        yield f"It can be lost if the {leader}'s whole zone, {policy.zones[present]}, fails."
+        yield f"It can be lost if the {leader}'s whole zone ({zone}) fails."
         return
-    yield f"It also survives the loss of the {leader}'s zone, {policy.zones[present]}."
-    if exposed := [f"`{name}`" for name in others if not policy.survives_zone_of(name)]:
-        yield f"That no longer holds after a failover to {' or '.join(exposed)}."
+    yield f"It also survives the failure of the {leader}'s whole zone ({zone})."
+    if exposed := [code(name) for name in followers if not policy.survives_zone_of(name)]:
+        yield f"That no longer holds after a failover to {series(exposed, 'or')}."
 
 
 def _losses_seen(option: Option) -> list[str]:
@@ -257,7 +280,7 @@ def _tested(option: Option) -> Iterator[str]:
             "guaranteed to have every acknowledged write."
         )
     if option.k and not goods.losing and (goods.losing_share_at_most or 0) >= SURE_SHARE + 0.005:
-        yield f"To tighten the bound, run `quorumeter chaos --resume {option.folder} --kills 60`."
+        yield f"To tighten the bound, run {resume_command(option.folder, 60)}."
 
 
 # --- downtime -------------------------------------------------------------------------------------
@@ -279,40 +302,43 @@ def _downtime(option: Option, policy: Policy, runbook: Runbook) -> Iterator[str]
         if fault not in blocked and not goods.is_split_brain(fault)
     ]
     if medians:
-        *others, last = medians
-        yield f"Median write downtime was {' and '.join(filter(None, [', '.join(others), last]))}."
+        yield f"Median write downtime was {series(medians)}."
     if blocked:
         after = " or ".join(names[fault] for fault in blocked)
         yield f"After {after}, writes did not resume until the failed nodes were restored."
     if OWN_RULE not in engine.promotes:
-        yield "The runs failed over at once, so add the time it takes you to detect a failure."
+        yield "The tests failed over immediately, so add the time you need to detect a failure."
     yield from runbook.downtime_notes
 
 
 def _availability(policy: Policy, runbook: Runbook) -> Iterator[str]:
-    engine, wait = policy.engine, policy.wait
     if not policy.k:
-        yield f"Writes continue with all {_followers(policy, policy.followers)} down."
+        yield f"Writes continue even if every {policy.engine.follower_noun} is down."
         return
-    spare = min(policy.candidates - policy.k, engine.tolerated_failures(policy.followers, policy.k))
-    where = " in other zones" * bool(wait.among)
-    yield (
-        f"Writes continue with {spare} of the {_followers(policy, policy.candidates)}{where} down."
-    )
+    spare = guarantees(_layout(policy), policy.k).failures_without_blocking
+    candidates = _followers(policy, policy.candidates) + " in other zones" * bool(policy.wait.among)
+    if spare:
+        yield f"Writes continue with up to {spare} of the {candidates} down."
+    else:
+        yield f"Writes require {'all' if policy.candidates > 1 else 'the'} {candidates} to be up."
     yield runbook.too_few
-    if not policy.zones:
-        return
-    present, *others = policy.zones
-    counting = wait.among or others
-    for zone in dict.fromkeys(filter(None, policy.zones.values())):
-        if zone == policy.zones[present]:
-            is_short = not _can_resume_after_zone_failure(policy, present)
-            when = f"a failover out of zone {zone}"
-        else:
-            is_short = sum(policy.zones[name] == zone for name in counting) > spare
-            when = f"the loss of zone {zone}"
-        if is_short:
-            yield f"Too few are left after {when}."
+    yield from _blocking_zones(policy)
+
+
+def _blocking_zones(policy: Policy) -> list[str]:
+    """Return a sentence on the zones whose failure leaves too few nodes for writes."""
+    zones = [
+        literal(failure.zone)
+        for failure in guarantees(_layout(policy), policy.k).zones
+        if not failure.accepts_writes
+        or (
+            failure.has_leader
+            and not _can_resume_after_zone_failure(policy, next(iter(policy.zones)))
+        )
+    ]
+    if not zones:
+        return []
+    return [f"If zone {series(zones, 'or')} fails, too few nodes remain for k={policy.k}."]
 
 
 def _can_resume_after_zone_failure(policy: Policy, leader: str) -> bool:
@@ -340,11 +366,11 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
         *(f"{name} (`--faults {fault}`)" for fault, name in others.items() if fault not in faults),
         *([f"failovers at k={format_quorums(untested_ks)}"] if untested_ks else []),
         *(
-            f"failovers with `{setting}`"
+            f"failovers with {code(setting)}"
             for setting in advice.settings.get(option.engine, ())
             if setting not in tested
         ),
         *runbook.untested,
     ]
     yield f"The runs did not cover {'; '.join(gaps)}."
-    yield "Failovers were measured on one machine, under steady load, with injected link delays."
+    yield "Failovers were tested on one machine, under steady load, with injected link delays."

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
+from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import CONFIDENCE, least_share
 from orchestration.engines.faults import SILENT_FOLLOWER
@@ -25,7 +26,9 @@ from orchestration.experiments.saturate import results as saturate_results
 from orchestration.experiments.saturate.results import Found, summarise, why_no_more
 from orchestration.findings.cells import Cell, cells_of
 from orchestration.load.contract.clients import WATCHED_SHARE
+from orchestration.report.markup import code, literal
 from orchestration.spec.thresholds import COMPARISONS, TIME, Kind, Reader
+from orchestration.text import count, estimated, exact, fixed, latency_decimals, ms
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -86,15 +89,15 @@ class Requirement:
 
 def parse(text: str, name: str) -> tuple[Requirement, ...]:
     """The requirements in a text, all of which must be met."""
-    found = []
+    requirements = []
     for part in re.split(r"\s+and\s+|,", text.strip()):
         reader = Reader(part.strip(), name, EXAMPLE)
         quantity = reader.take_word(_KINDS)
         comparison, value, unit = reader.take_bound(quantity, _KINDS[quantity])
         reader.take_end()
         limit = value * _KINDS[quantity].factors[unit]
-        found.append(Requirement(quantity, comparison, limit, part.strip()))
-    return tuple(found)
+        requirements.append(Requirement(quantity, comparison, limit, part.strip()))
+    return tuple(requirements)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -162,20 +165,20 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_open(self) -> bool:
         """Whether another run may show that a further k meets all requirements."""
-        return any(one.answer == UNKNOWN for one in self.options)
+        return any(option.answer == UNKNOWN for option in self.options)
 
     @property
     def has_several_engines(self) -> bool:
-        return len({one.engine for one in self.options}) > 1
+        return len({option.engine for option in self.options}) > 1
 
     @property
     def chosen_options(self) -> list[Option]:
-        return [one for one in self.options if self.chosen.get(one.engine) == one.k]
+        return [option for option in self.options if self.chosen.get(option.engine) == option.k]
 
     @property
     def rate_needed(self) -> float | None:
         """The user's writes/s; None if unknown, or if no search was made."""
-        is_known = any(one.sustained for one in self.options)
+        is_known = any(option.sustained for option in self.options)
         return self.conditions.writes_per_s if is_known else None
 
 
@@ -200,18 +203,18 @@ def advise(
     Raises:
         UsageError: Runs of one engine differ in followers or acknowledgments.
     """
-    timed = [*sweeps, *(one.run for one in searches)]
+    timed = [*sweeps, *(search.run for search in searches)]
     followers = _followers(timed, losses)
     acks = _acks(timed, losses)
     prices = _prices(sweeps, acks)
     tried = {
-        (one.engine, each.k): (each, folders.get(one.run, "FOLDER"))
-        for one in losses
-        for each in one.goods
+        (summary.engine, outcome.k): (outcome, folders.get(summary.run, "FOLDER"))
+        for summary in losses
+        for outcome in summary.goods
     }
     sustained = _highest_rates(searches, acks)
     searched = {engine for engine, _ in sustained}
-    zones = {one.engine: one.zones for one in losses if one.zones} | {
+    zones = {summary.engine: summary.zones for summary in losses if summary.zones} | {
         name_of(run): zones
         for run in timed
         if run.rows and (zones := zones_of_nodes(run.rows[0].links))
@@ -232,21 +235,23 @@ def advise(
         )
         for at in sorted(prices.keys() | tried.keys() | sustained.keys())
     ]
-    commands = [*(run.manifest.command for run in timed), *(one.command for one in losses)]
+    commands = [*(run.manifest.command for run in timed), *(summary.command for summary in losses)]
     chosen: dict[str, int] = {}
-    for one in options:
-        if one.answer == MET:
-            chosen.setdefault(one.engine, one.k)
+    for option in options:
+        if option.answer == MET:
+            chosen.setdefault(option.engine, option.k)
     return Advice(
-        runs=list(dict.fromkeys([run.manifest.run for run in timed] + [one.run for one in losses])),
+        runs=list(
+            dict.fromkeys([run.manifest.run for run in timed] + [summary.run for summary in losses])
+        ),
         warnings=_warnings(timed, losses, acks),
         conditions=conditions,
         options=options,
         chosen=chosen,
         zones=zones,
         settings={name_of(run): run.manifest.scenario.get("settings", []) for run in sweeps},
-        fault_settings={one.engine: one.settings for one in losses},
-        commands=list(dict.fromkeys(shlex.join(one) for one in commands if one)),
+        fault_settings={summary.engine: summary.settings for summary in losses},
+        commands=list(dict.fromkeys(shlex.join(command) for command in commands if command)),
         follower_names={
             name_of(run): names for run in sweeps if (names := run.manifest.follower_names)
         },
@@ -305,15 +310,18 @@ def _with_ack(command: Sequence[str], ack: str) -> str:
 
 def _followers(timed: Sequence[Run], losses: Sequence[ChaosSummary]) -> dict[str, int]:
     """The number of followers of each engine, which all its runs must share."""
-    found: dict[str, int] = {}
+    counts: dict[str, int] = {}
     runs = [(name_of(run), run.manifest.followers, run.manifest.run) for run in timed]
-    for engine, followers, name in runs + [(one.engine, one.followers, one.run) for one in losses]:
-        if found.setdefault(engine, followers) != followers:
+    for engine, followers, name in runs + [
+        (summary.engine, summary.followers, summary.run) for summary in losses
+    ]:
+        if counts.setdefault(engine, followers) != followers:
             raise UsageError(
-                f"{engine} had {found[engine]} followers in one run and {followers} in another, "
-                f"{name}: run both with the same --followers."
+                f"The runs of {engine} cannot be combined: {name} has "
+                f"{count(followers, 'follower')}, but another has {counts[engine]}. Repeat one "
+                "with the same --followers."
             )
-    return found
+    return counts
 
 
 def name_of(run: Run) -> str:
@@ -323,46 +331,47 @@ def name_of(run: Run) -> str:
 
 def _acks(timed: Sequence[Run], losses: Sequence[ChaosSummary]) -> dict[str, str]:
     """The ack of each engine: that of its runs with faults, else of its first other run."""
-    found: dict[str, str] = {}
-    for one in losses:
-        if found.setdefault(one.engine, one.ack) != one.ack:
+    acks: dict[str, str] = {}
+    for summary in losses:
+        if acks.setdefault(summary.engine, summary.ack) != summary.ack:
             raise UsageError(
-                f"Nodes of {one.engine} acknowledged from {found[one.engine]} in one run with "
-                f"faults, and from {one.ack} in another, {one.run}: run both with the same --ack."
+                f"The chaos runs of {summary.engine} cannot be combined: {summary.run} used --ack "
+                f"{summary.ack}, but another used {acks[summary.engine]}. Repeat one with the same "
+                "--ack."
             )
     for run in timed:
-        found.setdefault(name_of(run), acks_of(run)[0])
-    return found
+        acks.setdefault(name_of(run), acks_of(run)[0])
+    return acks
 
 
 def acks_of(run: Run) -> list[str]:
     """The acks of a run, memory first."""
-    found = {row.ack or run.manifest.ack for row in run.rows} or {run.manifest.ack}
-    return sorted(found, key=lambda ack: (ack != "memory", ack))
+    acks = {row.ack or run.manifest.ack for row in run.rows} or {run.manifest.ack}
+    return sorted(acks, key=lambda ack: (ack != "memory", ack))
 
 
 def special_of(losses: ChaosSummary) -> str:
-    """Return the options that make a run lose more writes than usual, such as ``--aimed``.
+    """Return the options that make a run lose more writes than usual, such as ``--after-ack``.
 
-    A lost zone is none of them: whoever names zones wants to know.
+    Zone failures are not unusual: a user who names zones wants them considered.
     """
     rule = "" if losses.rule in USUAL_RULES else f"--rule {losses.rule}"
-    has_zones = any("zone" in one.outages for one in losses.goods)
-    further = "--further" * bool(losses.most_taken and not has_zones)
-    faults = {fault for one in losses.goods for fault in one.outages}
+    has_zones = any("zone" in outcome.outages for outcome in losses.goods)
+    further = "--follower-failures" * bool(losses.most_taken and not has_zones)
+    faults = {fault for outcome in losses.goods for fault in outcome.outages}
     no_failover = f"--faults {SILENT_FOLLOWER}" * (faults == {SILENT_FOLLOWER})
-    return " ".join(filter(None, ["--aimed" * losses.is_aimed, further, rule, no_failover]))
+    return " ".join(filter(None, ["--after-ack" * losses.is_aimed, further, rule, no_failover]))
 
 
 def _prices(sweeps: Sequence[Run], acks: Mapping[str, str]) -> dict[At, tuple[Cell, float | None]]:
     """The response times of each k, and what k adds to the median of the smallest k."""
-    found: dict[At, tuple[Cell, float | None]] = {}
+    prices: dict[At, tuple[Cell, float | None]] = {}
     for run in sweeps:
         name = name_of(run)
         cells = [cell for cell in cells_of(run.rows, run.manifest.ack) if cell.ack == acks[name]]
         least = min((cell.k for cell in cells), default=0)
-        found |= {(name, cell.k): (cell, _added_ms(cell, least)) for cell in cells}
-    return found
+        prices |= {(name, cell.k): (cell, _added_ms(cell, least)) for cell in cells}
+    return prices
 
 
 def _added_ms(price: Cell, least: int) -> float | None:
@@ -373,54 +382,59 @@ def _added_ms(price: Cell, least: int) -> float | None:
 
 def _highest_rates(searches: Sequence[SearchRun], acks: Mapping[str, str]) -> dict[At, Sustained]:
     return {
-        (name_of(one.run), each.k): _sustained(one.goal.objective, each)
-        for one in searches
-        if acks[name_of(one.run)] in acks_of(one.run)
-        for each in summarise(one).results
+        (name_of(search.run), result.k): _sustained(search.goal.objective, result)
+        for search in searches
+        if acks[name_of(search.run)] in acks_of(search.run)
+        for result in summarise(search).results
     }
 
 
-def _sustained(objective: str, found: QuorumResult) -> Sustained:
+def _sustained(objective: str, result: QuorumResult) -> Sustained:
     return Sustained(
         objective=objective,
-        found=found.found,
-        rate=found.rate,
-        next_rate=found.next_rate,
-        why=found.reason or why_no_more(found),
+        found=result.found,
+        rate=result.rate,
+        next_rate=result.next_rate,
+        why=result.reason or why_no_more(result),
     )
 
 
 def _warnings(
     timed: Sequence[Run], losses: Sequence[ChaosSummary], acks: Mapping[str, str]
 ) -> list[str]:
-    found = [
-        f"{one.engine}: {one.run} used unusual faults ({special}), so your losses may differ."
-        for one in losses
-        if (special := special_of(one))
+    warnings = [
+        f"{summary.engine}: {literal(summary.run)} used unusual faults ({special}), so its data "
+        "loss may not be typical."
+        for summary in losses
+        if (special := special_of(summary))
     ]
-    found += [
-        f"{one.engine}: k={goods.k} lost no acknowledged write, but {goods.why[0]}."
-        for one in losses
-        for goods in one.goods
+    warnings += [
+        f"{summary.engine}: k={goods.k} lost no acknowledged write, but {goods.why[0]}."
+        for summary in losses
+        for goods in summary.goods
         if _has_only_old_reads(goods)
     ]
     for run in timed:
         name, wanted, measured = name_of(run), acks[name_of(run)], acks_of(run)
         if wanted not in measured:
-            found.append(
-                f"{name}: {run.manifest.run} is left out, since its nodes acknowledge from "
-                f"{measured[0]}, and those of other runs from {wanted}."
+            warnings.append(
+                f"{name}: {literal(run.manifest.run)} is ignored, because it used --ack "
+                f"{measured[0]} and the other runs used {wanted}."
             )
             continue
         delays = run.rows[0].delay_ms if run.rows else None
-        for one in losses:
-            if one.engine == name and delays is not None and tuple(delays) != tuple(one.delay_ms):
-                low, high = one.delay_ms
-                found.append(
-                    f"{name}: response times are from links with delays of {delays[0]:g} to "
-                    f"{delays[1]:g} ms, and losses from links with {low:g} to {high:g} ms."
+        for summary in losses:
+            if (
+                summary.engine == name
+                and delays is not None
+                and tuple(delays) != tuple(summary.delay_ms)
+            ):
+                low, high = summary.delay_ms
+                warnings.append(
+                    f"{name}: latency was measured with link delays of {exact(delays[0])} to "
+                    f"{exact(delays[1])} ms, but data loss with {exact(low)} to {exact(high)} ms."
                 )
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(warnings))
 
 
 def _option(
@@ -469,8 +483,8 @@ def _option(
 # --------------------------------------------------------------------------------------------------
 # Whether a write quorum meets the requirements; pure.
 
-# A k is recommended if at most this share of lost leaders take writes with them, with 95%
-# confidence. 9 faults without a lost write show that; a run has 10 by default.
+# A k is recommended if at most this fraction of failovers lose data, with 95% confidence. Nine
+# failovers without data loss show that; a run has 10 by default.
 LARGEST_SHARE: Final = 0.3
 NOT_TRIED = "not tested; run `quorumeter chaos` with this k"
 NOT_MEASURED = "not measured; run `quorumeter sweep`"
@@ -482,31 +496,33 @@ BELOW_MAJORITY = (
 
 
 def judged(
-    one: Option, conditions: Conditions, *, is_searched: bool, zones: Mapping[str, str]
+    option: Option, conditions: Conditions, *, is_searched: bool, zones: Mapping[str, str]
 ) -> Option:
     """Return the option with an answer to each requirement, and the reasons.
 
     If the highest rates of its engine were searched for, the user's own rate is a requirement, too.
     """
-    found = [_judge(each, one, conditions) for each in conditions.requirements]
+    answers = [_judge(requirement, option, conditions) for requirement in conditions.requirements]
     if not conditions.requirements:
-        found = [_judge_losses(one, zones)]
+        answers = [_judge_losses(option, zones)]
     if (rate := conditions.writes_per_s) and is_searched:
-        found.append(_judge_rate(Requirement(RATE, ">=", rate, f"your {rate:,g} writes/s"), one))
-    engine = find(one.engine)
-    if engine.needs_majority and one.k < _majority(one.followers):
-        found.append((MISSED, BELOW_MAJORITY))
-    if all(answer == MET for answer, _ in found):
+        answers.append(
+            _judge_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} writes/s"), option)
+        )
+    engine = find(option.engine)
+    if engine.needs_majority and option.k < _majority(option.followers):
+        answers.append((MISSED, BELOW_MAJORITY))
+    if all(answer == MET for answer, _ in answers):
         # A recommendation needs both: what k costs, and what it protects.
-        found += [
+        answers += [
             (UNKNOWN, why)
-            for known, why in ((one.price, NOT_MEASURED), (one.goods, NOT_TRIED))
+            for known, why in ((option.price, NOT_MEASURED), (option.goods, NOT_TRIED))
             if known is None
         ]
     return replace(
-        one,
-        answers=[answer for answer, _ in found],
-        why=[why for answer, why in found if answer != MET],
+        option,
+        answers=[answer for answer, _ in answers],
+        why=[why for answer, why in answers if answer != MET],
     )
 
 
@@ -519,24 +535,25 @@ def leaving_zone(engine: str, zones: Mapping[str, str], ack: str) -> int:
         zones: of each node, by its name.
     """
     store, others = find(engine), [zone for name, zone in zones.items() if name != "leader"]
-    zone = zones.get("leader")
-    k = 1 + others.count(zone) if zone else 1
+    layout = Layout(others, zones.get("leader", ""))
+    failures = ((k, guarantees(layout, k).leader_zone) for k in range(1, len(others) + 1))
+    k = next((k for k, failure in failures if failure and failure.keeps_writes), 0)
     return k if k in store.quorums(len(others), [ack]) and not store.takes_names else 0
 
 
-def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:
-    """Judge the requirement without a user's: no leader may take acknowledged writes with it.
+def _judge_losses(option: Option, zones: Mapping[str, str]) -> tuple[str, str]:
+    """Check the default requirement: the failure of the leader must not lose acknowledged writes.
 
-    Nor may its zone, however few writes that has cost here: the followers elsewhere may lag.
+    The same goes for its zone, even if the test lost nothing, because other followers may lag.
     """
-    k, goods = one.k, one.goods
+    k, goods = option.k, option.goods
     if goods is None or not goods.faults:
         return UNKNOWN, NOT_TRIED
-    if 0 < k < leaving_zone(one.engine, zones, one.price.ack if one.price else ""):
+    if 0 < k < leaving_zone(option.engine, zones, option.price.ack if option.price else ""):
         forced = f"; {goods.forced} of {goods.faults} promotions had to be forced"
-        return (
-            MISSED,
-            f"all copies of a write can be in zone {zones['leader']}{forced * bool(goods.forced)}",
+        return MISSED, (
+            f"all copies of a write can be in zone {literal(zones['leader'])}, so a failure of "
+            f"that zone can lose it{forced * bool(goods.forced)}"
         )
     if goods.losing or goods.lost:
         return MISSED, "acknowledged writes were lost"
@@ -546,8 +563,8 @@ def _judge_losses(one: Option, zones: Mapping[str, str]) -> tuple[str, str]:
     answer = {"valid": MET, "violated": MISSED}.get(verdict, UNKNOWN)
     if answer == MET and (missing := _faults_needed(LARGEST_SHARE, 1.0) - goods.faults) > 0:
         return UNKNOWN, (
-            f"no write was lost, but the number of failovers ({goods.faults:,}) is too small; "
-            f"`quorumeter chaos --resume {one.folder} --kills {missing}` adds enough"
+            f"no write was lost, but the test had only {count(goods.faults, 'failover')}; add more "
+            f"with {resume_command(option.folder, missing)}"
         )
     return answer, "; ".join(why)
 
@@ -557,47 +574,52 @@ def _has_only_old_reads(goods: QuorumOutcome) -> bool:
     return goods.history == "violated" and goods.model != "linearizable" and len(goods.why) == 1
 
 
-def _judge(one: Requirement, option: Option, conditions: Conditions) -> tuple[str, str]:
+def _judge(requirement: Requirement, option: Option, conditions: Conditions) -> tuple[str, str]:
     """Whether a requirement is met, and why not; unknown if the limit is within the interval."""
-    if one.quantity == RATE:
-        return _judge_rate(one, option)
+    if requirement.quantity == RATE:
+        return _judge_rate(requirement, option)
     price, goods, events = option.price, option.goods, option.loss_events
-    if one.is_latency:
-        estimate = price.response_ms.estimate(one.quantity) if price is not None else None
+    if requirement.is_latency:
+        estimate = price.response_ms.estimate(requirement.quantity) if price is not None else None
         if estimate is None:
-            return UNKNOWN, f"{one.text}: {NOT_MEASURED}"
+            return UNKNOWN, f"{requirement.text}: {NOT_MEASURED}"
         if estimate.interval is None:
-            return UNKNOWN, f"{one.text}: {estimate.value:,.3g} ms in one trial; run more trials"
+            return (
+                UNKNOWN,
+                f"{requirement.text}: {ms(estimate.value)} in a single trial; run more trials",
+            )
         low, high = estimate.interval
-        hint = "; longer trials would decide"
+        hint = "; run longer trials to narrow the interval"
     elif goods is None or events is None:
-        return UNKNOWN, f"{one.text}: {NOT_TRIED}"
+        return UNKNOWN, f"{requirement.text}: {NOT_TRIED}"
     else:
-        low, high = _span(one, goods, events)
-        hint = _hint(one, goods, conditions.failures_per_year, option.folder)
-    answer = _answer(one, low, high)
-    value = f"{low:,.3g}" if f"{low:.3g}" == f"{high:.3g}" else f"{low:,.3g} to {high:,.3g}"
-    why = f"{one.text}: it is {value}{one.unit and f' {one.unit}'}"
-    if one.quantity == OUTAGE and math.isinf(high):
-        why = f"{one.text}: writes did not resume without an operator"
+        low, high = _span(requirement, goods, events)
+        hint = _hint(requirement, goods, conditions.failures_per_year, option.folder)
+    answer = _answer(requirement, low, high)
+    decimals = latency_decimals([low, high] if math.isfinite(high) else [])
+    ends = (fixed(end, decimals) if requirement.unit else estimated(end) for end in (low, high))
+    value = " to ".join(dict.fromkeys(ends))
+    why = f"{requirement.text}: the result is {value} {requirement.unit}".rstrip()
+    if requirement.quantity == OUTAGE and math.isinf(high):
+        why = f"{requirement.text}: writes did not resume without an operator"
     return answer, why + hint * (answer == UNKNOWN)
 
 
-def _judge_rate(one: Requirement, option: Option) -> tuple[str, str]:
+def _judge_rate(requirement: Requirement, option: Option) -> tuple[str, str]:
     sustained = option.sustained
     if sustained is None:
-        return UNKNOWN, f"{one.text}: {NOT_SEARCHED}"
+        return UNKNOWN, f"{requirement.text}: {NOT_SEARCHED}"
     span = _rates(sustained)
     if span is None:
-        return UNKNOWN, f"{one.text}: not known, because {sustained.why}"
-    answer = _answer(one, *span)
-    hint = "; a smaller --precision would decide"
+        return UNKNOWN, f"{requirement.text}: not known, because {sustained.why}"
+    answer = _answer(requirement, *span)
+    hint = "; run saturate with a smaller --precision to decide"
     is_between = answer == UNKNOWN and sustained.found == "sustained"
-    return answer, f"{one.text}: {_describe_rate(sustained)}{hint * is_between}"
+    return answer, f"{requirement.text}: {_describe_rate(sustained)}{hint * is_between}"
 
 
-def _answer(one: Requirement, low: float, high: float) -> str:
-    is_met = {one.is_met_by(low), one.is_met_by(high)}
+def _answer(requirement: Requirement, low: float, high: float) -> str:
+    is_met = {requirement.is_met_by(low), requirement.is_met_by(high)}
     return UNKNOWN if len(is_met) > 1 else MET if True in is_met else MISSED
 
 
@@ -615,38 +637,49 @@ def _rates(sustained: Sustained) -> tuple[float, float] | None:
 def _describe_rate(sustained: Sustained) -> str:
     if sustained.found == "none":
         missed = saturate_results.rate_in_words(sustained.next_rate)
-        return f"not even {missed}/s meet {sustained.objective}"
+        return f"the SLO {sustained.objective} was missed even at {missed}/s"
     least = "at least " if sustained.found == "at-least" else ""
     rate = saturate_results.rate_in_words(sustained.rate)
-    return f"it sustains {least}{rate}/s at {sustained.objective}; {sustained.why}"
+    return f"the maximum throughput with {sustained.objective} is {least}{rate}/s; {sustained.why}"
 
 
 def _span(
-    one: Requirement, goods: QuorumOutcome, events: tuple[float, float]
+    requirement: Requirement, goods: QuorumOutcome, events: tuple[float, float]
 ) -> tuple[float, float]:
-    if one.quantity == LOSS_EVENTS:
+    if requirement.quantity == LOSS_EVENTS:
         return events
-    if one.quantity == FURTHER_LOSSES:
+    if requirement.quantity == FURTHER_LOSSES:
         return goods.further_losses, goods.further_losses
-    downtimes_ms = (math.inf if each.blocked else each.median_ms for each in goods.outages.values())
+    downtimes_ms = (
+        math.inf if outage.blocked else outage.median_ms for outage in goods.outages.values()
+    )
     worst = max(downtimes_ms, default=math.inf)
     return worst, worst
 
 
-def _hint(one: Requirement, goods: QuorumOutcome, failures_per_year: float, folder: str) -> str:
+def _hint(
+    requirement: Requirement, goods: QuorumOutcome, failures_per_year: float, folder: str
+) -> str:
     """Which run would decide the requirement, if any can."""
-    if one.quantity != LOSS_EVENTS:
+    if requirement.quantity != LOSS_EVENTS:
         return ""
     if not goods.k:
         return f"; {AT_K0}"
-    more = _faults_needed(one.limit, failures_per_year) - goods.faults
+    more = _faults_needed(requirement.limit, failures_per_year) - goods.faults
     if more <= 0 or goods.losing:
         return ""
-    run = f"`quorumeter chaos --resume {folder} --kills {more}`"
-    return f"; run {more:,} more faults by {run}: if none loses a write, this is met"
+    return (
+        f"; {count(more, 'more failover')} without data loss would meet it, so run "
+        f"{resume_command(folder, more)}"
+    )
+
+
+def resume_command(folder: str, failovers: int) -> str:
+    """Return the command that extends a chaos run; the folder is quoted already."""
+    return code(f"quorumeter chaos --resume {folder} --kills {failovers}")
 
 
 def _faults_needed(limit: float, failures_per_year: float) -> int:
-    """How many faults without a lost write prove at most ``limit`` loss events a year."""
+    """How many faults without a lost write prove at most ``limit`` loss events per year."""
     share = limit / failures_per_year if failures_per_year else 1.0
     return math.ceil(math.log(1 - CONFIDENCE) / math.log(1 - share)) if 0 < share < 1 else 0

@@ -90,8 +90,8 @@ def test_without_a_demand_the_smallest_k_that_lost_nothing_is_taken():
     found = advice()
     assert found.chosen == {"kv": 1}
     sentence = advise_report.sentence(found)
-    assert sentence.startswith("Use k=1. This is the smallest measured write quorum that keeps")
-    assert "It adds 13 ms to median latency compared with k=0." in sentence
+    assert sentence.startswith("Use k=1. This is the smallest measured write quorum that prevents")
+    assert "It adds 12.8 ms to median latency compared with k=0." in sentence
     assert "0 of 60 failovers lost data (95% upper bound: 4.9% per failover)" in sentence
 
 
@@ -104,7 +104,7 @@ def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
     page = document(advise([run], [losses(60)], Conditions(**KNOWN)), "")
     texts = [text.get_text() for text in page.charts[0].draw().findobj(Text)]
     assert {"k=0", "k=1", "k=2", "k=3"} <= {*texts}
-    prices = {column.heading: column.texts for column in page.tables[0].columns}["added p50, ms"]
+    prices = {column.heading: column.texts for column in page.tables[0].columns}["added p50 (ms)"]
     assert prices[0].strip("+0.") == ""
 
 
@@ -121,7 +121,7 @@ def test_few_faults_are_no_yes():
 def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
     """A dash would leave open which of the two it is."""
     found = advise([measured()], [losses(60)], Conditions(**KNOWN))
-    prices = {column.heading: column.texts for column in columns(found)}["added p50, ms"]
+    prices = {column.heading: column.texts for column in columns(found)}["added p50 (ms)"]
     assert prices[0].strip("0.") == ""
     unpriced = [
         structs.replace(one, price=None, added_ms=None) if one.k == 2 else one
@@ -129,7 +129,7 @@ def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
     ]
     prices = {
         column.heading: column.texts for column in columns(structs.replace(found, options=unpriced))
-    }["added p50, ms"]
+    }["added p50 (ms)"]
     assert prices[2] == "not measured"
 
 
@@ -150,7 +150,7 @@ def test_too_few_faults_leave_a_demand_open_and_say_how_many_would_do():
     open_ = advice(demand, faults=10)
     assert open_.chosen == {}
     assert [one.answer for one in open_.options] == ["missed", "unknown", "unknown", "unknown"]
-    more = "run 49 more faults by `quorumeter chaos --resume FOLDER --kills 49`: if none loses"
+    more = "so run `quorumeter chaos --resume FOLDER --kills 49`"
     assert more in open_.options[1].why[0]
     assert advice(demand, faults=59).chosen == {"kv": 1}
 
@@ -161,7 +161,12 @@ def test_lost_writes_are_scaled_to_the_users_rate_and_marked():
     assert (first.writes_lost, first.is_scaled) == ((75.0, 75.0), True)
     assert advice().options[0].writes_lost == (7.5, 7.5)
     page = document(advice(writes_per_s=2_000.0), "")
-    assert any("(scaled)" in text for table in page.tables for row in table.rows for text in row)
+    assert any(
+        "(scaled to your rate)" in text
+        for table in page.tables
+        for row in table.rows
+        for text in row
+    )
 
 
 @pytest.mark.parametrize(
@@ -220,7 +225,7 @@ def test_clusters_of_another_size_are_told_apart():
     """K of three is more than k of five."""
     run = run_of([lost_leader()])
     run.manifest.plan = replace(run.manifest.plan, followers=3)
-    with pytest.raises(UsageError, match="5 followers in one run and 3 in another"):
+    with pytest.raises(UsageError, match="has 3 followers, but another has 5"):
         advise([measured()], [summarise(run)], Conditions(**KNOWN))
 
 
@@ -232,7 +237,7 @@ def test_zero_losses_at_k0_are_no_promise():
     found = advise(*runs, Conditions(**demand))
     assert (found.chosen, found.options[0].answer) == ({"kv": 1}, "unknown")
     shown = [advise_report.loss_events(one) for one in found.options[:2]]
-    assert shown == ["depends on your links", "at most 0.02"]
+    assert shown == ["depends on replication lag", "at most 0.02"]
 
 
 def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
@@ -252,7 +257,7 @@ def test_larger_k_that_would_do_too_says_what_speaks_for_it():
     """The smallest is no order: another node may be lost with a larger one."""
     page = document(advice(), "")
     told = [text for table in page.tables for row in table.rows for text in row]
-    assert any(text.startswith("also possible, for +") for text in told)
+    assert any(text.startswith("also qualifies, and adds") for text in told)
 
 
 STORES = {
@@ -281,11 +286,11 @@ def test_highest_rates_keep_what_is_not_sure_of_them():
     """A lower bound is marked, none is a result, and what is not known has its reason."""
     page = document(with_rates(), "")
     shown = {column.heading: column.texts for column in columns(with_rates())}
-    rates = shown["writes/s at p99 < 50ms"]
+    rates = shown["max writes/s (p99 < 50ms)"]
     assert re.fullmatch(r"≥ 4\d\d", rates[0])
     assert re.fullmatch(r"8\d\d", rates[1])
     assert rates[2:] == ["none", ABSENT]
-    assert page.notes == ["kv: no highest rate is known at k=3, because the load ended."]
+    assert page.notes == ["The maximum throughput of kv at k=3 is not known: the load ended."]
     assert not any("writes/s" in column.heading for column in columns(advice()))
 
 
@@ -300,7 +305,9 @@ def test_demand_on_the_rate_is_held_to_what_is_known(require, answers):
     """A lower bound meets it or leaves it open; it never misses it."""
     found = with_rates(require)
     assert [one.answer for one in found.options] == answers
-    assert re.fullmatch(r"rate>=\d+/s: not even 2\d.\d/s meet p99 < 50ms", found.options[2].why[0])
+    assert re.fullmatch(
+        r"rate>=\d+/s: the SLO p99 < 50ms was missed even at 2\d.\d/s", found.options[2].why[0]
+    )
     assert found.options[3].why == [f"{require}: not known, because the load ended"]
     (why,) = advice(require).options[0].why
     assert why == f"{require}: not measured; run `quorumeter saturate` with this k"
@@ -314,14 +321,14 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
         ["missed", "missed", "missed", "unknown"],
     )
     assert re.fullmatch(
-        r"your 2,000 writes/s: it sustains 8\d\d/s at p99 < 50ms; 9\d\d/s was missed "
+        r"your 2,000 writes/s: the maximum throughput with p99 < 50ms is 8\d\d/s; 9\d\d/s was missed "
         r"by the store on this machine \(.*\)",
         found.options[1].why[0],
     )
     assert with_rates(writes_per_s=300.0).chosen == {"kv": 1}
     between = with_rates(writes_per_s=900.0).options[1]
     assert between.answer == "unknown"
-    assert between.why[0].endswith("a smaller --precision would decide")
+    assert between.why[0].endswith("a smaller --precision to decide")
     next_rate = found.options[1].sustained.next_rate if found.options[1].sustained else None
     assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
     none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
@@ -348,7 +355,7 @@ def with_rows(**changes):
 def test_search_that_does_not_fit_is_treated_like_other_runs():
     """Other followers are refused, another acknowledgment is left out, other delays are told."""
     known = [measured()], [losses(60)], Conditions(**KNOWN)
-    with pytest.raises(UsageError, match="5 followers in one run and 3 in another"):
+    with pytest.raises(UsageError, match="has 3 followers, but another has 5"):
         advise(*known, [searched(followers=3)])
     found = advise(*known, [with_rows(ack="fsync")])
     assert [one.sustained for one in found.options] == [None] * 4
@@ -364,7 +371,7 @@ def test_second_search_of_an_engine_is_refused(tmp_path):
         for name, changes in (("a", {}), ("b", {}), ("mixed", {"scenario": {"workload": "mixed"}}))
     ]
     for folders, problem in (
-        (paths[:2], "give the one whose objective"),
+        (paths[:2], "Pass only the one with your SLO"),
         (paths[2:], "counts reads"),
     ):
         with pytest.raises(UsageError, match=problem):
@@ -431,9 +438,9 @@ def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, ca
     known = Conditions(**KNOWN)
     run([path, tmp_path / "aimed"], tmp_path, known, is_quiet=True, is_json=True)
     (warning,) = json.loads(capsys.readouterr().out)["warnings"]
-    assert "(--aimed --rule most-received)" in warning
+    assert "(--after-ack --rule most-received)" in warning
     other = structs.replace(losses(3), ack="fsync", goods=losses(3).goods[:1])
-    with pytest.raises(UsageError, match="run both with the same --ack"):
+    with pytest.raises(UsageError, match="with the same --ack"):
         advise([], [structs.replace(losses(3), goods=losses(3).goods[1:]), other], known)
 
 
@@ -470,8 +477,8 @@ def test_a_loss_is_told_for_each_kind_of_fault():
         column.heading: column.texts[0]
         for column in columns(advise([], [summary], Conditions(**KNOWN)))
     }
-    assert shown["writes lost"] == "crash 9, at most 9; isolate 3,000, at most 3,000"
-    assert "isolate writes are lost" in shown["downtime"]
+    assert shown["writes lost"] == "crash: median 9, max 9; isolate: median 3,000, max 3,000"
+    assert "isolate writes are lost" in shown["write downtime"]
     assert "loss events per year" not in shown
 
 
@@ -492,7 +499,7 @@ def test_each_server_waits_for_the_standbys_outside_its_own_zone():
         ),
     ]
     assert "`application_name`" in memo["Configuration"]
-    assert "survives the loss of the primary's zone, a" in memo["Data loss (RPO)"]
+    assert "survives the failure of the primary's whole zone (a)" in memo["Data loss (RPO)"]
     assert "Both standbys outside the primary's zone must be reachable" in memo["Failover"]
 
 
@@ -500,9 +507,9 @@ def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
     """Not that of k=1, at which the leader's neighbour answers."""
     found = advice_for("postgres", followers=3, zones="abc")
     assert "those of k=2" in memo_of(found)["Added latency"]
-    assert f"It adds about {found.options[2].added_ms:.0f} ms" in advise_report.sentence(found)
+    assert f"It adds about {found.options[2].added_ms:.1f} ms" in advise_report.sentence(found)
     unmeasured = structs.replace(found, options=found.options[:2])
-    assert "It is not known" in memo_of(unmeasured)["Added latency"]
+    assert "latency is not known" in memo_of(unmeasured)["Added latency"]
 
 
 @pytest.mark.parametrize(
@@ -518,14 +525,14 @@ def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
 def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, default, line):
     memo = memo_for(engine, ack="memory")
     assert line in memo["Configuration"]
-    (commands,) = memo.code("Measured with less")
+    (commands,) = memo.code("Measured with weaker durability")
     assert commands.splitlines() == [
         f"quorumeter sweep --engine {engine} --ack {default}",
         f"quorumeter chaos --engine={engine} --ack {default}",
     ]
     for command in commands.splitlines():
         assert run_command([*command.split()[1:], "--dry-run"]) == 0
-    assert "Measured with less" not in memo_for(engine, ack=default).sections
+    assert "Measured with weaker durability" not in memo_for(engine, ack=default).sections
 
 
 def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
@@ -558,13 +565,17 @@ def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
     found = advice_for("kv", followers=3, zones="abc")
     assert memo_of(found).code("Configuration")[0] == "WRITE_QUORUM=2"
     assert "every acknowledged write outside the leader's zone" in advise_report.sentence(found)
-    assert found.options[1].why == ["all copies of a write can be in zone a"]
+    assert found.options[1].why == [
+        "all copies of a write can be in zone a, so a failure of that zone can lose it"
+    ]
 
 
 def test_memo_says_under_which_leaders_the_zone_guarantee_ends():
     memo = memo_for("kv", followers=4, zones="abbb")
-    assert "no longer holds after a failover to `follower2` or" in memo["Data loss (RPO)"]
-    assert "Too few are left after the loss of zone b" in memo["Downtime (RTO)"]
+    assert (
+        "no longer holds after a failover to `follower2`, `follower3` or" in memo["Data loss (RPO)"]
+    )
+    assert "If zone b fails, too few nodes remain for k=2" in memo["Downtime (RTO)"]
 
 
 @pytest.mark.parametrize(
@@ -609,7 +620,7 @@ def test_guarantees_hold_for_every_set_of_followers_that_can_acknowledge(zones, 
 def test_memo_claims_no_more_than_was_seen_or_follows():
     """Without zones it says when they matter; k=1 keeps nothing if a follower is lost as well."""
     text = memo_of(advice())["Data loss (RPO)"]
-    assert "survives the loss of the leader. The runs named no zones." in text
+    assert "survives the failure of the leader. The runs named no zones." in text
     assert "any failover can lose" in memo_of(advice("p50<5ms"))["Data loss (RPO)"]
     assert "together with 1 follower" in memo_of(advice("further_losses>=1"))["Data loss (RPO)"]
 
@@ -634,7 +645,9 @@ def test_zones_that_only_chaos_names_count():
     links = parse_links("a=1,b=2,b=2,c=3,c=3", "--delay")
     run.manifest.plan = replace(run.manifest.plan, quorums=(1,), links=links)
     found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
-    assert found.options[1].why == ["all copies of a write can be in zone a"]
+    assert found.options[1].why == [
+        "all copies of a write can be in zone a, so a failure of that zone can lose it"
+    ]
 
 
 def test_without_a_decision_there_is_no_setting():
