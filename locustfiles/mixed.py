@@ -1,9 +1,9 @@
-"""Reads and writes: does the write quorum also delay reads?
+"""A mix of reads and writes, to measure whether the write quorum also slows down reads.
 
     locust -f locustfiles/mixed.py --host http://127.0.0.1:8000 --read-share 0.95
 
-`--read-from followers` spreads reads over the leader's followers. Their answers may be stale; this
-scenario measures only how long they take.
+`--read-from followers` distributes reads across the followers. A follower may return stale data.
+This workload measures only the latency of reads, not their staleness.
 """
 
 from orchestration.load.client import Request
@@ -11,8 +11,8 @@ from orchestration.load.user import KvUser
 
 
 class Mixed(KvUser):
-    """Reads and writes of the same keys; `--read-share` is the share of reads."""
+    """Reads and writes the same keys. `--read-share` is the fraction of reads."""
 
     def next_request(self) -> Request:
-        """A read or a write, drawn from the plan's seed."""
+        """Return a read or a write, chosen at random."""
         return self.read() if self.next_is_read() else self.write()

@@ -1,10 +1,12 @@
-"""A small fixed workload: 100 writes, 10 at a time, to 10 keys.
+"""A small fixed workload: 100 writes to 10 keys, from 10 concurrent clients.
 
     locust -f locustfiles/seed_workload.py --host http://127.0.0.1:8000 --headless
 
-`TOTAL_WRITES`, `WRITE_CONCURRENCY` and `KEY_COUNT` in the environment change the numbers; so do
-`--total-requests`, `--users` and `--record-count`. It is a closed loop: a slow answer delays the
-next write, so the mean shows how long a write takes, not how long users would have waited for it.
+To change these numbers, pass `--total-requests`, `--record-count` and `--users`, or set the
+environment variables `TOTAL_WRITES`, `KEY_COUNT` and `WRITE_CONCURRENCY`.
+
+This is a closed loop: each client waits for a response before it sends its next write. The mean
+latency therefore omits the time that requests would have spent queued behind a slow write.
 """
 
 import os
@@ -17,10 +19,10 @@ CONCURRENCY = os.environ.get("WRITE_CONCURRENCY", "10")
 
 
 class SeedWorkload(KvUser):
-    """Clients that write back to back until all writes are done."""
+    """Sends a fixed number of writes, back to back."""
 
     closed_loop_only = True
-    # As text, which is checked and converted like a user's options.
+    # The values are strings, so that they are validated like command-line options.
     option_defaults: ClassVar[dict[str, str]] = {
         "rate": "0",
         "warmup": "0",
@@ -31,5 +33,5 @@ class SeedWorkload(KvUser):
     }
 
     def next_request(self) -> Request:
-        """Always a write."""
+        """Return a write."""
         return self.write()

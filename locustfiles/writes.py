@@ -1,10 +1,12 @@
-"""Writes only: what does a write cost?
+"""A write-only workload, to measure write latency and throughput.
 
     locust -f locustfiles/writes.py --host http://127.0.0.1:8000
 
-By default an open loop at `--rate`: requests are sent on schedule even if the store stalls, so that
-the stall is in the response times of all requests that were due meanwhile. With `--rate 0` a closed
-loop: users send back to back, which measures throughput and hides stalls.
+By default this is an open loop. Requests are sent at `--rate` even if the database stalls, so a
+stall shows in the latency of every request that was scheduled during it.
+
+`--rate 0` selects a closed loop, in which each user sends requests back to back. A closed loop
+measures throughput, but understates the effect of stalls on latency.
 """
 
 from orchestration.load.client import Request
@@ -12,10 +14,10 @@ from orchestration.load.user import KvUser
 
 
 class Writes(KvUser):
-    """New values to uniformly chosen keys."""
+    """Writes new values to random keys."""
 
     unused_options = frozenset({"read_from", "read_share", "workload"})
 
     def next_request(self) -> Request:
-        """Always a write."""
+        """Return a write."""
         return self.write()

@@ -1,18 +1,18 @@
-"""The core workloads of YCSB: what does a write quorum cost common mixes of reads and writes?
+"""The YCSB core workloads, to measure the cost of a write quorum for common operation mixes.
 
     locust -f locustfiles/ycsb.py --host http://127.0.0.1:8000 --workload ycsb-b
 
-| workload | operations | keys |
+| workload | operations | key distribution |
 | :-- | :-- | :-- |
-| ycsb-a | half reads, half writes | zipfian |
+| ycsb-a | 50% reads, 50% writes | zipfian |
 | ycsb-b | 95% reads, 5% writes | zipfian |
 | ycsb-c | reads only | zipfian |
 | ycsb-d | 95% reads, 5% inserts | latest |
 | ycsb-e | 95% scans of up to 100 keys, 5% inserts | zipfian |
-| ycsb-f | half reads, half read-modify-writes | zipfian |
+| ycsb-f | 50% reads, 50% read-modify-writes | zipfian |
 
-All `--record-count` keys are written before the load begins, unless they exist. The store has no
-range read, so that a scan is a series of reads.
+All `--record-count` keys are loaded before the test starts, unless they already exist. The built-in
+store has no range reads, so a scan is a series of single-key reads.
 """
 
 from typing import ClassVar
@@ -22,12 +22,12 @@ from orchestration.load.user import KvUser
 
 
 class Ycsb(KvUser):
-    """The mix of operations that `--workload` names."""
+    """Runs the YCSB workload that `--workload` selects."""
 
     needs_records = True
     # YCSB's records: 10 fields of 100 bytes.
     option_defaults: ClassVar[dict[str, str]] = {"value_bytes": "1000"}
 
     def next_request(self) -> Request:
-        """An operation of the mix, drawn from the plan's seed."""
+        """Return an operation of the workload, chosen at random."""
         return self.next_of_mix()

@@ -1,4 +1,4 @@
-"""Serves the cluster's page on Locust's web server, and guards all routes with the secret.
+"""Serves the live page on Locust's web server, and guards all routes with the secret.
 
 It knows nothing of the cluster: see `contract.live`. It answers its routes without Flask, whose
 overhead would delay the load.
@@ -13,6 +13,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
 
 import msgspec
 from werkzeug.wrappers import Request
@@ -37,7 +38,10 @@ HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "frame-ancestors 'self'",
 }
-ONLY_WATCH = f"You may watch at {live.PAGE_PATH}. To act, open the address that was printed."
+READ_ONLY = (
+    f"You have read-only access, and can watch the cluster at {live.PAGE_PATH}. To control it, "
+    "open the URL with the secret that `quorumeter web` printed."
+)
 
 Answer = tuple[HTTPStatus, bytes, dict[str, str]]
 
@@ -69,6 +73,10 @@ class ClusterPage:
         # Browsers share cookies among all ports of a host.
         cookie = f"quorumeter-{request.environ['SERVER_PORT']}"
         may_act = not self._secret or _is_same(request.cookies.get(cookie), self._secret)
+        if method == "GET" and (f"{path}/" == live.PAGE_PATH or (path == "/" and not may_act)):
+            # Viewers type the address by hand.
+            query = f"?{urlencode(request.args)}" if request.args else ""
+            return HTTPStatus.SEE_OTHER, b"", {"Location": f"{live.PAGE_PATH}{query}"}
         if method == "GET" and path in FILES:
             if self._secret and _is_same(request.args.get("secret"), self._secret):
                 # The redirect takes the secret out of the address bar, which a class may see.
@@ -86,7 +94,7 @@ class ClusterPage:
         elif may_act and (method, path) == ("POST", f"{live.PAGE_PATH}click"):
             send(msgspec.json.decode(request.stream.read(MAX_BODY_BYTES), type=live.Click))
         else:
-            return None if may_act else _refusal(ONLY_WATCH)
+            return None if may_act else _refusal(READ_ONLY)
         return HTTPStatus.ACCEPTED, b"", {}
 
 

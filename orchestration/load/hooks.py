@@ -235,7 +235,7 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
     try:
         shown = FORM_FIELDS | ui_extra_args_dict().keys()
         if hidden := hidden_fields(request.form, options, shown):
-            msg = f"{', '.join(hidden)} can only be set on the command line"
+            msg = f"{', '.join(hidden)} can only be set on the command line, not in the web form."
             raise ValueError(msg)
         values = {**options, **request.form.to_dict()}
         plan, host = _checked_plan(values, request.form.get("host") or environment.host)
@@ -247,7 +247,7 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
 
 def _checked_plan(values: dict[str, Any], host: str | None) -> tuple[LoadPlan, str]:
     if not host:
-        msg = "No store is named: give its leader's address, such as --host http://127.0.0.1:8000"
+        msg = "No host was specified. Pass the leader's URL, such as --host http://127.0.0.1:8000."
         raise ValueError(msg)
     open_client(values.get("engine", DEFAULT_ENGINE), host)
     return plan_from(values), host
@@ -302,7 +302,7 @@ def _shares(runner: Runner | None) -> dict[str, int]:
     clients = [*runner.clients.ready, *runner.clients.spawning, *runner.clients.running]
     names = sorted((client.id for client in clients), key=runner.get_worker_index)
     if runner.target_user_count < len(names):
-        msg = f"{len(names)} load processes need at least {len(names)} users (--users), one each"
+        msg = f"Each load process needs at least one user. Pass --users {len(names)} or more."
         raise ValueError(msg)
     return {name: index for index, name in enumerate(names)}
 
@@ -346,7 +346,7 @@ def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
 
 
 def _steer(environment: Environment, steering: Steering) -> None:
-    """Changes the load for the cluster's page; what a run cannot take on begins a new one."""
+    """Changes the load for the live page, and restarts the run if it cannot change in place."""
     state, url, rate_per_s = _state(environment), steering.leader_url, steering.rate_per_s
     runner: Any = environment.runner
     options: Any = environment.parsed_options
@@ -399,7 +399,7 @@ def _on_done(environment: Environment, error: Exception | None) -> None:
     if error is None:
         gevent.spawn(_hand_in, environment)
         return
-    _abort(environment, f"The scenario has failed: {error!r}", FAILED_EXIT_CODE, error)
+    _abort(environment, f"The locustfile raised an exception: {error!r}", FAILED_EXIT_CODE, error)
 
 
 def _prepared_client(environment: Environment, plan: LoadPlan, target: str) -> Client:
@@ -410,14 +410,14 @@ def _prepared_client(environment: Environment, plan: LoadPlan, target: str) -> C
         client.prepare(plan.write_quorum)
     except DriverError as error:
         client.close()
-        detail = error.detail or "is the leader running there?"
-        msg = f"{target} cannot be used ({error.code}): {detail}"
+        detail = error.detail or "Check that the leader is running at this address."
+        msg = f"Cannot send load to {target} ({error.code}). {detail}"
         raise ValueError(msg) from error
     except ValueError:
         client.close()
         raise
     if plan.write_quorum is not None and not isinstance(environment.runner, WorkerRunner):
-        logger.info("Set the write quorum of %s to %d", target, plan.write_quorum)
+        logger.info("Set the write quorum on %s to k=%d.", target, plan.write_quorum)
     return client
 
 
@@ -427,11 +427,10 @@ def _prepare_records(environment: Environment, plan: LoadPlan, client: Client) -
         return
     try:
         if load_records(client, plan):
-            logger.info(
-                "Wrote %d records of %s bytes", plan.record_count, sizes_text(plan.value_bytes)
-            )
+            sizes = sizes_text(plan.value_bytes)
+            logger.info("Loaded the initial data: %d x %s bytes.", plan.record_count, sizes)
     except DriverError as error:
-        msg = f"The records could not be written ({error.code}): {error.detail}"
+        msg = f"Cannot load the initial data ({error.code}). {error.detail}".rstrip()
         raise ValueError(msg) from error
 
 
@@ -490,7 +489,7 @@ def _on_refused(environment: Environment, msg: Any, **_: object) -> None:
     """Ends the test if a worker cannot start or go on: its share of the load would be missing."""
     machine = msg.node_id.rpartition("_")[0]
     message, exit_code = msg.data
-    what = "did not start" if exit_code == USAGE_EXIT_CODE else "has failed"
+    what = "did not start" if exit_code == USAGE_EXIT_CODE else "failed"
     _abort(environment, f"The worker on {machine} {what}: {message}", exit_code)
 
 

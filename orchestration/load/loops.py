@@ -140,9 +140,8 @@ class Run:
         elif not self._has_idle_users:
             self._has_idle_users = True
             logger.warning(
-                "One user sends all %g requests/s, so that more users add no load. "
-                "For users that each send back to back, set --rate 0.",
-                self.plan.rate_per_s,
+                "Additional users add no load, because one user sends all requests at the fixed "
+                "--rate. To have each user send requests back to back, pass --rate 0."
             )
 
     def close(self) -> TrialResult | None:
@@ -217,7 +216,7 @@ class _Measurement:
 
     def note(self, change: str) -> None:
         """Writes a change to the log and the timeline."""
-        logger.info("From now on: %s", change)
+        logger.info("The load changed: %s", change)
         self._changes.append(change)
 
     def serve_user(self, next_request: Callable[[], Request]) -> None:
@@ -292,22 +291,25 @@ def _readers(client: Client, plan: LoadPlan) -> Sequence[str | None]:
     followers = client.followers()
     if not followers:
         raise ValueError(
-            "--read-from followers: the leader has none; start some, or set --read-from leader"
+            "Cannot read from followers, because the leader has none. Start a follower, or pass "
+            "--read-from leader."
         )
     return followers
 
 
 def _log_summary(result: TrialResult) -> None:
     if not result.operations:
-        logger.warning("Nothing was measured: no request was due after the warm-up.")
+        logger.warning("Nothing was measured, because no request was scheduled after the warm-up.")
     for name, operation in result.operations.items():
         response = operation.histograms["response"]
         p50_ns, p99_ns = (response.get_value_at_percentile(percent) for percent in (50, 99))
+        causes = ", ".join(f"{code}: {number}" for code, number in operation.errors.items())
         logger.info(
-            "%s: %d ok, errors %s, dropped %d; response p50 %.3f ms, p99 %.3f ms",
+            "%s: %d succeeded, %d failed%s, %d dropped; latency p50 %.2f ms, p99 %.2f ms",
             name,
             operation.ok,
-            dict(operation.errors) or "none",
+            sum(operation.errors.values()),
+            f" ({causes})" if causes else "",
             result.dropped,
             p50_ns / NS_PER_MS,
             p99_ns / NS_PER_MS,

@@ -69,13 +69,13 @@ def add_options(
     parser.add_argument(
         "--engine",
         default=DEFAULT_ENGINE,
-        help="Client for the store: one of orchestration/load/drivers, or a module of your own",
+        help="Database driver: an engine name such as kv or postgres, or your own Python module",
         include_in_web_ui=False,
     )
     parser.add_argument(
         "--results-dir",
         default="",
-        help="Folder for exact results and the timeline; empty: only a summary in the log",
+        help="Directory for exact results and the timeline. By default, only a summary is logged",
         include_in_web_ui=False,
     )
     parser.set_defaults(**renamed.settings(defaults, renamed.LOAD_SETTINGS))
@@ -169,16 +169,16 @@ def why_foreign(
     host = sent.get("host", "")
     if own_names is not None and not _is_own(host, own_names):
         return (
-            f"The web UI is not called {host!r}: open it by its IP address or localhost, or start "
-            "it with --web-host and that name."
+            f"The web UI does not accept the host name {host!r}. Open it by IP address or as "
+            "localhost, or restart it and pass that name to --web-host."
         )
     origin = sent.get("origin")
     if origin is not None and urlsplit(origin).netloc.lower() != host.lower():
-        return f"A page of {origin!r} may not use this web UI: open the UI itself."
-    is_page = method == "GET" and path in {"/", PAGE_PATH}
+        return f"Cross-origin requests from {origin!r} are not allowed. Open the web UI directly."
+    is_page = method == "GET" and path in {"/", PAGE_PATH, PAGE_PATH.rstrip("/")}
     is_link = is_page and sent.get("sec-fetch-mode") == "navigate"
     if sent.get("sec-fetch-site", "none") not in OWN_SITES and not is_link:
-        return "A page of another site may not use this web UI: open the UI itself."
+        return "Requests from other sites are not allowed. Open the web UI directly."
     return None
 
 

@@ -1,4 +1,4 @@
-"""What ``quorumeter web`` and its Locust exchange for the cluster's page.
+"""What ``quorumeter web`` and its Locust exchange for the live page.
 
 The command writes the page and its state into Locust's folder, and posts each `Steering`. Locust
 serves these files, and prints each `Click`, `Second` and `Offered` as a line of JSON.

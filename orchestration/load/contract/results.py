@@ -181,7 +181,7 @@ def decode_histogram(text: str) -> HdrHistogram:
         return HdrHistogram.decode(text)
     # hdrh documents no errors; it raises its own and those of binascii, zlib and struct.
     except Exception as error:
-        raise ValueError(f"not an encoded HdrHistogram ({error}): {text[:40]!r}") from error
+        raise ValueError(f"{text[:40]!r} is not an encoded HdrHistogram ({error})") from error
 
 
 def read_process(path: Path) -> TrialResult:
@@ -189,13 +189,14 @@ def read_process(path: Path) -> TrialResult:
         document = msgspec.json.decode(path.read_bytes())
         if document["schema"] != SCHEMA:
             raise ResultsError(
-                f"{path} has schema {document['schema']}; this version reads {SCHEMA}"
+                f"{path} uses schema {document['schema']}, but this version of Quorumeter reads "
+                f"schema {SCHEMA}"
             )
         return msgspec.convert(
             document, TrialResult, dec_hook=lambda _, text: decode_histogram(text)
         )
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise ResultsError(f"{path} is not a load process's result: {error!r}") from error
+        raise ResultsError(f"{path} is not a valid load generator result: {error!r}") from error
 
 
 def read_trial(folder: Path, processes: int) -> TrialResult:

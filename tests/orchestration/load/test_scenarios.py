@@ -137,7 +137,7 @@ def test_users_beyond_the_first_add_no_load_and_are_told(leader_url, tmp_path):
         folder=tmp_path,
     )
     assert done.returncode == 0, done.stderr
-    assert done.stderr.count("more users add no load") == 1
+    assert done.stderr.count("Additional users add no load") == 1
     assert read_trial(tmp_path / "out", 1).offered == 50
 
 
@@ -146,7 +146,7 @@ def test_users_beyond_the_first_add_no_load_and_are_told(leader_url, tmp_path):
     [
         (["--record-count=many"], "--record-count must be a whole number, not 'many'"),
         (["--host=ftp://x"], "'ftp://x' is not a node's address"),
-        ([], "give its leader's address"),
+        ([], "Pass the leader's URL"),
     ],
 )
 @pytest.mark.extended  # it starts Locust
@@ -226,7 +226,7 @@ def test_web_form_of_a_folder_offers_its_scenarios(web_url):
         ({"keys": ""}, "--record-count must be a whole number"),
         ({"duration": "soon"}, "--duration must be a number"),
         ({"write_quorum": "3"}, "0, the number of followers"),
-        ({"host": "http://127.0.0.1:1"}, "is the leader running there?"),
+        ({"host": "http://127.0.0.1:1"}, "Check that the leader is running"),
     ],
 )
 def test_web_form_refuses_a_bad_value_in_a_sentence(web_url, fields, message):

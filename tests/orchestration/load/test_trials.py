@@ -89,7 +89,7 @@ def test_an_absent_store_is_an_error_with_locusts_own_words(tmp_path):
     """The message says what happened, and where the log is."""
     with pytest.raises(LoadgenError, match="connection_refused") as caught:
         run_locust(trial_of("http://127.0.0.1:1", tmp_path))
-    assert "is the leader running there?" in caught.value.reason
+    assert "Check that the leader is running" in caught.value.reason
     assert str(tmp_path / "locust.log") in str(caught.value)
 
 
