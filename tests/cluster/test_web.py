@@ -1,4 +1,4 @@
-"""The cluster's page over HTTP: who may click, and what clicks do. tests/browser has its looks."""
+"""The live page over HTTP: who may click, and what clicks do. tests/browser has its looks."""
 
 import json
 import subprocess
@@ -8,11 +8,12 @@ from contextlib import contextmanager
 import httpx
 import pytest
 
+from orchestration.text import ABSENT
 from tests.cluster.nodes import wait_until
 from tests.cluster.test_kept_cluster import served, tool
 
 __all__ = ["tool"]
-TEXTS = "sentence", "hint", "problem", "failover"
+TEXTS = "headline", "notes", "problem", "failovers"
 ROUTES = """
 from locust.env import Environment
 for rule in Environment().create_web_ui(delayed_start=True).app.url_map.iter_rules():
@@ -42,7 +43,7 @@ class Web(httpx.Client):
     def click(self, action, value, then=""):
         """Clicks, and waits for these words."""
         self.post("/cluster/click", json={"action": action, "value": value}).raise_for_status()
-        return self.until(lambda state: any(then in state[name] for name in TEXTS))
+        return self.until(lambda state: any(then in str(state[name]) for name in TEXTS))
 
     def await_writes(self):
         known = len(self.shown()["seconds"])
@@ -54,6 +55,10 @@ def playing(tool, *options):
     with tool.started("web", *options) as process, Web(served(process)) as web:
         yield web
     assert process.returncode == 143
+
+
+def p50_ms(row):
+    return 0 if row["p50"] == ABSENT else float(row["p50"].replace(",", ""))
 
 
 def test_without_the_secret_only_the_page_and_its_state_answer(tool):
@@ -68,14 +73,16 @@ def test_without_the_secret_only_the_page_and_its_state_answer(tool):
                 for route in routes
                 for method in ("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS")
                 if web.request(method, f"{route}?secret=ü", headers=headers).status_code != 403
-            } == {("GET", "/cluster/"), ("GET", "/cluster/state")}
+            } == {("GET", "/"), ("GET", "/cluster/"), ("GET", "/cluster/state")}
+        for typed in ("/", "/cluster"):
+            assert web.get(typed, follow_redirects=True).url == web.page
         assert web.get(web.printed).status_code == 303
         assert web.get("/").status_code == 200
         for foreign in ({"Origin": "http://a.example"}, {"Host": "a.example"}):
             assert web.post("/cluster/click", headers=foreign).status_code == 403
         assert web.post("/cluster/steer").status_code == 404  # not even with the secret
         assert web.post("/cluster/click", content=b"[").status_code == 400
-        web.click("k", "7", then="not possible now")
+        web.click("k", "7", then="not available")
 
 
 def test_program_drives_locust_at_the_printed_address(tool):
@@ -94,8 +101,8 @@ def test_cluster_of_up_stays_whole_with_its_settings(tool):
     with playing(tool) as web:
         web.click("delays", "0:0")
         web.click("k", "2", then="2 of 2")
-        web.click("freeze", "follower1", then="1 answers")
-        web.click("kill", "follower2", then="0 answer")
+        web.click("freeze", "follower1", then="1 is reachable")
+        web.click("kill", "follower2", then="none is reachable")
     wait_until(lambda: tool.run("status").returncode == 0, "all nodes follow", 30)
     status = json.loads(tool.run("status", "--json").stdout)
     assert (status["write_quorum"], status["delay_ms"]) == (1, [2, 4])
@@ -105,38 +112,61 @@ def test_attached_cluster_gets_no_fault_and_load_only_by_a_click(tool):
     url = json.loads(tool.run("up", "--followers", "1", "--json").stdout)["leader_url"]
     with playing(tool, "--attach", url) as web:
         web.click("opened", "")
-        state = web.click("kill", "leader", then="not possible now")
+        state = web.click("kill", "leader", then="not available")
         assert state["chosen"]["load"] == "0"
         assert state["choices"].keys() == {"k", "load"}
         web.click("load", "10")
         web.await_writes()
-        web.click("load", "0", then="the load is off")
+        web.click("load", "0", then="The load is off")
 
 
 def test_lost_zone_takes_force_and_the_load_follows_with_its_token(tool, monkeypatch):
     with_token = tool.environment | {"CLUSTER_TOKEN": "a-token-that-is-long-enough"}
     monkeypatch.setattr(type(tool), "environment", with_token)
     with playing(tool, "--delay", "a=1,b=200") as web:
-        web.click("load", "50", then="can be in zone a")
-        web.until(lambda state: [zone for _, zone in state["costs"]] == ["", "a", "b"])
+        web.click("load", "50", then="whole zone, a")
+        web.until(
+            lambda state: [wait["text"][-3:] for wait in state["waits"][1:]] == [", a", ", b"]
+        )
         web.click("kill", "follower1")
-        web.click("kill", "leader", then="No node leads")
-        web.click("k", "0", then="needs a leader")
-        web.click("lead", "follower2", then="press Lead by force")
-        web.click("force", "follower2", then="It lowered k to 0")
+        web.click("kill", "leader", then="There is no leader")
+        web.click("k", "0", then="without a leader")
+        web.click("lead", "follower2", then="click Force promotion")
+        web.click("force", "follower2", then="lowered to k=0")
         web.until(lambda state: state["cards"][2]["leads"])
         web.await_writes()
 
 
-def test_page_counts_what_a_leader_that_was_cut_off_took_along(tool):
+def test_page_counts_the_writes_that_a_partitioned_leader_lost(tool):
     with playing(tool, "--followers", "2", "--delay", "0") as web:
-        web.click("k", "0", then="no follower")
-        web.click("isolate", "leader", then="is cut off")
+        web.click("k", "0", then="any follower")
+        web.click("isolate", "leader", then="is partitioned")
         web.click("load", "50")
         lag = web.until(lambda state: (state["cards"][1]["lag"] or 0) > 20)["cards"][1]["lag"]
-        web.click("lead", "follower1", then="press Lead by force")
-        said = web.click("force", "follower1", then="lost at least")["failover"]
-        assert lag - 1 <= int(said.split()[-3]) <= 50 * (len(web.shown()["seconds"]) + 3)
+        web.click("lead", "follower1", then="click Force promotion")
+        assert "with k=0" in web.shown()["problem"]
+        state = web.click("force", "follower1", then="At least")
+        lost = int(state["failovers"][0]["text"].split()[-5].replace(",", ""))
+        assert lag - 1 <= lost <= 50 * (len(web.shown()["seconds"]) + 3)
+
+
+def test_old_leader_gets_the_link_of_its_zone_after_a_promotion(tool):
+    with playing(tool, "--delay", "a=1,b=20,far=300") as web:
+        chosen = web.shown()["chosen"]["delays"]
+        web.click("lead", "follower2", then="No acknowledged write was lost")
+        state = web.until(lambda state: state["cards"][2]["leads"] and not state["pending"])
+        nodes = json.loads(tool.run("status", "--json").stdout)["nodes"]
+        urls = {node["node_id"]: node["url"] for node in nodes}
+        links = httpx.get(f"{urls['follower2']}/admin/delays", trust_env=False).json()["links"]
+        assert links[urls["leader"]] == links[urls["follower1"]] != links[urls["follower3"]]
+        assert state["chosen"]["delays"] == chosen
+        assert "--delay a=1,b=20,far=300 " in state["command"]
+
+
+def test_k_option_sets_the_first_quorum(tool):
+    with playing(tool, "--followers", "2", "--k", "2") as web:
+        assert web.shown()["chosen"]["k"] == "2"
+    assert tool.run("web", "--followers", "1", "--k", "2").returncode == 64
 
 
 def test_cluster_that_forms_anew_has_a_leader_again(tool):
@@ -178,14 +208,16 @@ def test_other_engine_takes_a_k_and_a_new_leader(tool, require_server, engine):
     with playing(tool, "--engine", engine, "--followers", "2", "--delay", "20") as web:
         web.click("load", "50")
         web.click("k", "1", then="1 of 2")
-        web.until(lambda state: any(row[0] == 1 and (row[7] or 0) >= 20 for row in state["tried"]))
-        web.click("kill", "leader", then="No node leads")
+        web.until(
+            lambda state: any(p50_ms(row) >= 20 for row in state["rows"] if "k=1" in row["name"])
+        )
+        web.click("kill", "leader", then="There is no primary")
         web.until(lambda state: not state["seconds"][-1][4])
         web.click("replace", "leader", then="1 of 2")
         web.await_writes()
         new = next(card["name"] for card in web.shown()["cards"] if card["leads"])
-        state = web.click("kill", new, then="No node leads")
+        state = web.click("kill", new, then="There is no primary")
         assert state["cards"][0]["actions"] == []  # it has no leader to copy
-        web.click("replace", new, then="by force may lose")
+        web.click("replace", new, then="Click Force failover")
         web.until(lambda state: any("override" in card["actions"] for card in state["cards"]))
-        web.click("override", new, then="0 answer")
+        web.click("override", new, then="none is reachable")

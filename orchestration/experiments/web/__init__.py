@@ -1,1 +1,1 @@
-"""``quorumeter web``: a cluster under load, and a page to play with it."""
+"""``quorumeter web``: the live page, which controls a cluster under load."""

@@ -1,8 +1,7 @@
-"""Runs ``quorumeter web``: a cluster, Locust's web UI and the cluster's page, until Ctrl-C."""
+"""Runs ``quorumeter web``: a cluster, Locust's web UI and the live page, until Ctrl-C."""
 
 import errno
 import io
-import re
 import secrets
 import socket
 import sys
@@ -27,13 +26,17 @@ from orchestration.engines.kv.cluster import LocalCluster
 from orchestration.engines.registry import Engine, settings_of
 from orchestration.engines.servers.programs import availability
 from orchestration.engines.state import StateFile, state_folder
-from orchestration.errors import ClusterError, QuorumeterError
+from orchestration.errors import ClusterError, QuorumeterError, UsageError
 from orchestration.experiments.session import check_consent, identified, password_of, resolve
 from orchestration.experiments.web.clusters import OtherStore, OwnStore
 from orchestration.experiments.web.page import GENTLE_RATE, Board
+from orchestration.experiments.web.suggestion import Sweep, as_typed
+from orchestration.experiments.web.view import View
+from orchestration.experiments.web.wording import template_values
 from orchestration.load.contract import live
 from orchestration.load.contract.live import Click, Offered, Second, Steering
 from orchestration.report.media import render_template
+from orchestration.spec import limits
 from orchestration.spec.links import delays_of
 from orchestration.spec.request import SweepRequest
 from orchestration.system import processes
@@ -52,11 +55,13 @@ EVERYWHERE = "0.0.0.0"  # noqa: S104 - only if the user asks for it
 OPENED = Click("opened")
 
 
-def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> int:
+def serve(
+    request: SweepRequest, web_host: str | None, web_port: int | None, *, quorum: int | None = None
+) -> int:
     """Serve until Ctrl-C, then stop everything; always ends with an exception.
 
     Raises:
-        ClusterError: the cluster or Locust did not start, or Locust ended by itself.
+        ClusterError: the cluster or Locust did not start, or Locust exited unexpectedly.
         Interrupted: the user stopped it.
     """
     request = identified(request)
@@ -73,7 +78,10 @@ def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> 
         client = httpx.Client(
             base_url=url, headers={"Authorization": key}, trust_env=False, timeout=STEER_TIMEOUT_S
         )
-        board = Board(engine, _sweep_options(request, cluster))
+        view = store.look()
+        _check_quorum(quorum, view)
+        delay_option = as_typed("--delay", sys.argv[1:])
+        board = Board(engine, Sweep(_sweep_options(request, cluster), delay_option, view.delays))
         playground = Playground(store, board, engine, stack.enter_context(client), folder)
         # A cluster of --attach gets no load until the user clicks.
         playground.may_begin = request.attach_url is None
@@ -93,7 +101,7 @@ def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> 
             stack.callback(playground.is_over.set)
         wait_until(
             lambda: locust.poll() is not None or _answers(client),
-            f"Locust does not answer at {url}",
+            f"Locust is still unreachable at {url}",
             UI_TIMEOUT_S,
         )
         if locust.poll() is None:
@@ -101,28 +109,46 @@ def serve(request: SweepRequest, web_host: str | None, web_port: int | None) -> 
                 threads.submit(playground.watch),
                 threads.submit(playground.listen, locust.stdout),
             ]
-            _announce(url, secret, cluster, is_everywhere=host == EVERYWHERE)
+            if quorum is not None:
+                playground.clicks.put(Click("k", str(quorum)))
+                playground.carry_out_next()
+            _announce(url, secret, cluster, engine, is_everywhere=host == EVERYWHERE)
             if sys.stdout.isatty():  # a program that reads the address starts its own load
                 playground.clicks.put(OPENED)
             while not (ended := [task for task in tasks if task.done()]):
                 playground.carry_out_next()
             ended[0].result()
-        raise ClusterError(f"Locust ended by itself. Its last lines:\n{processes.tail(log_path)}")
+        raise ClusterError(
+            "Locust exited unexpectedly. The last lines of its log are:\n"
+            f"{processes.tail(log_path)}"
+        )
+
+
+def _check_quorum(k: int | None, view: View) -> None:
+    if k is None:
+        return
+    if "k" not in view.choices:
+        raise UsageError("The write quorum of this cluster cannot be changed. Omit --k.")
+    limits.whole(0, int(view.choices["k"][-1])).check(k, "--k")
 
 
 def _free_port(host: str, port: int | None) -> int:
-    """Refuse a port on which another program listens: it would be taken for Locust."""
+    """Refuse a port that is in use, since the program there would be mistaken for Locust."""
     try:
         with socket.create_server((host, port or 0)) as server:
             return int(server.getsockname()[1])
-    except (OSError, TypeError) as problem:  # TypeError: no host name
-        advice = (
-            f"{problem}: give --web-host an IPv4 address of this machine, and a free --web-port"
+    except (OSError, TypeError) as problem:  # TypeError: an invalid host name
+        reason = (
+            f": {problem}. Pass an IPv4 address of this machine to --web-host, and a free port to "
+            "--web-port."
         )
         if getattr(problem, "errno", None) == errno.EADDRINUSE:
-            advice = "another program does: end it, or choose another --web-port"
+            reason = (
+                ", because another program is using that port. Stop that program, or pass a "
+                "different --web-port."
+            )
         where = f"http://{host}:{port}" if port else host
-        raise ClusterError(f"Locust cannot listen at {where}, {advice}.") from problem
+        raise ClusterError(f"Cannot serve the web UI at {where}{reason}") from problem
 
 
 def _answers(client: httpx.Client) -> bool:
@@ -131,19 +157,25 @@ def _answers(client: httpx.Client) -> bool:
     return False
 
 
-def _announce(url: str, secret: str, cluster: Cluster, *, is_everywhere: bool) -> None:
+def _announce(
+    url: str, secret: str, cluster: Cluster, engine: Engine, *, is_everywhere: bool
+) -> None:
     page = f"{url}{live.PAGE_PATH}{f'?secret={secret}' * bool(secret)}"
     # A script that reads stdout expects Locust's own address, and appends routes to it.
     is_piped = not (secret or sys.stdout.isatty())
     make_console().print(url if is_piped else page, soft_wrap=True)
     if is_piped:
-        print_note(f"The cluster's page is {page}")
+        print_note(f"The live page is at {page}")
     if secret:
         public = url.replace(HOST, socket.gethostname()) if is_everywhere else url
-        print_note(f"Keep that address to yourself. Others can watch at {public}{live.PAGE_PATH}")
-    ended = "both" if cluster.nodes else "the UI"
+        print_note(
+            "This URL lets anyone control the cluster, so keep it private. Others can watch at "
+            f"{public}{live.PAGE_PATH}"
+        )
+    stopped = "both." if cluster.nodes else "the web UI. The cluster keeps running."
     print_note(
-        f"Locust's web UI is at {url}, the leader at {cluster.leader_url}. Ctrl-C ends {ended}."
+        f"Locust's web UI is at {url}, and the {engine.leader_noun} is at {cluster.leader_url}. "
+        f"Press Ctrl-C to stop {stopped}"
     )
 
 
@@ -216,7 +248,10 @@ def _kept_cluster(request: SweepRequest, order: ClusterOrder, stack: ExitStack) 
             order = replace(order, place="attached", attach_url=url, delay_ms=delay_ms, links=links)
             return stack.enter_context(_running(request.what, order))
     except ClusterError as problem:
-        print_note(f"The cluster of `quorumeter up` is not used: {problem}")
+        print_note(
+            "Cannot use the background cluster of `quorumeter up`, so a new cluster is started. "
+            f"{problem}"
+        )
     return None
 
 
@@ -233,10 +268,19 @@ def _running(engine: Engine, order: ClusterOrder) -> Iterator[Cluster]:
 
 
 def _sweep_options(request: SweepRequest, cluster: Cluster) -> list[str]:
+    """Return the options of a sweep of this cluster, except those that clicks change."""
     engine, followers = request.what, cluster.quorum().followers
     options = [] if engine.is_own else ["--engine", engine.name]
+    options += as_typed("--leader-zone", sys.argv[1:])
     if request.attach_url is not None:
-        return [*options, "--attach", request.attach_url]
+        options += ["--attach", request.attach_url]
+        for option, values in (
+            ("--follower", request.reached_urls),
+            ("--replica", request.replica_names),
+            ("--password-file", [request.password_file] if request.password_file else []),
+        ):
+            options += [word for value in values for word in (option, str(value))]
+        return options
     if engine.axis == "size":
         return [*options, "--size", str(followers + 1)]
     durable = ["--ack", "fsync"] if cluster.facts().ack == "fsync" else []
@@ -271,7 +315,7 @@ class Playground:
         self._start_s = time.monotonic()
         self._problem = ""
         self._doing: Click | None = None
-        page = render_template("cluster", name=f"a cluster of {engine.name}")
+        page = render_template("cluster", **template_values(engine))
         replace_file(folder / live.PAGE_FILE, page.encode())
         self._look()
         self._target = board.view.leader_url
@@ -289,6 +333,8 @@ class Playground:
                     self.clicks.put_nowait(message)
                 elif isinstance(message, Second):
                     self.may_begin = False
+                    if self._doing:
+                        self._board.unsettle(at_s)
                     self._board.add(message, at_s)
                 else:
                     self._board.see(self._board.view, message, at_s)
@@ -300,28 +346,37 @@ class Playground:
                 self._steer()
             click = self.clicks.get(timeout=LOOK_S)
             if click != OPENED:
-                self._problem, self._doing = "", click
+                with self._changing():
+                    self._problem, self._doing = "", click
                 self._carry_out(click)
             elif self.may_begin:
                 self._steer(float(GENTLE_RATE))
         except Empty:
             return
-        except (QuorumeterError, httpx.HTTPError) as problem:
-            self._problem = re.sub(r"^\S+ answered \d+: ", "", str(problem))
-        self._doing = None
+        except QuorumeterError as problem:
+            self._problem = str(problem)
+        except httpx.HTTPError as problem:
+            self._problem = f"Cannot change the load, because the call to Locust failed: {problem}"
         self._look()
+        with self._changing():
+            self._doing = None
 
     def _carry_out(self, click: Click) -> None:
         view = self._board.view
         named = [card.name for card in view.cards if click.action in card.actions]
         if click.value not in self._board.choices.get(click.action, named):
-            raise ClusterError("That is not possible now.")
+            raise ClusterError("That action is not available in the cluster's current state.")
         if not named and not view.leader and click != Click("load", "0"):
-            raise ClusterError("That needs a leader: promote a node first.")
+            raise ClusterError(
+                f"This setting cannot be changed without a {self._engine.leader_noun}. Try again "
+                "after a failover."
+            )
         if click.action == "load":
             self._steer(float(click.value))
             return
-        self._store.act(click)
+        if failover := self._store.act(click):
+            with self._changing() as at_s:
+                self._board.add_failover(failover, at_s)
         if click.action == "k" and self._engine.quorum_is_of == "client":
             self._steer(k=int(click.value))
 
@@ -341,8 +396,13 @@ class Playground:
 
     @contextmanager
     def _changing(self) -> Iterator[float]:
-        """Yield the time; afterwards the page's state is written anew."""
+        """Yield the time; afterwards, write the page's state again."""
         with self._writing:
             yield (at_s := time.monotonic() - self._start_s)
-            state = self._board.state(at_s) | {"problem": self._problem, "doing": self._doing}
+            with self.clicks.mutex:
+                pending = [self._doing, *self.clicks.queue]
+            state = self._board.state(at_s) | {
+                "problem": self._problem,
+                "pending": [click for click in pending if click and click != OPENED],
+            }
             replace_file(self._folder / live.STATE_FILE, msgspec.json.encode(state))

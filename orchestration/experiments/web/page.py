@@ -1,85 +1,43 @@
-"""What the cluster's page shows, with all its sentences; pure."""
+"""Builds the live page's state from polls of the cluster and from the load's results; pure."""
 
-import shlex
 from collections import deque
-from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from enum import IntEnum
 from typing import Any, NamedTuple
 
 from orchestration.analysis.stats import NS_PER_MS, SAMPLES_NEEDED
 from orchestration.analysis.wait import MS_PER_S, choose_wait
 from orchestration.engines.registry import Engine
-from orchestration.experiments.web.clusters import CUT_OFF, JOINING, UP, Card, View
+from orchestration.experiments.web import wording
+from orchestration.experiments.web.losses import Ledger, Loss
+from orchestration.experiments.web.suggestion import Sweep
+from orchestration.experiments.web.view import Card, Failover, State, View
 from orchestration.load.contract.live import Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
 from orchestration.load.contract.results import LatencyCounts
-from orchestration.spec.request import DEFAULT_DURATION_S
-from orchestration.text import count
+from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, ms
 
 GENTLE_RATE = "50"
 RATES = ["0", "10", GENTLE_RATE, "200", "1000"]
 SHOWN_S = 120
-MOST_ROWS = MOST_MARKS = 40
+MOST_ROWS = 40
+MOST_MARKS = 200
+# The page reports overload after this many seconds with a p50 above twice what the link delays
+# explain, plus this margin.
+OVERLOAD_S, OVERLOAD_MARGIN_MS = 3, 20.0
 
 
-def meaning(view: View, engine: Engine) -> tuple[str, str]:
-    """Return what the cluster's state means for writes, and what follows or helps."""
-    k, followers, answering = view.k, len(view.cards) - 1, len(view.answering)
-    actions = {action for card in view.cards for action in card.actions}
-    promote = engine.manual.next_leader
-    if "lead" in actions:
-        promote = "Press Lead on a follower to promote it, or bring the leader back."
-    elif "replace" in actions:
-        promote = "Press Replace on the old leader."
-    if view.leader is None:
-        return "No node leads: no write is acknowledged.", promote
-    if view.leader.state == CUT_OFF:
-        alone = "what it acknowledges now is lost if another node leads"
-        return f"The leader is cut off: {'no write is acknowledged' if k else alone}.", promote
-    if answering < k:
-        effect = "no write is acknowledged" if engine.is_own else engine.manual.too_few
-        verb = "answers" if answering == 1 else "answer"
-        # Our own store can lower k only if at least half of the followers answer.
-        may_lower = "k" in view.choices and (not engine.is_own or 2 * answering >= followers)
-        return (
-            f"Writes wait for {count(k, 'follower')}, and {answering} {verb}: {effect}.",
-            f"Lower k to {answering}, or bring followers back."
-            if may_lower
-            else "Bring followers back.",
-        )
-    if k == 0:
-        return "A write waits for no follower: it can be lost with the leader.", ""
-    more = f" and {k - 1} more" if k > 1 else ""
-    condition = "" if engine.keeps_acknowledged else ", if a node that has it leads next"
-    spare = engine.tolerated_failures(followers, k) - (followers - answering)
-    if spare < 0:
-        return "Fewer than a majority of the nodes are up: writes stop.", "Bring followers back."
-    hints = [f"New writes stall with the loss of {count(spare + 1, 'more follower')}."]
-    if "quorum" in engine.promotes and answering < (needed := followers - k + 1):
-        hints.append(f"A safe promotion would take {needed} followers that answer.")
-    if (zone := view.leader.zone) and sum(card.zone == zone for card in view.answering) >= k:
-        hints.append(f"But all copies of a write can be in zone {zone}, and be lost with it.")
-    waits = f"A write waits for {k} of {count(followers, 'follower')}"
-    return f"{waits}: it survives the loss of the leader{more}{condition}.", " ".join(hints)
+class Rank(IntEnum):
+    """Which marks of the charts get a label first."""
+
+    OBSERVED = 0
+    REQUESTED = 1
+    LOSS = 2
 
 
-def title_of(card: Card, view: View) -> str:
-    """The first leader keeps the name "leader" when another node has taken over."""
-    return "old leader" if card.name == "leader" and view.leader and not card.leads else card.name
-
-
-def theory_ms(view: View, rate_per_s: float) -> float | None:
-    """Return the median wait for the links of the followers that answer, if there is a model."""
-    links = [card.link for card in view.answering if card.link]
-    if not 0 < view.k <= len(links):
-        return None
-    spacing_ms = MS_PER_S / rate_per_s if rate_per_s else None
-    model = choose_wait(links, view.k, view.delay_model, spacing_ms=spacing_ms)
-    return None if isinstance(model, str) else round(model.percentiles_ms([50])[0], 2) or None
-
-
-class Setting(NamedTuple):
-    """The conditions of a row of "What you have tried"."""
+class Configuration(NamedTuple):
+    """The conditions of one row of the results."""
 
     k: int
     delays: str
@@ -88,130 +46,289 @@ class Setting(NamedTuple):
 
 
 @dataclass(slots=True)
-class Tally:
+class Row:
+    """The results of one configuration.
+
+    Attributes:
+        lost: a lower bound; None if no failover was checked for this configuration.
+        is_at_risk: whether a forced promotion may have lost writes that were not counted.
+    """
+
     acknowledged: LatencyCounts = field(default_factory=LatencyCounts)
+    latencies_ms: tuple[float | None, ...] = (None, None, None)
     unknown: int = 0
     refused: int = 0
-    figures: Sequence[float | None] = ()
+    lost: int | None = None
+    is_at_risk: bool = False
 
     def add(self, second: Second) -> None:
         self.acknowledged.add_all(LatencyCounts(second.acknowledged))
         self.unknown += second.unknown
         self.refused += second.refused
-        total, (p50, p99) = self.acknowledged.total, _percentiles_ms(self.acknowledged)
-        p50 = p50 if total >= SAMPLES_NEEDED["p50"] else None
-        p99 = p99 if total >= SAMPLES_NEEDED["p99"] else None
-        self.figures = total, self.unknown, self.refused, p50, p99
+        total = self.acknowledged.total
+        p50, p99, longest = _percentiles_ms(self.acknowledged, (50, 99, 100))
+        self.latencies_ms = (
+            p50 if total >= SAMPLES_NEEDED["p50"] else None,
+            p99 if total >= SAMPLES_NEEDED["p99"] else None,
+            longest,
+        )
+
+    @property
+    def has_loss(self) -> bool:
+        return bool(self.lost) or self.is_at_risk
+
+    @property
+    def lost_text(self) -> str:
+        if self.lost:
+            return f"\N{GREATER-THAN OR EQUAL TO} {self.lost:,}"
+        return "possible" if self.is_at_risk else fixed(self.lost, 0)
 
 
-def _percentiles_ms(times: LatencyCounts) -> list[float | None]:
-    """Return p50 and p99; none without a write, since 0 would look like the best."""
-    return [round(ns / NS_PER_MS, 2) if ns else None for ns in times.percentiles_ns((50, 99))]
+def _percentiles_ms(times: LatencyCounts, percents: tuple[int, ...]) -> list[float | None]:
+    """Return None without a write, since 0 would look like the best result."""
+    return [round(ns / NS_PER_MS, 2) if ns else None for ns in times.percentiles_ns(percents)]
+
+
+def predicted_ms(view: View, rate_per_s: float) -> float | None:
+    """Return the median quorum wait for the links of the reachable followers, if it has a model."""
+    links = [card.link for card in view.reachable if card.link]
+    if not 0 < view.k <= len(links):
+        return None
+    spacing_ms = MS_PER_S / rate_per_s if rate_per_s else None
+    model = choose_wait(links, view.k, view.delay_model, spacing_ms=spacing_ms)
+    return None if isinstance(model, str) else round(model.percentiles_ms([50])[0], 2) or None
+
+
+def delays_text(delays: str) -> str:
+    if delays in {"", "0:0"}:
+        return "none"
+    return delays.replace(":", "\N{EN DASH}").replace(",", ", ") + " ms"
 
 
 class Board:
-    """Collects looks at the cluster and seconds of the load; times are seconds since the start.
+    """Collects everything that the page shows. Times are in seconds since the start."""
 
-    Args:
-        options: those of ``quorumeter sweep`` for a cluster like this one.
-    """
-
-    def __init__(self, engine: Engine, options: Sequence[str]) -> None:
-        self._engine, self._options = engine, options
+    def __init__(self, engine: Engine, sweep: Sweep) -> None:
+        self._engine, self._sweep = engine, sweep
         self.view, self.offered = View(), Offered()
-        self._facts: list[str] = []
+        self._leader_name = ""  # of the last known leader
+        self._facts: dict[str, tuple[str, Rank]] = {}
         self._changed_s = 0.0
-        self._before: tuple[float, Second] | None = None
+        self._previous: tuple[float, Second] | None = None
         self._seconds: deque[list[float | None]] = deque(maxlen=SHOWN_S)
-        self._marks: deque[tuple[float, str]] = deque(maxlen=MOST_MARKS)
-        self._tried: dict[Setting, Tally] = {}
+        self._marks: deque[tuple[float, str, Rank]] = deque(maxlen=MOST_MARKS)
+        self._rows: dict[Configuration, Row] = {}
         self._measured = Offered(float(GENTLE_RATE))
-
-    @property
-    def _setting(self) -> Setting:
-        view, offered = self.view, self.offered
-        load = count(offered.users, "client") if offered.users else f"{offered.rate_per_s:g}/s"
-        faults = [f"{title_of(card, view)} {card.state}" for card in view.cards if card.state != UP]
-        return Setting(
-            view.k, view.delays, load, ", ".join(faults + ["no leader"] * (not view.leader))
-        )
-
-    def see(self, view: View, offered: Offered, at_s: float) -> None:
-        """Mark what has changed, whether a click, a command or a failure has changed it."""
-        if self._engine.quorum_is_of == "client" and offered.write_quorum is not None:
-            view.k = offered.write_quorum
-        before, self.view, self.offered = self._setting, view, offered
-        facts = [f"k={view.k}", f"delays {view.delays}", f"load {self._setting.load}"]
-        facts += map(_fact_of, view.cards)
-        if (new := [fact for fact in facts if fact not in self._facts]) or before != self._setting:
-            self._changed_s = at_s
-            self._marks += [(round(at_s, 1), fact) for fact in new if self._seconds]
-        self._facts = facts
-
-    def add(self, second: Second, at_s: float) -> None:
-        times = LatencyCounts(second.acknowledged)
-        theory = theory_ms(self.view, self.offered.rate_per_s) if times.total else None
-        outcomes = times.total, second.unknown, second.refused, second.waiting
-        self._seconds.append([round(at_s, 1), *_percentiles_ms(times), theory, *outcomes])
-        # A second counts only if all its writes began after the last change of the setting. Looks
-        # see a change late, so a second is counted when the next one ends.
-        before, self._before = self._before, (at_s - 1 - second.longest_ns / NS_PER_S, second)
-        if before and before[0] >= self._changed_s:
-            tally = self._tried[self._setting] = self._tried.pop(self._setting, Tally())
-            tally.add(before[1])
-            self._measured = self.offered
-            if len(self._tried) > MOST_ROWS:
-                del self._tried[next(iter(self._tried))]
+        self._slow_seconds = 0
+        self._ledger: Ledger[Configuration] = Ledger()
+        self._failovers: list[tuple[float, wording.Tone, str]] = []
+        self._loss_marks: list[tuple[float, str, int]] = []
+        self._losses: list[Loss] = []
 
     @property
     def choices(self) -> dict[str, list[str]]:
         return self.view.choices | {"load": RATES}
 
-    def command(self) -> str:
-        """Return the sweep of each k that was tried, with the present delays and load."""
-        view, load, words = self.view, self._measured, ["quorumeter", "sweep", *self._options]
-        if "k" in view.choices:
-            words += ["--k", ",".join(map(str, sorted({view.k, *(one.k for one in self._tried)})))]
-        if view.delays and "--attach" not in words:
-            words += ["--delay", view.delays]
-            words += ["--delay-model", "fifo"] * (view.delay_model == "fifo")
-        if not load.rate_per_s:
-            return shlex.join([*words, "--users", str(load.users or 1)])
-        duration_s = max(1 + SAMPLES_NEEDED["p99"] // load.rate_per_s, DEFAULT_DURATION_S)
-        return shlex.join(
-            [*words, "--rate", f"{load.rate_per_s:g}", "--duration", f"{duration_s:g}"]
+    @property
+    def _configuration(self) -> Configuration:
+        view, offered, leader = self.view, self.offered, self._engine.leader_noun
+        load = f"{exact(offered.rate_per_s)} writes/s" if offered.rate_per_s else "load off"
+        faults = [
+            f"{self._title(card)}{f' ({leader})' * self._is_promoted(card)} {card.state}"
+            for card in view.cards
+            if card.state != State.UP
+        ]
+        return Configuration(
+            view.k,
+            view.delays and f"link delay {delays_text(view.delays)}",
+            count(offered.users, "client") if offered.users else load,
+            ", ".join(faults + [f"no {leader}"] * (not view.leader)),
         )
 
+    def _title(self, card: Card) -> str:
+        return wording.title_of(card, self._leader_name, self._engine)
+
+    def _is_promoted(self, card: Card) -> bool:
+        return card.name == self._leader_name != "leader"
+
+    def see(self, view: View, offered: Offered, at_s: float) -> None:
+        """Record a poll, and mark what a click, a command or a failure has changed."""
+        if self._engine.quorum_is_of == "client" and offered.write_quorum is not None:
+            view.k = offered.write_quorum
+        before, self.view, self.offered = self._configuration, view, offered
+        if view.leader:
+            self._leader_name = view.leader.name
+        now = self._configuration
+        self._ledger.record(now, view, at_s)
+        delay = "delay by link" if "," in view.delays else f"delay {delays_text(view.delays)}"
+        settings = {"--k": f"k={now.k}", "--delay": delay, "--rate": now.load}
+        facts = {option: (text, Rank.REQUESTED) for option, text in settings.items()}
+        facts |= {card.name: self._fact_of(card) for card in view.cards}
+        changed = [subject for subject, fact in facts.items() if fact != self._facts.get(subject)]
+        if changed or before != now:
+            self._changed_s, self._slow_seconds = at_s, 0
+        for subject in changed if self._seconds else ():
+            text, rank = facts[subject]
+            # The end of a fault matters as much as the fault did.
+            rank = min(rank, self._facts.get(subject, (text, rank))[1])
+            self._marks.append((round(at_s, 1), self._label(subject, text), rank))
+        self._facts = facts
+
+    def _fact_of(self, card: Card) -> tuple[str, Rank]:
+        if card.state in {State.UP, State.JOINING}:
+            return f"is {self._engine.leader_noun}" if card.leads else State.UP, Rank.REQUESTED
+        return card.state, Rank.OBSERVED if card.state == State.UNREACHABLE else Rank.REQUESTED
+
+    def _label(self, subject: str, text: str) -> str:
+        card = next((card for card in self.view.cards if card.name == subject), None)
+        return f"{self._title(card)} {text}" if card else text
+
+    def unsettle(self, at_s: float) -> None:
+        """Note that a click is being carried out, so that the configuration is uncertain."""
+        self._changed_s = at_s
+
+    def add(self, second: Second, at_s: float) -> None:
+        times = LatencyCounts(second.acknowledged)
+        p50, p99 = _percentiles_ms(times, (50, 99))
+        predicted = predicted_ms(self.view, self.offered.rate_per_s) if times.total else None
+        outcomes = times.total, second.unknown, second.refused, second.waiting
+        self._seconds.append([round(at_s, 1), p50, p99, predicted, *outcomes])
+        self._slow_seconds = self._slow_seconds + 1 if self._is_too_slow(p50, predicted) else 0
+        # A second counts only if all its writes began after the last change of configuration.
+        # Polls see a change late, so each second is counted when the next one ends.
+        previous, self._previous = self._previous, (at_s - 1 - second.longest_ns / NS_PER_S, second)
+        if previous and previous[0] >= self._changed_s:
+            self._row(self._configuration).add(previous[1])
+            self._measured = self.offered
+
+    def _is_too_slow(self, p50_ms: float | None, predicted_ms: float | None) -> bool:
+        """Whether the link delays cannot explain a second's latency."""
+        view = self.view
+        if p50_ms is None or view.longest_delay_ms is None or len(view.reachable) < view.k:
+            return False
+        expected_ms = predicted_ms or (view.longest_delay_ms if view.k else 0)
+        return p50_ms > 2 * expected_ms + OVERLOAD_MARGIN_MS
+
+    def _row(self, configuration: Configuration) -> Row:
+        """Return a row, and make it the newest. A row with data loss is never dropped."""
+        row = self._rows[configuration] = self._rows.pop(configuration, None) or Row()
+        droppable = [key for key, other in self._rows.items() if not other.has_loss]
+        if len(droppable) > MOST_ROWS:
+            del self._rows[droppable[0]]
+        return row
+
+    def add_failover(self, failover: Failover, at_s: float) -> None:
+        losses = self._ledger.losses(failover)
+        lost = sum(loss.writes for _, loss in losses)
+        for configuration, loss in reversed(losses):
+            row = self._row(configuration)
+            row.lost = (row.lost or 0) + loss.writes
+            self._losses.append(loss)
+        if not lost and (configuration := self._ledger.configuration_before(failover)):
+            if failover.is_forced:
+                self._row(configuration).is_at_risk = True
+            elif failover.kept is not None:
+                row = self._row(configuration)
+                row.lost = row.lost or 0
+        self._failovers.append((at_s, *wording.failover_text(failover, lost, self._engine)))
+        if failover.is_forced:
+            effect = f"{lost:,} lost" if lost else "possible loss"
+            name = wording.name_of(failover.leader, self._engine)
+            self._loss_marks.append((round(at_s, 1), f"{name} promoted, {effect}", lost))
+
     def state(self, at_s: float) -> dict[str, Any]:
-        """Return all that ``cluster.js`` draws."""
+        """Return everything that ``cluster.js`` draws."""
         view, offered = self.view, self.offered
-        sentence, hint = meaning(view, self._engine)
-        is_idle = not (offered.rate_per_s or offered.users)
+        headline, notes = wording.status_of(view, self._engine)
+        if not (offered.rate_per_s or offered.users):
+            notes["Load"] = "The load is off. Choose a rate to send writes."
+        elif self._slow_seconds >= OVERLOAD_S and "--attach" not in self._sweep.options:
+            notes["Overload"] = (
+                "Latency is far higher than the link delays explain. This machine is probably "
+                "overloaded, so choose a lower rate."
+            )
+        from_s = max(at_s - SHOWN_S, 0)
+        suggestion = self._sweep.suggest(view, {key.k for key in self._rows}, self._measured)
+        load = count(offered.users, "client") if offered.users else f"{offered.rate_per_s:.12g}"
         return {
-            "sentence": sentence,
-            "hint": f"{hint} {'No writes are sent now: the load is off.' * is_idle}".strip(),
+            "headline": headline,
+            "notes": notes,
             "choices": self.choices,
-            "chosen": {
-                "k": str(view.k),
-                "delays": view.delays,
-                "load": self._setting.load.removesuffix("/s"),
-            },
-            "failover": view.failover,
-            "cards": [replace(card, link=None) for card in view.cards],
-            "titles": [title_of(card, view) for card in view.cards],
-            "costs": view.costs,
-            "answering": len(view.answering),
-            "range": [max(at_s - SHOWN_S, 0), max(at_s, SHOWN_S / 4)],
-            "seconds": [*self._seconds],
-            "marks": [*self._marks],
-            "tried": [
-                [*setting, *tally.figures] for setting, tally in reversed(self._tried.items())
+            "chosen": {"k": str(view.k), "delays": view.delays, "load": load},
+            "failovers": [
+                {"tone": tone, "text": f"At {fixed(when_s, 0)} s: {text}"}
+                for when_s, tone, text in reversed(self._failovers)
             ],
-            "command": self.command(),
+            "cards": [self._card_state(card) for card in view.cards],
+            "waits": self._waits(),
+            "range": [from_s, max(at_s, SHOWN_S / 4)],
+            "seconds": [*self._seconds],
+            "marks": self._marks_since(from_s),
+            "losses": [[loss.from_s, loss.to_s] for loss in self._losses],
+            **self._results(),
+            **suggestion._asdict(),
         }
 
+    def _card_state(self, card: Card) -> dict[str, Any]:
+        role = str(card.state)
+        if card.state == State.UP and self.view.leader:
+            role = self._engine.leader_noun if card.leads else self._engine.follower_noun
+        facts = [f"zone {card.zone}"] if card.zone else []
+        facts += [
+            "" if card.lag is None else wording.lag_text(card.lag, self._engine),
+            "" if card.share is None else f"in {card.share:.0%} of quorums",
+        ]
+        names = "name", "state", "leads", "lag", "actions"
+        shown = {"title": self._title(card), "role": role, "facts": facts}
+        return {name: getattr(card, name) for name in names} | shown
 
-def _fact_of(card: Card) -> str:
-    if card.state in {UP, JOINING}:
-        return f"{card.name} {'leads' if card.leads else UP}"
-    return f"{card.name} {card.state}"
+    def _waits(self) -> list[dict[str, Any]]:
+        waits = []
+        for k, (wait_ms, zone) in enumerate(self.view.waits):
+            text = "too few writes" if wait_ms is None else ms(wait_ms) + (zone and f", {zone}")
+            if is_blocked := k > len(self.view.reachable):
+                text = "no quorum"
+            waits.append({"ms": 0 if is_blocked else wait_ms, "text": text, "blocked": is_blocked})
+        return waits
+
+    def _marks_since(self, from_s: float) -> list[tuple[float, str, Rank]]:
+        """Return the marks in time order. Losses that have scrolled out stay at the left edge."""
+        marks = [mark for mark in self._marks if mark[0] >= from_s]
+        marks += [(at_s, text, Rank.LOSS) for at_s, text, _ in self._loss_marks if at_s >= from_s]
+        if earlier := [lost for at_s, _, lost in self._loss_marks if at_s < from_s]:
+            effect = f"{sum(earlier):,} lost" if any(earlier) else "possible loss"
+            marks.append((from_s, f"earlier: {effect}", Rank.LOSS))
+        return sorted(marks, key=lambda mark: mark[0])
+
+    def _results(self) -> dict[str, Any]:
+        """Return the table, newest row first, and the conditions that all its rows share."""
+        shared = _shared(key.delays for key in self._rows) + _shared(key.load for key in self._rows)
+        columns = zip(*(row.latencies_ms for row in self._rows.values()), strict=True)
+        decimals = [latency_decimals(column) for column in columns]
+        rows = []
+        for key, row in reversed(self._rows.items()):
+            conditions = f"k={key.k}", key.faults, key.delays, key.load
+            p50, p99, longest = map(fixed, row.latencies_ms, decimals)
+            counts = {
+                "acknowledged": row.acknowledged.total,
+                "unknown": row.unknown,
+                "refused": row.refused,
+            }
+            is_measured = any(counts.values())
+            rows.append(
+                {
+                    "name": ", ".join(text for text in conditions if text and text not in shared),
+                    "has_loss": row.has_loss,
+                    "lost": row.lost_text,
+                    "p50": p50,
+                    "p99": p99,
+                    "max": longest,
+                }
+                | {name: f"{total:,}" if is_measured else ABSENT for name, total in counts.items()}
+            )
+        return {"rows": rows, "shared": ", ".join(shared)}
+
+
+def _shared(texts: Iterable[str]) -> list[str]:
+    distinct = {*texts}
+    return [*distinct] if len(distinct) == 1 and all(distinct) else []

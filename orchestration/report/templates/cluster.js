@@ -1,13 +1,15 @@
 // Draws the state that `quorumeter web` writes (experiments/web/page.py), and sends it the clicks.
 
 const POLL_MS = 400;
-const SETTINGS = { k: 'Write quorum k', delays: 'Link delays', load: 'Writes/s' };
-const ACTIONS = { freeze: 'Freeze', thaw: 'Thaw', kill: 'Kill', start: 'Start', isolate: 'Cut off',
-  reconnect: 'Reconnect', lead: 'Lead', force: 'Lead by force', replace: 'Replace',
-  override: 'Replace by force' };
+const SETTINGS = { k: 'Write quorum k', delays: 'Link delay', load: 'Writes/s' };
+const ACTIONS = { freeze: 'Freeze', thaw: 'Resume', kill: 'Kill', start: 'Start',
+  isolate: 'Partition', reconnect: 'Reconnect', lead: 'Promote', force: 'Force promotion',
+  replace: 'Fail over', override: 'Force failover' };
+const COLUMNS = ['p50', 'lost', 'p99', 'max', 'acknowledged', 'unknown', 'refused'];
 const blank = document.documentElement.cloneNode(true), peers = [];
 const [drawTimes, drawOutcomes] = [$('#times'), $('#outcomes')].map(
-  host => plot(host, { heading: host.textContent, x_label: 'seconds' }, peers));
+  host => plot(host, { heading: host.textContent, x_label: 'seconds', labelRows: 4 },
+    peers));
 let state = JSON.parse($('#saved').textContent), mayAct = false;
 
 // Changes only what differs, so that focus, a selection and a click under way survive.
@@ -17,7 +19,8 @@ function patch(parent, ...children) {
     const old = parent.childNodes[index];
     if (!old) parent.append(fresh);
     else if (old.isEqualNode(fresh)) continue;
-    else if (old instanceof Text || old.nodeName !== fresh.nodeName) old.replaceWith(fresh);
+    else if (old instanceof Text || old.nodeName !== fresh.nodeName ||
+      old.name !== fresh.name) old.replaceWith(fresh);
     else {
       for (const { name, value } of fresh.attributes) old.setAttribute(name, value);
       patch(old, ...fresh.childNodes);
@@ -32,9 +35,19 @@ function inWords(action, value) {
   return `${value.replaceAll(':', '–').replaceAll(',', ', ')} ms`;
 }
 
+// The rule of `latency_decimals` in text.py.
+const milliseconds = ms =>
+  ms > 0 && ms < 100 ? ms.toFixed(ms < 1 ? 2 : 1) : number(ms && Math.round(ms));
+
+// A pending click changes only the button's border, so that no other button moves.
 function control(text, action, value, attributes) {
-  const isUnderWay = state.doing?.action === action && state.doing.value === value;
-  return html('button', { name: action, value, ...attributes }, isUnderWay ? `${text}…` : text);
+  const isPending = state.pending.some(click => click.action === action && click.value === value);
+  return html('button', { name: action, value, 'aria-busy': isPending, ...attributes }, text);
+}
+
+function pendingText({ action, value }) {
+  if (action in SETTINGS) return `${SETTINGS[action]}: ${inWords(action, value)}`;
+  return `${ACTIONS[action]} (${state.cards.find(each => each.name === value)?.title})`;
 }
 
 function setting([action, name]) {
@@ -45,58 +58,63 @@ function setting([action, name]) {
     choices.includes(chosen) ? '' : html('b', {}, inWords(action, chosen)));
 }
 
-function card({ name, state: health, leads, zone, lag, share, actions }, index) {
-  const role = health !== 'up' ? health : leads ? 'leads' : state.hasLeader ? 'follows' : 'up';
-  const facts = [zone && `, zone ${zone}`, lag !== null && `\n${number(lag)} behind`,
-    share !== null && `\nin ${Math.round(100 * share)}% of quorums`];
+function card({ name, title, state: health, leads, role, facts, actions }) {
   return html('article', { class: health === 'up' ? '' : 'down', 'aria-label': name },
-    html('b', {}, `${state.titles[index]}${leads ? ' ★' : ''}`),
-    html('p', { class: 'soft' }, html('span', { class: health === 'up' ? 'good' : 'bad' }, role),
-      facts.filter(Boolean).join('')),
-    mayAct && actions.length ?
+    html('b', {}, `${title}${leads ? ' ★' : ''}`),
+    html('p', { class: health === 'up' ? 'good' : 'bad' }, role),
+    ...facts.map(fact => html('p', { class: 'soft', title: fact }, fact)),
+    mayAct && state.cards.some(each => each.actions.length) ?
       group(name, ...actions.map(action => control(ACTIONS[action], action, name))) : '');
 }
 
-function cost([ms, zone], k) {
-  const most = Math.max(...state.costs.map(([each]) => each)) || 1;
-  const told = ms === null ? '–' : `${number(ms)} ms${zone && `, zone ${zone}`}`;
+function wait({ ms, text, blocked }, k) {
+  const longest = Math.max(...state.waits.map(each => each.ms)) || 1;
   return html('div', { class: state.chosen.k === String(k) ? 'good' : '' }, `k=${k}`,
-    html('i', { style: `width: ${100 * ms / most}%` }),
-    k > state.answering ? html('span', { class: 'bad' }, 'too few answer') : told);
+    html('i', { style: `width: ${100 * ms / longest}%` }),
+    html('span', { class: blocked ? 'bad' : '' }, text));
 }
 
-function drawCharts({ range, marks, seconds: all }) {
+function result(row) {
+  return html('tr', { class: row.has_loss ? 'lost' : '' }, html('td', {}, row.name),
+    ...COLUMNS.map(column => html('td',
+      { class: column === 'lost' && row.has_loss ? 'number bad' : 'number' }, row[column])));
+}
+
+function drawCharts({ range, marks, losses, seconds: all }) {
   const seconds = all.filter(([at]) => at >= range[0]);
   const follows = index => seconds[index][0] - seconds[index - 1]?.[0] < 2;
-  // A second is: time, p50, p99, theory, acknowledged, unknown, refused, waiting.
+  // A second is: time, p50, p99, predicted p50, acknowledged, unknown, refused, in flight.
   const line = (name, column, colour, isDashed) => ({ name, colour: `var(--${colour})`, isDashed,
     points: seconds.flatMap((row, index) =>
       [...follows(index) ? [] : [[row[0], null]], [row[0], row[column]]]) });
   const shades = seconds.flatMap((row, index) => !row[4] && row.slice(5).some(Boolean) ?
     [[follows(index) ? seconds[index - 1][0] : row[0] - 1, row[0]]] : []);
-  drawTimes({ range, marks, shades, unit: 'ms', isLog: true,
-    lines: [line('p50', 1, 'c0'), line('p99', 2, 'c1'), line('theory', 3, 'ink', true)] });
-  drawOutcomes({ range, marks, shades, unit: 'per s', lines: [line('acknowledged', 4, 'c2'),
-    line('unknown', 5, 'c4'), line('refused', 6, 'bad'), line('waiting', 7, 'soft', true)] });
+  const predicted = seconds.some(row => row[3]) ? [line('predicted p50', 3, 'ink', true)] : [];
+  drawTimes({ range, marks, shades, losses, unit: 'ms', isLog: true, format: milliseconds,
+    lines: [line('p50', 1, 'c0'), line('p99', 2, 'c1'), ...predicted] });
+  drawOutcomes({ range, marks, shades, losses, unit: 'writes/s', lines: [
+    line('acknowledged', 4, 'c2'), line('unknown', 5, 'c4'), line('refused', 6, 'c3'),
+    { ...line('in flight', 7, 'soft'), isLegendOnly: true }] });
 }
 
 function show(mode) {
-  state.hasLeader = state.cards.some(each => each.leads);
   for (const each of document.querySelectorAll('.acting')) each.hidden = !mayAct;
-  patch($('#mode'), mode);
-  patch($('h1'), state.sentence);
-  patch($('#hint'), state.hint);
-  patch($('#failover'), state.failover);
+  $('#locust').hidden = !mayAct || window.top !== window;  // in a frame, Locust is already open
+  patch($('#mode'), mode && ` · ${mode}`);
+  patch($('h1'), state.headline);
+  patch($('#notes'), ...Object.entries(state.notes).map(
+    ([label, text]) => html('p', {}, html('b', {}, `${label}: `), text)));
+  patch($('#failovers'), ...state.failovers.map(({ tone, text }) => html('p', { class: tone }, text)));
+  const pending = state.pending.map(pendingText).join(', then ');
+  patch($('#pending'), mayAct && pending ? `In progress: ${pending}` : '');
   patch($('#problem'), mayAct ? state.problem : '');
   patch($('#settings'), ...Object.entries(SETTINGS).map(setting));
   patch($('#cards'), ...state.cards.map(card));
-  patch($('#costs'), ...state.costs.map(cost));
-  $('#costs').parentNode.hidden = !state.costs.length;
-  patch($('tbody'), ...state.tried.map(([k, delays, load, faults, ...figures]) => html('tr', {},
-    html('td', {},
-      [`k=${k}`, delays && `delays ${inWords('delays', delays)}`, load, faults].filter(Boolean)
-        .join(', ')),
-    ...figures.map(figure => html('td', { class: 'number' }, number(figure))))));
+  patch($('#waits'), ...state.waits.map(wait));
+  $('#waits').parentNode.hidden = !state.waits.length;
+  patch($('#shared'), state.shared && `In all rows: ${state.shared}.`);
+  patch($('tbody'), ...state.rows.map(result));
+  patch($('#least-time'), state.least_time);
   patch($('pre'), state.command);
   drawCharts(state);
 }
@@ -110,9 +128,9 @@ async function follow() {
     state = await answer.json();
     mayAct = answer.headers.get('May-Act') === '1';
     if (isFirst && mayAct) send('opened');
-    show(mayAct ? '' : 'you are watching');
+    show(mayAct ? '' : 'read-only');
   } catch {
-    patch($('#problem'), 'quorumeter web does not answer. This is the last state that it sent.');
+    patch($('#problem'), 'Cannot reach quorumeter web. The page shows the last known state.');
   }
   setTimeout(follow, POLL_MS);
 }

@@ -1,4 +1,4 @@
-// Line charts as SVG, for the reports and the cluster's page.
+// Line charts as SVG, for the reports and the live page.
 
 const $ = selector => document.querySelector(selector);
 const number = value => value === null || value === undefined ? '–' : value.toLocaleString(
@@ -43,11 +43,18 @@ function scale(values, isLog) {
   };
 }
 
-// Puts a chart into `host`. Its `draw` takes lines (name, colour, isDashed, points as [x, y]; a y
-// of null is a gap), marks as [x, text], shades as [from, to], and the range of x if it is fixed.
-// Pointer and arrow keys choose the x whose values the legend shows, in all charts of `peers`.
-function plot(host, { heading, x_label: xLabel }, peers = []) {
-  const [height, left, right, top, bottom] = [250, 46, 14, 24, 38];
+// Puts a chart into `host`, and returns its `draw`, which takes:
+//   lines   name, colour, isDashed, and points as [x, y], where a y of null is a gap. A line with
+//           isLegendOnly has another unit than the axis, and is not drawn.
+//   marks   [x, text, rank]; higher ranks get their label first, and LOSS_RANK is red.
+//   shades  [from, to], in gray; `losses` likewise, hatched in red.
+//   range   of x, if it is fixed; `format` prints a y in the legend.
+// The pointer and the arrow keys choose the x that the legend shows, in all charts of `peers`.
+const LOSS_RANK = 2;
+function plot(host, { heading, x_label: xLabel, labelRows = 0 }, peers = []) {
+  // Labels of marks have rows of their own above the curves.
+  const [left, right, top, bottom] = [52, 14, 24 + 14 * labelRows, 38];
+  const height = top + (labelRows ? 190 : 226);
   const picture = svg('svg', { role: 'img', 'aria-label': heading, tabindex: 0 });
   const legend = html('p', { class: 'legend' });
   const cursor = svg('line', { y1: top, y2: height - bottom, stroke: 'var(--ink)' });
@@ -55,26 +62,31 @@ function plot(host, { heading, x_label: xLabel }, peers = []) {
   let shown = { lines: [] }, xs = [], toX, at = null;
 
   function draw(chart = shown) {
-    const { lines, marks = [], shades = [], range, isLog, unit = '' } = shown = chart;
+    const { lines, marks = [], shades = [], losses = [], range, isLog, unit = '' } = shown = chart;
     const width = host.clientWidth || 600, floor = height - bottom;
-    const points = lines.flatMap(line => line.points);
-    xs = [...new Set(points.map(([x]) => x))].sort((a, b) => a - b);
+    const drawn = lines.filter(line => !line.isLegendOnly);
+    const points = drawn.flatMap(line => line.points);
+    xs = [...new Set(points.map(([x]) => x))];
+    // A mark can be pointed at even where there is no data.
+    for (const [at] of marks) if (!xs.some(x => Math.abs(x - at) <= 1)) xs.push(at);
+    xs.sort((a, b) => a - b);
     const [from, to] = range ?? (xs.length > 1 ? [xs[0], xs.at(-1)] : [0, (xs[0] ?? 0) + 1]);
     const axis = scale(points.map(([, y]) => y), isLog);
     const toY = y => floor - axis.share(y) * (floor - top);
     toX = x => left + Math.min(1, Math.max(0, (x - from) / (to - from))) * (width - left - right);
     picture.setAttribute('viewBox', `0 0 ${width} ${height}`);
     picture.replaceChildren(
-      text(0, 12, 'start', unit), text(width / 2, height - 4, 'middle', xLabel));
+      text(0, top - 12, 'start', unit), text(width / 2, height - 4, 'middle', xLabel));
     for (const [begin, end] of shades) picture.append(svg('rect', {
       x: toX(begin), width: toX(end) - toX(begin), y: top, height: floor - top,
       fill: 'var(--soft)', opacity: 0.16, 'shape-rendering': 'crispEdges' }));
+    for (const [begin, end] of losses.filter(([, end]) => end >= from)) hatch(begin, end);
     for (const y of axis.ticks) picture.append(
       svg('line', { x1: left, x2: width - right, y1: toY(y), y2: toY(y), stroke: 'var(--line)' }),
       text(left - 6, toY(y) + 4, 'end', number(y)));
     for (const x of ticks(from, to, width / 55, 1))
       picture.append(text(toX(x), floor + 17, 'middle', number(x)));
-    for (const { name, colour, isDashed, points } of lines) {
+    for (const { name, colour, isDashed, points } of drawn) {
       const has = index => (points[index]?.[1] ?? null) !== null;
       let d = '';
       for (const [index, [x, y]] of points.entries()) {
@@ -91,29 +103,57 @@ function plot(host, { heading, x_label: xLabel }, peers = []) {
     point(at);
   }
 
-  // Each text takes the first of four rows that has room; the newest choose first.
+  function hatch(begin, end) {
+    const id = `hatch${peers.indexOf(point)}`;
+    picture.append(
+      svg('pattern', { id, width: 6, height: 6, patternUnits: 'userSpaceOnUse',
+        patternTransform: 'rotate(45)' }, svg('rect', { width: 2, height: 6, fill: 'var(--bad)' })),
+      svg('rect', { class: 'loss', x: toX(begin), width: Math.max(toX(end) - toX(begin), 3),
+        y: top, height: height - bottom - top, fill: `url(#${id})`, opacity: 0.45 }));
+  }
+
+  // Each label takes the lowest row with room. Among marks of one rank, the newest chooses first.
   function drawMarks(marks, width) {
-    const freeUntil = Array(4).fill(width);
-    for (const [x, words] of [...marks].reverse()) {
-      const length = 7 * words.length, begin = Math.min(toX(x) + 3, width - length);
-      const row = freeUntil.findIndex(until => begin + length <= until);
-      picture.prepend(svg('line', { x1: toX(x), x2: toX(x), y1: top - 8, y2: height - bottom,
-        stroke: 'var(--soft)', 'stroke-dasharray': '2 3' }));
-      if (row < 0) continue;
-      freeUntil[row] = begin - 6;
-      picture.append(text(begin, 12 + 14 * row, 'start', words));
+    const rows = Array.from({ length: labelRows }, () => []);
+    for (const [x, words, rank] of [...marks].reverse().sort((a, b) => b[2] - a[2])) {
+      const isLoss = rank === LOSS_RANK, colour = isLoss ? 'var(--bad)' : 'var(--soft)';
+      const label = text(0, 0, 'start', words);
+      if (isLoss) filled(label, { class: 'loss', style: `fill: ${colour}; font-weight: 600` }, []);
+      picture.append(label);
+      const length = label.getComputedTextLength();
+      const isFree = (row, begin) => begin >= 0 && begin + length <= width &&
+        row.every(([from, to]) => begin + length + 8 <= from || to + 8 <= begin);
+      // A label begins or ends at its line, or else spans it.
+      const places = [toX(x) + 3, toX(x) - 3 - length, Math.min(toX(x), width - length)];
+      const row = rows.findIndex(row => places.some(begin => isFree(row, begin)));
+      const y = top - 26 - 14 * row;
+      picture.prepend(svg('line', { x1: toX(x), x2: toX(x), y1: row < 0 ? top : y - 9,
+        y2: height - bottom, stroke: colour, 'stroke-dasharray': isLoss ? 'none' : '2 3' }));
+      if (row < 0) {
+        label.remove();
+        continue;
+      }
+      const begin = places.find(begin => isFree(rows[row], begin));
+      rows[row].push([begin, begin + length]);
+      filled(label, { x: begin, y }, []);
     }
   }
 
   function point(x) {
     at = xs.includes(x) ? x : null;
-    const told = at ?? (shown.range ? xs.at(-1) : null) ?? null;  // a live chart tells its newest
+    const { lines, marks = [], format = number } = shown;
+    // A live chart shows its newest values while nothing is pointed at.
+    const told = at ?? (shown.range ? lines[0].points.at(-1)?.[0] : null) ?? null;
     const visibility = at === null ? 'hidden' : 'visible';
     filled(cursor, { x1: toX(at), x2: toX(at), visibility }, []);
-    legend.replaceChildren(...shown.lines.map(({ name, colour, isDashed, points }) => html(
-      'span', { style: `color: ${colour}` }, `${isDashed ? '┅' : '━'} ${name}`,
-      told === null ? '' : `: ${number(points.findLast(([each]) => each === told)?.[1])}`)),
-      at === null ? '' : html('span', {}, `${xLabel}: ${number(at)}`));
+    const symbol = line => line.isLegendOnly ? '' : line.isDashed ? '┅ ' : '━ ';
+    const valueOf = line => format(line.points.findLast(([each]) => each === told)?.[1]);
+    const near = marks.filter(([each]) => at !== null && Math.abs(each - at) <= 1);
+    legend.replaceChildren(
+      ...lines.map(line => html('span', { style: `color: ${line.colour}` },
+        symbol(line), line.name, told === null ? '' : `: ${valueOf(line)}`)),
+      at === null ? '' : html('span', {}, `${xLabel}: ${number(at)}`),
+      ...near.map(([, words]) => html('b', {}, words)));
   }
 
   const pointAll = x => peers.forEach(peer => peer(x));
@@ -130,31 +170,4 @@ function plot(host, { heading, x_label: xLabel }, peers = []) {
   host.append(html('div', { class: 'plot' }, picture, legend));
   new ResizeObserver(() => requestAnimationFrame(() => draw())).observe(picture);
   return draw;
-}
-
-// A chart of a `Curves` (document.py), with switches for its view, its lines and its axis.
-function explore(host, curves) {
-  const hasValues = view => Object.values(curves.views[view]).flat().some(([, y]) => y !== null);
-  const views = Object.keys(curves.views).filter(hasValues);
-  const names = Object.keys(curves.views[views[0]]), on = new Set([views[0], ...names]);
-  const toggle = (name, rivals = []) => button(name, () => {
-    for (const rival of rivals) on.delete(rival);
-    if (!on.delete(name)) on.add(name);
-    update();
-  });
-  host.replaceChildren(html('div', { class: 'controls' },
-    group('Figure', ...views.map(view => toggle(view, views))),
-    group('Lines', ...names.map(name => toggle(name))), toggle('log scale')));
-  const draw = plot(host, curves);
-
-  function update() {
-    for (const each of host.querySelectorAll('button'))
-      each.setAttribute('aria-pressed', on.has(each.textContent));
-    const view = views.find(name => on.has(name));
-    const lines = names.map((name, index) => ({ name,
-      points: curves.views[view][name], colour: `var(--c${index % 6})`, isDashed: index > 5 }));
-    draw({ lines: lines.filter(line => on.has(line.name)), shades: curves.shades,
-      isLog: on.has('log scale'), unit: `${view}, ${curves.unit}` });
-  }
-  update();
 }
