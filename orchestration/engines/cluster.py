@@ -18,6 +18,7 @@ from orchestration.engines.registry import Ack, DelayModel, Place, find
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
+from orchestration.text import count, exact
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +28,7 @@ class Node:
     Attributes:
         process: None if the node runs in a container or was not started here.
         data_dir: None if the data is only in memory, or its folder is unknown.
-        has_one_thread: whether the main thread of its process does all the work, as in our store.
+        has_one_thread: whether the main thread of its process does all the work.
         pid_file: names the server, if ``process`` is an agent that starts one and outlives it.
         unplug_signal: cuts the node off and freezes it in one step; None if it has no such signal.
     """
@@ -66,8 +67,9 @@ class Facts(NamedTuple):
         ack: when nodes acknowledge a write, such as memory or fsync.
         delay_ms: the range of the injected link delays; None if links are what they are.
         delay_model: whether an entry may overtake another one on its link.
-        version: the engine's name and version; empty for our own store.
-        program: the path of the server's program; empty for our own store and existing clusters.
+        version: the engine's name and version; empty for the built-in store.
+        program: the path of the server's program; empty for the built-in store and existing
+            clusters.
         relay_ms: what the relay that injects the delays itself adds to a round trip; None without
             a relay.
         links: one for each follower, where they differ.
@@ -107,7 +109,8 @@ class Written(NamedTuple):
 
     Attributes:
         start: identifies this start of the leader.
-        writes: in the engine's own unit: our store counts a batch as one, PostgreSQL counts rows.
+        writes: in the engine's own unit: the built-in store counts a batch as one, and PostgreSQL
+            counts rows.
     """
 
     start: str
@@ -172,7 +175,10 @@ class Cluster(Protocol):
         return ""
 
     def set_quorum(self, k: int) -> None:
-        """Have each write wait for ``k`` followers; if clients send k, only remember it."""
+        """Have each write wait for ``k`` followers; if clients send k, only remember it.
+
+        Returns once k is in force. It does not wait for followers that are down.
+        """
         ...
 
     def quorum(self) -> Quorum:
@@ -238,19 +244,21 @@ class Cluster(Protocol):
         Raises:
             ClusterError: No node was promoted, or the outcome is unknown.
         """
-        raise ClusterError(f"This cluster cannot choose a new leader by the rule {rule}.")
+        raise ClusterError(f"This cluster does not support the promotion rule {rule}.")
 
     def restart(self, node_id: str) -> None:
         """Have a killed node or a former leader follow the present leader.
 
         `is_whole` returns true once it does.
         """
-        raise ClusterError(f"{node_id} was not started here, and cannot be started again.")
+        raise ClusterError(f"Cannot restart {node_id}, because Quorumeter did not start it.")
 
     def isolate(self, node_id: str, *, is_on: bool) -> None:
         """Cut a node off from all other nodes, but not from clients; or reconnect it."""
         del is_on
-        raise ClusterError(f"{node_id} cannot be cut off from the others.")
+        raise ClusterError(
+            f"Cannot isolate {node_id}, because this cluster does not support network partitions."
+        )
 
     def is_whole(self) -> bool:
         """Whether all other nodes follow the leader, and their acknowledgments count."""
@@ -273,8 +281,8 @@ class ClusterOrder:
         links: one for all followers, or one for each, if there is more to say than that range.
         delay_model: whether an entry may overtake another one on its link; None as above.
         delay_seed: seed of the delays.
-        write_quorum: k at the start, for our own store; None leaves it to the leader.
-        port: the leader's port, for our own store; followers get the next ones. None: free ports.
+        write_quorum: the built-in store's initial k; None leaves it to the leader.
+        port: the built-in leader's port; followers get the next ones. None: free ports.
         settings: the engine's own, by the names in `Engine.settings`.
         secret: the servers' password; if empty, local servers get a random one.
         cores: the CPU cores that local nodes may use; empty is all.
@@ -285,7 +293,7 @@ class ClusterOrder:
         tag: a text in all keys that we write to an existing cluster; such keys are deleted at the
             end.
         planned_bytes: about how much the load will write to it at most; 0 if unknown.
-        variables: environment variables for local nodes of our own store.
+        variables: environment variables for local nodes of the built-in store.
         held: delays stop signals while a process is started and its pid noted.
         say: prints a sentence for the user.
     """
@@ -350,7 +358,7 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
         mismatch_keys: keys that the follower lacks, or has with another version or value.
         extra_keys: keys that only the follower has. Both lists are sorted, and have at most
             `MAX_NAMED_KEYS`.
-        detail: one sentence, or empty.
+        detail: a clause that explains the status, or empty.
     """
 
     url: str
@@ -384,19 +392,19 @@ def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 3
     """Return once a condition holds; if it raises `ClusterError`, it is tried again.
 
     Raises:
-        ClusterError: It did not hold in time. The message has the problem, a clause such as "node1
-            is not ready".
+        ClusterError: It did not hold in time. The message contains ``problem``, a clause such as
+            "node1 is not ready".
     """
     deadline_s = time.monotonic() + timeout_s
     while True:
-        reason = ""
+        last_error = ""
         try:
             if condition():
                 return
         except ClusterError as error:
-            reason = f": {error}".rstrip(".")
+            last_error = f" Last error: {error}"
         if time.monotonic() > deadline_s:
-            raise ClusterError(f"After {timeout_s:g} s {problem}{reason}.")
+            raise ClusterError(f"Timed out after {exact(timeout_s)} s: {problem}.{last_error}")
         time.sleep(POLL_S)
 
 
@@ -436,7 +444,7 @@ def wait_until_settled(
         if now_s >= progress_s + SETTLE_TIMEOUT_S + longest_delay_ms / 1_000:
             return
         if not is_said and now_s >= began_s + PATIENCE_S:
-            say(f"Waiting for followers as long as they catch up: {'; '.join(found)}.")
+            say(f"Waiting for these followers to catch up: {', '.join(found)}.")
             is_said = True
         sleep(POLL_S)
 
@@ -469,7 +477,7 @@ def compare_followers(
 
 def nothing_compared(follower_urls: Mapping[str, str], reason: object) -> Parity:
     """Return an ``error`` for each follower: the leader's data cannot be compared."""
-    detail = f"nothing to compare with: {reason}"
+    detail = f"the leader's data could not be read: {reason}"
     return Parity.of(ReplicaParity(url, "error", detail=detail) for url in follower_urls.values())
 
 
@@ -486,7 +494,10 @@ def compare(
         status="mismatch",
         mismatch_keys=tuple(mismatch[:MAX_NAMED_KEYS]),
         extra_keys=tuple(extra[:MAX_NAMED_KEYS]),
-        detail=f"{len(mismatch)} keys differ from the leader's, {len(extra)} are extra",
+        detail=(
+            f"{count(len(mismatch), 'missing or different key')} and "
+            f"{count(len(extra), 'extra key')}"
+        ),
     )
 
 

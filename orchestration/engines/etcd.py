@@ -1,9 +1,10 @@
-"""etcd: started here, or a cluster that runs already. Its members elect their leader.
+"""etcd: a local cluster, or an existing one. Its members elect their leader.
 
 A write is acknowledged once a majority has it on disk: so a sweep varies the number of members, not
 the write quorum.
 """
 
+import shlex
 import weakref
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
@@ -24,7 +25,7 @@ from orchestration.engines.cluster import (
 from orchestration.engines.registry import ETCD
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import ElectingServers
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST, free_ports
 
@@ -84,10 +85,14 @@ class EtcdServers(Cluster):
             headers = {"Authorization": self.secret} if self.secret else {}
             answer = self._client.post(url + path, json=document, headers=headers)
             if answer.is_error:
-                raise ClusterError(f"{url} refuses {path}: {answer.text.strip()}{_advice(answer)}")
+                raise RefusedError(f"{url} rejected {path}: {answer.text.strip()}{_advice(answer)}")
             return dict(answer.json())
-        except (httpx.HTTPError, ValueError) as problem:
-            raise ClusterError(f"{url} does not answer {path}: {problem}") from problem
+        except httpx.HTTPError as problem:
+            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+        except ValueError as problem:
+            raise RefusedError(
+                f"{url} sent a response to {path} that is not JSON. Check that it runs etcd."
+            ) from problem
 
 
 class EtcdCluster(EtcdServers, ElectingServers):
@@ -123,7 +128,7 @@ class EtcdCluster(EtcdServers, ElectingServers):
         """Look for the leader again: the members elect it."""
         super().set_quorum(k)
         if not self.is_ready():
-            raise ClusterError("The members of etcd do not agree on a leader.")
+            raise ClusterError("The etcd members do not agree on a leader.")
 
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""
@@ -149,9 +154,9 @@ def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]
 
 
 class AttachedEtcd(EtcdServers, AttachedServers):
-    """A cluster that runs already."""
+    """An existing cluster."""
 
-    place = "the keys below quorumeter/"
+    place = "the keys with the prefix quorumeter/"
 
     def has_place(self) -> bool:
         return bool(self.contents(self.leader_url))
@@ -171,28 +176,32 @@ class AttachedEtcd(EtcdServers, AttachedServers):
         self._ask(self.leader_url, "/v3/kv/txn", {"compare": [never], "success": [delete]})
         status = self._status(self.leader_url)
         if alarms := status.get("errors"):
-            raise ClusterError(f"{self.leader_url} has an alarm: {', '.join(alarms)}.")
+            raise ClusterError(
+                f"{self.leader_url} has an active alarm: {', '.join(alarms)}. Resolve it before "
+                "measuring."
+            )
         used, quota = int(status.get("dbSize", 0)), self._quota()
         if quota and used + self.order.planned_bytes > quota:
             raise ClusterError(
-                f"{self.leader_url} uses {used:,} of {quota:,} bytes (quota-backend-bytes), and "
-                f"the load would add about {self.order.planned_bytes:,}, which stay until the next "
-                "compaction: past the quota etcd takes no writes. Send less, or compact and "
-                "defragment."
+                f"{self.leader_url} uses {used:,} of {quota:,} bytes (quota-backend-bytes), "
+                f"and the load would add about {self.order.planned_bytes:,} bytes until the "
+                "next compaction. Above the quota, etcd rejects all writes. Reduce the load, "
+                "or compact and defragment the database."
             )
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting
-        return f"etcdctl --endpoints={self.leader_url} del --prefix {PREFIX}"
+        return f"etcdctl --endpoints={shlex.quote(self.leader_url)} del --prefix {PREFIX}"
 
     def quorum(self) -> Quorum:
         """The followers that a majority needs beside the leader; learners have no vote."""
         status, members = self._status(self.leader_url), self._members()
         if (leader := status.get("leader")) != status["header"]["member_id"]:
             urls = [url for one in members if one["ID"] == leader for url in one["clientURLs"]]
-            raise ClusterError(
-                f"{self.leader_url} does not lead: attach to the leader, {' or '.join(urls)}."
-            )
+            advice = "The cluster has no leader. Try again after it has elected one."
+            if urls:
+                advice = f"Use the URL of the leader, {' or '.join(urls)}."
+            raise ClusterError(f"{self.leader_url} is not the leader. {advice}")
         followers = sum(not one.get("isLearner") for one in members) - 1
         return Quorum((followers + 1) // 2, followers, is_fixed=True)
 
@@ -238,8 +247,8 @@ def _advice(answer: httpx.Response) -> str:
     if answer.status_code != httpx.codes.UNAUTHORIZED and "user name is empty" not in answer.text:
         return ""
     return (
-        ". Give a token of etcd in place of the password: /v3/auth/authenticate returns one for a "
-        "name and password"
+        ". Use an etcd token as the password. To get one, send your user name and password "
+        "to /v3/auth/authenticate"
     )
 
 

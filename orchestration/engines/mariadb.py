@@ -1,4 +1,4 @@
-"""MariaDB: started here, or a deployment that runs already. `mysql` has where MySQL differs."""
+"""MariaDB: a local cluster, or an existing one. `mysql` overrides what differs in MySQL."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ from orchestration.engines.runbooks import semisync
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import LocalServers, choose, promoted
 from orchestration.engines.servers.programs import give
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.installation import command_to_install
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ class MariadbServers(Cluster):
         weakref.finalize(self, close_all, self._connections)
 
     def tell_quorum(self, k: int, replicas: int | None = None) -> None:
-        """Set k on the primary; returns once commits wait for k, and the replicas are connected.
+        """Set k on the primary, and return once commits wait for k replicas.
 
         Args:
             k: how many replicas a commit waits for.
@@ -88,9 +89,17 @@ class MariadbServers(Cluster):
         def holds() -> bool:
             status = self._semi_sync()
             is_on = status["status"] == "ON"
-            return is_on == bool(k) and (not k or int(status["clients"]) >= expected)
+            if is_on == bool(k) and (not k or int(status["clients"]) >= expected):
+                return True
+            # SET GLOBAL has taken effect. The status may stay OFF until the replicas return.
+            return replicas is None and self._lacks_replica()
 
-        wait_until(holds, f"the primary does not take k={k}, or lacks a replica")
+        problem = f"the {self.kind.leader_noun} is not replicating with k={k} to all its replicas"
+        wait_until(holds, problem)
+
+    def _lacks_replica(self) -> bool:
+        """Whether a replica is known to be down, so that waiting for it is pointless."""
+        return False
 
     def written(self) -> Written:
         status = self._status("Com_%")
@@ -181,12 +190,15 @@ class MariadbServers(Cluster):
                 cursor.execute(query, values or None)
                 return list(cursor.fetchall())
         except RuntimeError as problem:  # MySQL's login needs a package that pymysql does not bring
-            raise ClusterError(f"To log in at {url}: pip install '{MYSQL.library}'.") from problem
+            raise ClusterError(
+                f"Logging in to {url} requires another Python package. Install it with: "
+                f"{command_to_install(MYSQL.library)}"
+            ) from problem
         except (pymysql.Error, OSError) as problem:
             self._forget(url)
             number = problem.args[0] if isinstance(problem, pymysql.Error) and problem.args else 0
             if number and number not in CLIENT_ERRORS:
-                raise ClusterError(f"{url} reported an error: {problem}") from problem
+                raise RefusedError(f"{url} reported an error: {problem}") from problem
             raise ClusterError(f"The connection to {url} failed: {problem}") from problem
 
     def _forget(self, url: str) -> None:
@@ -199,6 +211,12 @@ def number_of(position: str, domain: int = 0) -> int:
     """A domain's last transaction: 42 for domain 0 in "0-1-42,1-1-7"."""
     parts = [one.split("-") for one in position.split(",") if one]
     return next((int(number) for found, _, number in parts if int(found) == domain), 0)
+
+
+def quoted_account(account: str) -> str:
+    """Return an account as SQL requires it: `app-1`@`10.%` for app-1@10.%."""
+    user, _, host = account.rpartition("@")
+    return "@".join("`" + part.replace("`", "``") + "`" for part in (user, host))
 
 
 # --------------------------------------------------------------------------------------------------
@@ -313,6 +331,12 @@ class MariadbCluster(MariadbServers, LocalServers):
         super().set_quorum(k)
         self.tell_quorum(k)
 
+    def _lacks_replica(self) -> bool:
+        # A restarted server replicates only after `is_ready` has given it its data.
+        with suppress(ClusterError):
+            return self.is_degraded() or not all(map(self._replication, self.follower_urls))
+        return True
+
     def positions(self) -> Positions:
         names = {node.url: node.node_id for node in self.nodes}
         leader, followers = super().positions()
@@ -324,15 +348,16 @@ class MariadbCluster(MariadbServers, LocalServers):
         quorum, stop = self.quorum(), f"STOP {self.replica}"
         # By "most-applied" all threads stop, and what a replica has only received is lost.
         thread = "" if rule == "most-applied" else "IO_THREAD"
-        choose(rule, answering := self._replica_positions(rule), quorum)  # or raise an error
+        answering = self._replica_positions(rule)
+        choose(rule, answering, quorum, "replica")  # or raise an error
         # A replica that has received more than the new primary could not follow it: so all stop,
         # at the same time, since each waits for a second if the old primary is frozen.
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda url: self._ask(url, f"{stop} {thread}"), answering))
-        chosen = choose(rule, positions := self._replica_positions(rule), quorum)
+        chosen = choose(rule, positions := self._replica_positions(rule), quorum, "replica")
         wait_until(
             lambda: (self.position(chosen) or 0) >= positions[chosen],
-            "the replica has not applied what it has received",
+            "the replica has not applied all transactions that it received",
         )
         self._ask(chosen, stop)
         self._ask(chosen, f"RESET {self.replica} ALL")
@@ -420,7 +445,7 @@ class MariadbCluster(MariadbServers, LocalServers):
 
 
 # --------------------------------------------------------------------------------------------------
-# A deployment of MariaDB that runs already.
+# An existing MariaDB cluster.
 
 
 # What a run does to its table. There is no table of this name, so that these statements only fail,
@@ -436,9 +461,9 @@ STATEMENTS = (
 DENIED = frozenset({1044, 1142, 1227})
 PARSE_ERROR = 1_064
 FILTERED = (
-    "{url} cannot be measured: binlog-do-db or binlog-ignore-db keeps the test database out of the "
-    "binary log. Its commits would wait for no replica, and creating its table could stop "
-    "replication. Use a staging system without that filter."
+    "Cannot measure {url}: binlog-do-db or binlog-ignore-db keeps the test database out of "
+    "the binary log. Its commits would wait for no replica, and creating its table could "
+    "stop replication. Use a staging system without that filter."
 )
 # Each of these variables is set on a member of a cluster that replicates in another way.
 OTHER_TOPOLOGIES = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
@@ -472,10 +497,10 @@ class AttachedMariadb(MariadbServers, AttachedServers):
     def examine(self) -> None:
         no_table = f"none_{secrets.token_hex(8)}"
         if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
-            user = unquote(urlsplit(self.leader_url).username or USER)
+            ((account,),) = self._ask(self.leader_url, "SELECT CURRENT_USER()")
             raise ClusterError(
-                f"{self.leader_url}: {user} may not use a database of its own there: GRANT ALL ON "
-                f"quorumeter.* TO {user}."
+                f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
+                f"quorumeter. Run GRANT ALL ON quorumeter.* TO {quoted_account(account)}."
             )
         if self._is_denied("SHOW MASTER STATUS") and self.kind is MARIADB:
             return  # it requires BINLOG MONITOR; `make_place` finds a filter without that right
@@ -484,21 +509,22 @@ class AttachedMariadb(MariadbServers, AttachedServers):
             raise ClusterError(FILTERED.format(url=self.leader_url))
 
     def caveats(self) -> list[str]:
-        return [
-            "Every semi-synchronous replica can acknowledge a commit, including a delayed one.",
-            *[
-                (
-                    "The replicas are not known to sync their relay logs, so acknowledgments are "
-                    "reported as memory; name every replica with --follower to check that."
-                )
-            ]
-            * (len(self.follower_urls) < self.quorum().followers),
-        ]
+        caveats = ["Every semi-synchronous replica can acknowledge a commit, even a delayed one."]
+        if len(self.follower_urls) < self.quorum().followers:
+            caveats.append(
+                "It is not known whether the replicas flush their relay logs to disk, so the "
+                "acknowledgment level is reported as memory. To check their settings, pass the URL "
+                "of every replica with --follower."
+            )
+        return caveats
 
     def quorum(self) -> Quorum:
         """How many replicas commits wait for now, and how many can acknowledge them."""
         if (found := self.identify()) is not self.kind:
-            raise ClusterError(f"{self.leader_url} is {found.name}: measure it as that engine.")
+            raise ClusterError(
+                f"The server at {self.leader_url} runs {found.name}, not {self.kind.name}. Pass "
+                f"--engine {found.name}."
+            )
         self._refuse_other_topologies()
         # The product of a count and a switch, or the switch alone.
         k, replicas = math.prod(self._settings_now().values()), int(self._semi_sync()["clients"])
@@ -528,17 +554,21 @@ class AttachedMariadb(MariadbServers, AttachedServers):
         if not status:
             return
         if not has_replicas:
-            raise ClusterError(f"{self.leader_url} is a replica: attach to its primary.")
+            raise ClusterError(
+                f"{self.leader_url} is a replica. Use the URL of its {self.kind.leader_noun}."
+            )
         if {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}:
             raise ClusterError(
                 f"{self.leader_url} has replicas, but also replicates from "
-                f"{status['Master_Host']}. Circular replication cannot be measured; otherwise, "
-                "attach to the topmost primary."
+                f"{status['Master_Host']}. If replication forms a chain, use the URL of the "
+                f"{self.kind.leader_noun} at its top. Circular replication cannot be measured."
             )
 
     def why_fixed(self) -> str:
         """Tested by listing the replicas, which takes the same right as changing k."""
-        may_not = "its user may not change it (GRANT REPLICATION MASTER ADMIN ON *.*)"
+        may_not = (
+            "the user lacks the privilege to change it (GRANT REPLICATION MASTER ADMIN ON *.*)"
+        )
         return may_not if self._is_denied("SHOW SLAVE HOSTS") else ""
 
     def set_quorum(self, k: int) -> None:

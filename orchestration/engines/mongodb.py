@@ -1,4 +1,4 @@
-"""MongoDB: a replica set that is started here, or one that runs already.
+"""MongoDB: a local replica set, or an existing one.
 
 Clients say with each write how many members must have it, so no setting is changed. The members
 elect their primary. One that comes back with writes that the others lack rolls them back.
@@ -26,7 +26,7 @@ from orchestration.engines.registry import MONGODB
 from orchestration.engines.runbooks import mongodb as runbook
 from orchestration.engines.servers.attached import AttachedServers, Replica
 from orchestration.engines.servers.local import ElectingServers
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
@@ -115,11 +115,16 @@ class MongoServers(Cluster):
             if problem.code == UNAUTHORIZED:  # a login while the member started can be lost
                 self._clients.pop(url).close()
             reason = (problem.details or {}).get("errmsg", problem)
-            raise ClusterError(f"{url} refuses: {reason}") from problem
+            raise RefusedError(f"{url} reported an error: {reason}") from problem
+        except pymongo.errors.NotPrimaryError as problem:
+            reason = dict(problem.details).get("errmsg", problem)
+            raise RefusedError(f"{url} reported an error: {reason}") from problem
+        except pymongo.errors.ConfigurationError as problem:
+            raise ClusterError(f"The MongoDB client cannot use {url}: {problem}") from problem
         except pymongo.errors.PyMongoError as problem:
             # The rest is the library's whole view of the deployment.
             reason = str(problem).partition(" (configured")[0].partition(", Timeout:")[0]
-            raise ClusterError(f"{url} does not answer: {reason}") from problem
+            raise ClusterError(f"The connection to {url} failed: {reason}") from problem
 
 
 def _applied_ms(member: Mapping[str, Any]) -> int | None:
@@ -229,10 +234,10 @@ class MongoCluster(MongoServers, ElectingServers):
         return bool(self._ask(url, {"hello": 1})["isWritablePrimary"])
 
     def set_quorum(self, k: int) -> None:
-        """Look for the primary again: the members elect it."""
+        """Find the primary, too. With a member down, the others may be unable to elect one."""
         super().set_quorum(k)
-        urls = [node.url for node in self.nodes]
-        wait_until(lambda: self.has_leader([self.leader_url, *urls]), "no member leads")
+        urls = [self.leader_url, *(node.url for node in self.nodes)]
+        wait_until(lambda: self.is_degraded() or self.has_leader(urls), "there is no primary")
 
     def quorum(self) -> Quorum:
         if self.order.ack != "majority":
@@ -251,7 +256,7 @@ class MongoCluster(MongoServers, ElectingServers):
 
 
 # --------------------------------------------------------------------------------------------------
-# A replica set that runs already.
+# An existing replica set.
 
 # What a run does to its collection.
 ACTIONS = frozenset(
@@ -289,8 +294,8 @@ class AttachedMongo(MongoServers, AttachedServers):
         # Without a user `quorum` was refused already, unless the deployment has no logins at all.
         if user["authenticatedUsers"] and ACTIONS.difference(*(one["actions"] for one in rights)):
             raise ClusterError(
-                f"{self.leader_url}: the user may not use a database of its own there: grant it "
-                f"the role readWrite on {DATABASE}."
+                f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
+                f"{DATABASE}. Grant it the role readWrite on {DATABASE}."
             )
 
     def quorum(self) -> Quorum:
@@ -298,13 +303,15 @@ class AttachedMongo(MongoServers, AttachedServers):
         hello = self._ask(self.leader_url, {"hello": 1})
         if "setName" not in hello:
             raise ClusterError(
-                f"{self.leader_url} is no member of a replica set, but a mongos or a single "
-                "server: attach to the primary of a replica set."
+                f"{self.leader_url} is a mongos or a standalone server. Use the URL of the "
+                "primary of a replica set."
             )
         if not hello["isWritablePrimary"]:
-            primary = hello.get("primary", "once it has one")
             role = "an arbiter" if hello.get("arbiterOnly") else "a secondary"
-            raise ClusterError(f"{self.leader_url} is {role}: attach to its primary, {primary}.")
+            advice = "The replica set has no primary. Try again after it has elected one."
+            if "primary" in hello:
+                advice = f"Use the URL of its primary, {hello['primary']}."
+            raise ClusterError(f"{self.leader_url} is {role}. {advice}")
         status, counted = self._status(self.leader_url), self.counted()
         followers = sum(m["state"] == SECONDARY and m["name"] in counted for m in status["members"])
         if self.ack() == "majority":
@@ -325,7 +332,7 @@ class AttachedMongo(MongoServers, AttachedServers):
     def caveats(self) -> list[str]:
         is_any_left_out = len(self.replicas()) > len(self.counted())
         return [
-            "A numeric w accepts an acknowledgment from any member, also one that is left out."
+            "With a numeric w, any secondary can acknowledge a write, even an excluded one."
         ] * is_any_left_out
 
     def positions(self) -> Positions:
@@ -333,7 +340,7 @@ class AttachedMongo(MongoServers, AttachedServers):
         return Positions(leader, tuple(one for one in followers if one.name in counted))
 
     def why_fixed(self) -> str:
-        return "the URL has w=majority"
+        return "the URL specifies w=majority"
 
     def ack(self) -> str:
         with self._client(self.leader_url) as client:

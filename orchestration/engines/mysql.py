@@ -35,8 +35,9 @@ class MysqlServers(MariadbServers):
         found = self._ask(self.leader_url, SWITCHES)
         if not found:
             raise ClusterError(
-                f"{self.leader_url} does not replicate semi-synchronously: install the plugin "
-                "rpl_semi_sync_source there, and rpl_semi_sync_replica on its replicas."
+                f"Semi-synchronous replication is not installed on {self.leader_url}. Install "
+                "the plugin rpl_semi_sync_source on the source, and rpl_semi_sync_replica on "
+                "its replicas."
             )
         switch = found[0][0]
         count = "rpl_semi_sync_source_wait_for_replica_count"
@@ -110,7 +111,7 @@ def count_of(gtids: str) -> int:
 
 
 # --------------------------------------------------------------------------------------------------
-# A deployment of MySQL that runs already.
+# An existing MySQL cluster.
 
 # A binary log has at most 1 GB, and then one more transaction.
 FILE_BYTES = 2**32
@@ -124,7 +125,10 @@ class AttachedMysql(MysqlServers, AttachedMariadb):
     def why_fixed(self) -> str:
         """Tested with a value that the variable does not take: the right is checked first."""
         (switch,) = self._settings_for(0)
-        may_not = "its user may not change it (GRANT SYSTEM_VARIABLES_ADMIN ON *.*; 5.7: SUPER)"
+        may_not = (
+            "the user lacks the privilege to change it (GRANT SYSTEM_VARIABLES_ADMIN ON *.*, or "
+            "SUPER in MySQL 5.7)"
+        )
         return may_not if self._is_denied(f"SET GLOBAL {switch} = 'neither'") else ""
 
     def _applied(self, url: str) -> int:

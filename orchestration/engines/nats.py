@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from orchestration.engines.cluster import Cluster, FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.registry import NATS
 from orchestration.engines.servers.local import ElectingServers
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST, free_ports
 
 if TYPE_CHECKING:
@@ -92,7 +92,9 @@ class NatsCluster(ElectingServers):
         """Look for the leader again: the servers elect it."""
         super().set_quorum(k)
         if not self._has_leader():
-            raise ClusterError("The stream has no leader, or lacks a replica.")
+            raise ClusterError(
+                "The stream has no leader, or one of its replicas is not up to date."
+            )
 
     def quorum(self) -> Quorum:
         """With 4 followers, k=2: a majority is the leader and two of them."""
@@ -164,7 +166,7 @@ class NatsCluster(ElectingServers):
         (answer,) = _ask_all(url, [(subject, body)])
         found: dict[str, Any] = json.loads(answer)
         if error := found.get("error"):
-            raise ClusterError(f"{url} refuses {subject}: {error.get('description')}")
+            raise RefusedError(f"{url} rejected {subject}: {error.get('description')}")
         return found
 
 
@@ -195,8 +197,10 @@ def _ask_all(
                 while len(found) < first + len(batch):
                     number, reply = _read_reply(answers)
                     found[number] = reply
-    except (OSError, ValueError) as problem:
-        raise ClusterError(f"{url} does not answer: {problem}") from problem
+    except OSError as problem:
+        raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+    except ValueError as problem:
+        raise RefusedError(f"{url} reported an error: {problem}") from problem
     return [found[number] for number in range(len(questions))]
 
 
@@ -204,8 +208,10 @@ def _read_reply(answers: BinaryIO) -> tuple[int, bytes]:
     """The next reply, with the number of its request."""
     while True:
         words = answers.readline().split()
-        if not words or words[0] == b"-ERR":
-            raise ValueError(b" ".join(words).decode() or "the connection ended")
+        if not words:
+            raise ConnectionError("the server closed the connection")
+        if words[0] == b"-ERR":
+            raise ValueError(b" ".join(words[1:]).decode())
         if words[0] in {b"MSG", b"HMSG"}:
             data = answers.read(int(words[-1]) + 2)[:-2]
             # Data of an HMSG begin with headers.

@@ -37,7 +37,7 @@ from orchestration.engines.servers.programs import (
     reachable_script,
     version_of,
 )
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, RefusedError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 
@@ -88,7 +88,9 @@ class PatroniCluster(PostgresServers, ElectingServers):
                 self.order.cores,
             )
         url = f"http://{HOST}:{port}"
-        wait_until(lambda: self._call("GET", f"{url}/health")["health"] == "true", "etcd is not up")
+        wait_until(
+            lambda: self._call("GET", f"{url}/health")["health"] == "true", "etcd is not ready"
+        )
         # A password keeps other users out: settings in etcd can make Patroni run any command.
         self._call("POST", f"{url}/v3/auth/user/add", {"name": "root", "password": self.secret})
         self._call("POST", f"{url}/v3/auth/user/grant", {"user": "root", "role": "root"})
@@ -170,7 +172,14 @@ class PatroniCluster(PostgresServers, ElectingServers):
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
         self._api("PATCH", "config", runbook.parameters(self.policy(k)))
-        wait_until(self.is_ready, f"Patroni does not take k={k}, or lacks a standby")
+        wait_until(self._has_applied_quorum, f"Patroni has not applied k={k}")
+
+    def _has_applied_quorum(self) -> bool:
+        if not self.is_degraded():
+            return self.is_ready()
+        # Patroni lowers k to the number of standbys that it can see.
+        ((setting,),) = self._ask(self.leader_url, f"SHOW {SETTING}")
+        return min(self._k, self.healthy_followers()) <= quorum_of(setting) <= self._k
 
     def facts(self) -> Facts:
         found = super().facts()
@@ -211,8 +220,15 @@ class PatroniCluster(PostgresServers, ElectingServers):
                 verify=False,  # noqa: S501 - plain HTTP; else each call reads the certificates
             )
             return dict(answer.raise_for_status().json())
-        except (httpx.HTTPError, ValueError) as problem:
-            raise ClusterError(f"{url} does not answer: {problem}") from problem
+        except httpx.HTTPStatusError as problem:
+            reply = problem.response
+            raise RefusedError(
+                f"{url} reported an error (HTTP {reply.status_code}): {reply.text.strip()}"
+            ) from problem
+        except httpx.HTTPError as problem:
+            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+        except ValueError as problem:
+            raise RefusedError(f"{url} sent a response that is not JSON: {problem}") from problem
 
 
 def make_cluster(order: ClusterOrder) -> Cluster:

@@ -1,4 +1,4 @@
-"""PostgreSQL: started here, or a deployment that runs already."""
+"""PostgreSQL: a local cluster, or an existing one."""
 
 from __future__ import annotations
 
@@ -25,8 +25,9 @@ from orchestration.engines.runbooks import postgres as runbook
 from orchestration.engines.servers.attached import AttachedServers, Replica
 from orchestration.engines.servers.local import NOWHERE, LocalServers, choose, promoted
 from orchestration.engines.servers.programs import give
-from orchestration.errors import ClusterError
+from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST
+from orchestration.text import exact, series
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -49,6 +50,13 @@ CONNECT_TIMEOUT_S = 5
 # The ``sync_state`` of standbys in pg_stat_replication, under ANY k (...) and FIRST k (...).
 STANDBY_STATES = {"ANY": ("quorum",), "FIRST": ("sync", "potential")}
 SETTING = runbook.STANDBY_NAMES
+# The primary's WAL senders reload the setting even if their standby is frozen. A standby that has
+# not reported a position yet is always "async".
+STREAMING = """
+SELECT application_name, sync_state FROM pg_stat_replication
+WHERE state = 'streaming' AND flush_lsn IS NOT NULL
+"""
+_STANDBY_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
 # Tells the connections of this tool from those of others, unless the URL has an application_name.
 APPLICATION = "quorumeter"
 TABLE = "quorumeter.kv"
@@ -78,26 +86,30 @@ class PostgresServers(Cluster):
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
 
-    def tell_quorum(self, wanted: str, standbys: int | None = None) -> None:
-        """Set `SETTING` on the primary; returns once it is in force and the standbys are connected.
+    def tell_quorum(self, wanted: str, standbys: int = 0) -> None:
+        """Set `SETTING` on the primary, and return once it is in force for every connected standby.
 
         Args:
             wanted: its new value.
-            standbys: how many have to be connected; None is all.
+            standbys: how many standbys must also be connected.
         """
-        expected = self.quorum().followers if standbys is None else standbys
         self._set(f"SET {SETTING} = {runbook.literal(wanted)}")
-        states = list(STANDBY_STATES[wanted.partition(" ")[0]] if wanted else ("async",))
+        states = STANDBY_STATES[wanted.partition(" ")[0]] if wanted else ("async",)
+        names = listed_names(wanted)
 
         def holds() -> bool:
             # Only a new connection is sure to show the value that the server has now.
             self._forget(self.leader_url)
             (shown,) = self._ask(self.leader_url, f"SHOW {SETTING}")[0]
-            query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = ANY(%s)"
-            (following,) = self._ask(self.leader_url, query, states)[0]
-            return bool(shown == wanted and following >= expected)
+            has_reloaded = [
+                state in states
+                for name, state in self._ask(self.leader_url, STREAMING)
+                if name in names or not wanted
+            ]
+            return shown == wanted and all(has_reloaded) and len(has_reloaded) >= standbys
 
-        wait_until(holds, f"the primary does not take k={quorum_of(wanted)}, or lacks a standby")
+        problem = f"the primary has not applied k={quorum_of(wanted)}"
+        wait_until(holds, problem + " with all remaining standbys connected" * bool(standbys))
 
     def written(self) -> Written:
         """Rows written; the server may count a write up to a second later."""
@@ -168,9 +180,16 @@ class PostgresServers(Cluster):
 
 
 def error_of(url: str, problem: psycopg.Error) -> ClusterError:
-    """Only an error that the server sent in answer to a statement has an SQLSTATE."""
+    """Tell a server's refusal from a failed connection.
+
+    libpq gives a failed login no SQLSTATE, but it quotes the server's message with its severity.
+    """
     if problem.sqlstate:
-        return ClusterError(f"{url} reported an error: {problem}")
+        return RefusedError(f"{url} reported an error: {problem}")
+    if problem.pgconn is not None and problem.pgconn.needs_password:
+        return RefusedError(f"{url} requires a password. Set QUORUMETER_PASSWORD.")
+    if reason := str(problem).partition("FATAL:")[2].strip().partition("\n")[0]:
+        return RefusedError(f"{url} rejected the connection: {reason}")
     return ClusterError(f"The connection to {url} failed: {problem}")
 
 
@@ -273,18 +292,22 @@ class PostgresCluster(PostgresServers, LocalServers):
         if rule not in self.engine.promotes:
             return super().promote(rule)
         function, quorum = POSITIONS.get(rule, runbook.RECEIVED), self.quorum()
-        choose(rule, answering := self._standby_positions(function), quorum)  # or raise an error
+        answering = self._standby_positions(function)
+        choose(rule, answering, quorum, "standby")  # or raise an error
         # A standby that has received more than the new primary could not follow it: so all stop.
         self._follow(answering, NOWHERE)
         wait_until(
             lambda: not any(self._ask(url, RECEIVING) for url in answering),
-            "a standby still receives from the old primary",
+            "a standby is still receiving WAL from the old primary",
         )
-        chosen = choose(rule, positions := self._standby_positions(function), quorum)
+        chosen = choose(rule, positions := self._standby_positions(function), quorum, "standby")
         # The standby first applies all that it has received; a waiting session could block that.
         self._ask(chosen, "SELECT pg_promote(wait => false)")
         in_recovery = "SELECT pg_is_in_recovery()"
-        wait_until(lambda: not self._ask(chosen, in_recovery)[0][0], f"{chosen} is still a standby")
+        wait_until(
+            lambda: not self._ask(chosen, in_recovery)[0][0],
+            f"{chosen} has not finished its promotion",
+        )
         self.lead(chosen)
         self._follow(positions.keys() - {chosen}, urlsplit(chosen).port or 0)
         # The new primary has its own settings: until k is set there, commits wait for no standby.
@@ -341,50 +364,49 @@ def free_shared_memory(servers: LocalServers, program: Path, folder: Path) -> No
 
 
 # --------------------------------------------------------------------------------------------------
-# A deployment of PostgreSQL that runs already.
+# An existing PostgreSQL cluster.
 
 # SQL conditions under which a server cannot be measured, each with the reason and what to do; the
 # first ones also if it is only read.
 NOT_READABLE = {
-    "pg_is_in_recovery()": "it is a standby; attach to its primary",
-    "pg_backend_pid() <> {pid}": "a connection pooler answers there; attach to the server itself",
+    "pg_is_in_recovery()": "it is a standby. Use the URL of its primary",
+    "pg_backend_pid() <> {pid}": "it is a connection pooler. Use the URL of the server itself",
     "NOT pg_has_role('pg_read_all_stats', 'USAGE')": (  # a part of pg_monitor
-        "{user} may not see its standbys; run GRANT pg_monitor TO {user}"
+        "the role {user} is not allowed to see the standbys. Run GRANT pg_monitor TO {user}"
     ),
 }
 NOT_WRITABLE = {
     "NOT has_database_privilege(current_database(), 'CREATE')": (
-        "{user} may not create a schema there; run GRANT CREATE ON DATABASE {database} TO {user}"
+        "the role {user} is not allowed to create a schema. Run GRANT CREATE ON DATABASE "
+        "{database} TO {user}"
     ),
     "NOT pg_has_role('pg_read_all_settings', 'USAGE')": (
-        "{user} may not read the settings; run GRANT pg_monitor TO {user}"
+        "the role {user} is not allowed to read the settings. Run GRANT pg_monitor TO {user}"
     ),
 }
 # Conditions under which a new table, or another k, would harm something else that uses the server.
-ELSEWHERE = (
-    "attach to another database of this server, such as a new one (CREATE DATABASE quorumeter)"
-)
+ELSEWHERE = "Use another database on this server, such as a new one (CREATE DATABASE quorumeter)"
 HARMFUL = {
     "EXISTS (SELECT FROM pg_publication WHERE puballtables)": (
-        "{database} has a publication FOR ALL TABLES, whose subscribers would stop at the first "
-        f"row of the test table; {ELSEWHERE}"
+        "the database {database} has a publication FOR ALL TABLES, whose subscribers would stop at "
+        f"the first row of the test table. {ELSEWHERE}"
     ),
     "EXISTS (SELECT FROM pg_replication_slots "
     "WHERE database = current_database() AND plugin <> 'pgoutput')": (
-        "{database} has a logical replication slot, whose consumer would receive every row of the "
-        f"test table; {ELSEWHERE}"
+        "the database {database} has a logical replication slot, whose consumer would receive "
+        f"every row of the test table. {ELSEWHERE}"
     ),
     "EXISTS (SELECT FROM pg_stat_replication WHERE state = 'backup') OR EXISTS (SELECT FROM "
     "pg_stat_activity WHERE application_name = 'pg_dump' AND datname = current_database())": (
-        "a backup is running, which could capture the test table or a temporary setting; try again "
-        "when it has finished"
+        "a backup is running, and could capture the test table or a temporary setting. Try "
+        "again when it has finished"
     ),
 }
 # SQL conditions under which a run does not change k, each with the reason. Patroni, for example,
 # chooses the next primary by what it wrote into the setting.
 WHY_FIXED = {
     "(SELECT reset_val FROM pg_settings WHERE name = 'synchronous_commit') IN ('off', 'local')": (
-        "commits of {user} wait for no standby (synchronous_commit)"
+        "synchronous_commit is off or local for the role {user}"
     ),
     "EXISTS (SELECT FROM pg_stat_activity WHERE application_name ~ '^(Patroni|cnpg)')": (
         "Patroni or CloudNativePG manages {setting}"
@@ -393,13 +415,13 @@ WHY_FIXED = {
     "WHERE application_name ~ '^(pgautofailover_standby|stolon)_')": (
         "pg_auto_failover or Stolon manages {setting}"
     ),
-    "{may_not_set}": "{user} may not change {setting} (ALTER SYSTEM ON PARAMETER)",
+    "{may_not_set}": "the role {user} lacks the privilege ALTER SYSTEM ON PARAMETER {setting}",
     "NOT has_function_privilege('pg_reload_conf()', 'EXECUTE')": (
-        "{user} may not reload the settings (EXECUTE ON FUNCTION pg_reload_conf())"
+        "the role {user} lacks the privilege EXECUTE ON FUNCTION pg_reload_conf()"
     ),
     "current_setting('allow_alter_system', true) = 'off'": "allow_alter_system is off",
     "(SELECT source FROM pg_settings WHERE name = '{setting}') = 'command line'": (
-        "{setting} was set on the command line of the server"
+        "{setting} is set on the server's command line"
     ),
 }
 # Before PostgreSQL 15 only superusers have ALTER SYSTEM; since then it is granted for a setting.
@@ -497,8 +519,9 @@ class AttachedPostgres(PostgresServers, AttachedServers):
             wait_until(lambda: not delayed(), "", DELAYED_S)
         if names := delayed():
             raise ClusterError(
-                f"{', '.join(names)} did not apply a commit within {DELAYED_S:g} s, and may be a "
-                "delayed standby. Name the standbys that are to count with --replica."
+                f"{series(names)} did not apply a commit within {exact(DELAYED_S)} s, so "
+                "recovery_min_apply_delay may be set there. Use --replica to name the "
+                "standbys that should count toward k."
             )
 
     def remove_place(self) -> None:
@@ -558,17 +581,21 @@ class AttachedPostgres(PostgresServers, AttachedServers):
     def refuse(self, conditions: Mapping[str, str]) -> None:
         """Raise `ClusterError` for the first condition that is true."""
         if problem := self._first_true(conditions):
-            raise ClusterError(f"{self.leader_url} cannot be measured: {problem}.")
+            raise ClusterError(f"Cannot measure {self.leader_url}: {problem}.")
 
     def why_fixed(self) -> str:
         if reason := self._first_true(WHY_FIXED):
             return reason
-        counted = self.counted()
-        names = Counter(receiver.name for receiver in self.receivers())
-        shared = ", ".join(
-            sorted(name for name in set(counted) if names[name] > counted.count(name))
-        )
-        return f"a standby and another reader of the log are both named {shared}" if shared else ""
+        # PostgreSQL compares these names without regard to case, and reads even "*" as a wildcard.
+        counted = Counter(name.lower() for name in self.counted())
+        connected = Counter(receiver.name.lower() for receiver in self.receivers())
+        if MARK in connected:
+            return f"a standby is named {MARK}, which Quorumeter reserves for itself"
+        if "*" in counted and connected != counted:
+            return f"a standby is named *, which matches every WAL receiver in {SETTING}"
+        if shared := sorted(name for name in counted if connected[name] > counted[name]):
+            return f"a standby and an excluded WAL receiver are both named {series(shared)}"
+        return ""
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
@@ -581,17 +608,19 @@ class AttachedPostgres(PostgresServers, AttachedServers):
         if self.quorum().is_fixed:
             return {}
         value, file = self._value()
-        if MARK in value:
+        if MARK in listed_names(value):
             raise ClusterError(
-                f"{self.leader_url} has {SETTING} = {value!r} from another run. To restore "
-                "the old value, attach with the URL of that run, or set it by hand."
+                f"{self.leader_url} has {SETTING} = {runbook.literal(value)}, which another "
+                "Quorumeter run has set. To restore the original value, attach with the URL "
+                "of that run, or change the setting manually."
             )
         return {SETTING: value, "file": file}
 
     def restore(self, setting: Mapping[str, str]) -> None:
         """Undo our change in one statement, unless the owner has changed the setting since."""
         value, file = self._value()
-        if not file.endswith(AUTO_FILE) or (value and MARK not in value and "file" in setting):
+        is_owners = value and MARK not in listed_names(value) and "file" in setting
+        if not file.endswith(AUTO_FILE) or is_owners:
             return
         self._set(_change_back(setting))
 
@@ -600,7 +629,11 @@ class AttachedPostgres(PostgresServers, AttachedServers):
             found, file = self._value()
             return found == setting[SETTING] or not file.endswith(AUTO_FILE)
 
-        wait_until(is_back, f"{SETTING} is not back to {setting[SETTING]!r}", SET_TIMEOUT_S)
+        wait_until(
+            is_back,
+            f"{SETTING} has not returned to {runbook.literal(setting[SETTING])}",
+            SET_TIMEOUT_S,
+        )
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         statements = [f"DROP TABLE IF EXISTS {TABLE}", "DROP SCHEMA IF EXISTS quorumeter"]
@@ -632,7 +665,10 @@ class AttachedPostgres(PostgresServers, AttachedServers):
 
     def _first_true(self, conditions: Mapping[str, str]) -> str:
         """The text for the first condition that is true; "" if none is."""
-        query = "SELECT current_user, current_database(), current_setting('server_version_num')"
+        query = (
+            "SELECT quote_ident(current_user), quote_ident(current_database()), "
+            "current_setting('server_version_num')"
+        )
         user, database, version = self._ask(self.leader_url, query)[0]
         words = {
             "user": user,
@@ -664,6 +700,15 @@ def quorum_of(setting: str) -> int:
         return 0
     found = re.match(r"\s*(?:ANY|FIRST)?\s*(\d+)\s*\(", setting, re.IGNORECASE)
     return int(found[1]) if found else 1
+
+
+def listed_names(setting: str) -> list[str]:
+    """Return the names in 'ANY 1 ("db-2", db3)' or in 'db2, db3'."""
+    inside = re.fullmatch(
+        r"\s*(?:ANY|FIRST)?\s*\d+\s*\((.*)\)\s*", setting, re.IGNORECASE | re.DOTALL
+    )
+    matches = _STANDBY_NAME.findall(inside[1] if inside else setting)
+    return [bare or quoted.replace('""', '"') for quoted, bare in matches]
 
 
 def make_cluster(order: ClusterOrder) -> Cluster:

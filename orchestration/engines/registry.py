@@ -13,7 +13,7 @@ from typing import Final, Literal, get_args
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import Link
 from orchestration.errors import UsageError
-from orchestration.system.installation import install_command
+from orchestration.installation import command_to_install
 from orchestration.text import plural, series
 
 Place = Literal["local", "compose", "attached"]
@@ -234,7 +234,7 @@ class Engine:
             return ""
         return (
             f"The client library for {self.name} is not installed. Install it with: "
-            f"{install_command(self.library)}"
+            f"{command_to_install(self.library)}"
         )
 
     @property

@@ -100,7 +100,8 @@ class StateFile:
                 yield
         except filelock.Timeout:
             raise ClusterError(
-                "Another command is at work on this cluster: wait until it has ended."
+                "Another quorumeter command is using this cluster. Wait for it to finish, "
+                "then try again."
             ) from None
 
     def read(self) -> KeptCluster | None:
@@ -117,8 +118,8 @@ class StateFile:
             return _from_json(text)
         except (ValueError, RecursionError) as error:
             raise ClusterError(
-                f"{self.path} is damaged ({error}): end the cluster's nodes by hand, then delete "
-                "the file."
+                f"The state file {self.path} is damaged ({error}). Stop the cluster's nodes "
+                "manually, then delete the file."
             ) from error
 
     def write(self, cluster: KeptCluster) -> None:
@@ -156,13 +157,13 @@ def _make_folder(folder: Path) -> None:
 def _from_json(text: bytes) -> KeptCluster:
     schema = msgspec.json.decode(text, type=_Schema).schema
     if schema not in {_FIRST_SCHEMA, _SCHEMA}:
-        raise ValueError(f"schema {schema} is of a newer version of quorumeter")
+        raise ValueError(f"schema {schema} was written by a newer version of Quorumeter")
     if schema == _FIRST_SCHEMA:
         kept = _completed(msgspec.json.decode(text, type=_FirstNote))
     else:
         kept = msgspec.json.decode(text, type=KeptCluster)
     if not kept.nodes or len(kept.known_urls) != len(kept.nodes) - 1:
-        raise ValueError("its followers and their URLs differ in number")
+        raise ValueError("the number of followers does not match the number of URLs")
     return kept
 
 
@@ -277,8 +278,8 @@ def noted_before(cluster: str) -> Before | None:
         return None
     if processes.is_another(entry.writer):
         raise ClusterError(
-            f"Another quorumeter (process {entry.writer.pid}) uses this cluster: wait until it has "
-            "ended."
+            f"Another quorumeter command (process {entry.writer.pid}) is using this cluster. "
+            "Wait for it to finish, then try again."
         )
     return entry.before
 

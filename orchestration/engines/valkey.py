@@ -1,4 +1,4 @@
-"""Valkey and Redis: started here, or a deployment that runs already.
+"""Valkey and Redis: a local cluster, or an existing one.
 
 Replication is asynchronous: to wait for k replicas, a client sends ``WAIT k`` after its write. So
 the load generator needs k, and the servers do not. WAIT returns how many replicas have the write;
@@ -12,6 +12,7 @@ for 40 ms. Plain sockets show the same (Valkey 9.1, Linux 6.18).
 from __future__ import annotations
 
 import secrets
+import shlex
 import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar
@@ -22,7 +23,7 @@ from orchestration.engines.registry import REDIS, VALKEY
 from orchestration.engines.runbooks import valkey as runbook
 from orchestration.engines.servers.attached import AttachedServers, Replica
 from orchestration.engines.servers.local import LocalServers, choose, promoted
-from orchestration.errors import ClusterError, UsageError
+from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
 
@@ -154,7 +155,7 @@ class ValkeyCluster(ValkeyServers, LocalServers):
                 offsets[url] = int(self._info(url)[OFFSETS.get(rule, runbook.RECEIVED)])
             except (ClusterError, KeyError):
                 continue  # the replica does not answer, or has no primary
-        chosen = choose(rule, offsets, self.quorum())
+        chosen = choose(rule, offsets, self.quorum(), "replica")
         ask(chosen, "REPLICAOF", "NO", "ONE")
         self.lead(chosen)
         port = urlsplit(chosen).port or 0
@@ -192,8 +193,8 @@ class AttachedValkey(ValkeyServers, AttachedServers):
         if any(urlsplit(url).username for url in urls) and not order.secret:
             # Not repeated: valkey-cli reads a single word before the @ as the password.
             raise UsageError(
-                "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD, and "
-                "remove the name if it is the password."
+                "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD. "
+                "If the text before the @ is the password, also remove it from the URL."
             )
         reached = tuple(map(_with_database, order.reached_urls))
         order = replace(order, attach_url=_with_database(order.attach_url), reached_urls=reached)
@@ -201,7 +202,10 @@ class AttachedValkey(ValkeyServers, AttachedServers):
 
     @property
     def place(self) -> str:
-        return f"the keys below {PREFIX} in database {urlsplit(self.leader_url).path.strip('/')}"
+        return (
+            f"the keys with the prefix {PREFIX} in database "
+            f"{urlsplit(self.leader_url).path.strip('/')}"
+        )
 
     def has_place(self) -> bool:
         return any(self._scan(self.leader_url))
@@ -223,29 +227,37 @@ class AttachedValkey(ValkeyServers, AttachedServers):
         most, used = int(info.get("maxmemory", 0)), int(info.get("used_memory", 0))
         if most and used + self.order.planned_bytes > most:
             raise ClusterError(
-                f"{self.leader_url} uses {used:,} of {most:,} bytes of memory (maxmemory), and the "
-                f"load would add up to {self.order.planned_bytes:,}: the server could delete other "
-                "keys, or refuse writes. Send less, or raise maxmemory."
+                f"{self.leader_url} uses {used:,} of {most:,} bytes of memory (maxmemory), "
+                f"and the load would add up to {self.order.planned_bytes:,} bytes. The server "
+                "could then evict other keys or reject writes. Reduce the load, or increase "
+                "maxmemory."
             )
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting
-        client = f"{self.engine.name}-cli -u {self.leader_url}"
+        client = f"{self.engine.name}-cli -u {shlex.quote(self.leader_url)}"
         return f"{client} --scan --pattern '{PREFIX}*' | xargs {client} DEL"
 
     def quorum(self) -> Quorum:
         """The number of connected replicas; k is 0, since clients send it."""
         info = self._info(urlsplit(self.leader_url)._replace(path="").geturl())  # without SELECT
         if "sentinel" in {info.get("redis_mode"), info.get("server_mode")}:
-            raise ClusterError(f"{self.leader_url} is a Sentinel: attach to the primary itself.")
+            raise ClusterError(f"{self.leader_url} is a Sentinel. Use the URL of the primary.")
         version = info.get("redis_version", "")
         if int(version.partition(".")[0] or OLDEST) < OLDEST:
-            raise ClusterError(f"{self.leader_url} has version {version}: {OLDEST}.0 is needed.")
+            raise ClusterError(
+                f"{self.leader_url} runs version {version}, but {OLDEST}.0 or later is required."
+            )
         if info.get("cluster_enabled") == "1":
-            raise ClusterError(f"{self.leader_url} is in cluster mode, which cannot be measured.")
+            raise ClusterError(
+                f"{self.leader_url} runs in cluster mode, which is not supported. Use a "
+                "standalone primary with replicas."
+            )
         if info["role"] != "master":
             where = f"{info['master_host']}:{info['master_port']}"
-            raise ClusterError(f"{self.leader_url} is a replica: attach to its primary, {where}.")
+            raise ClusterError(
+                f"{self.leader_url} is a replica. Use the URL of its primary, {where}."
+            )
         return Quorum(0, len(self.positions().followers))
 
     def replicas(self) -> list[Replica]:
@@ -263,8 +275,9 @@ class AttachedValkey(ValkeyServers, AttachedServers):
     def caveats(self) -> list[str]:
         return [
             (
-                "WAIT accepts an acknowledgment from any replica, also one that is never promoted "
-                "(replica-priority 0); this is checked for the replicas that --follower names."
+                "WAIT accepts an acknowledgment from any replica, even one that is never "
+                "promoted (replica-priority 0). The priority is checked only for replicas "
+                "that you pass with --follower."
             )
         ]
 
@@ -351,7 +364,7 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
     except OSError as problem:
         raise ClusterError(f"The connection to {url} failed: {problem}") from problem
     except ValueError as problem:
-        raise ClusterError(f"{commands[-1][0]} failed on {url}: {problem}") from problem
+        raise RefusedError(f"{commands[-1][0]} failed on {url}: {problem}") from problem
 
 
 def _encoded(*words: str) -> bytes:
@@ -370,7 +383,9 @@ def _read(answer: BinaryIO) -> Any:
     if kind == b"$":
         return None if rest == b"-1" else answer.read(int(rest) + 2)[:-2]
     if rest.startswith(b"NOAUTH"):
-        raise ValueError("the server wants a password: set QUORUMETER_PASSWORD")
+        raise ValueError("the server requires a password (set QUORUMETER_PASSWORD)")
     if kind == b"*":
         return [_read(answer) for _ in range(int(rest))]
-    raise ValueError(rest.decode(errors="replace") or "the connection ended")
+    if not line:
+        raise ConnectionError("the server closed the connection")
+    raise ValueError(rest.decode(errors="replace"))

@@ -29,7 +29,9 @@ def _bound(one: socket.socket) -> int:
         with suppress(OSError):
             one.bind((HOST, port))
             return port
-    raise OSError(errno.EADDRINUSE, f"No port of {HOST} from {PORTS[0]} to {PORTS[-1]} is free")
+    raise OSError(
+        errno.EADDRINUSE, (f"No free port was found on {HOST} between {PORTS[0]} and {PORTS[-1]}.")
+    )
 
 
 def parse_url(text: str, name: str) -> str:
@@ -39,8 +41,8 @@ def parse_url(text: str, name: str) -> str:
     """
     if "@" in text:
         raise UsageError(
-            f"{name} was given a URL with a user name or a password in it: leave them out. If the "
-            "nodes need a token, set CLUSTER_TOKEN."
+            f"The URL for {name} must not contain a user name or password. Remove them. If "
+            "the nodes require a token, set CLUSTER_TOKEN."
         )
     if not _is_node_url(text):
         raise UsageError(f"{name} must be the URL of a node, such as http://127.0.0.1:8000.")
@@ -62,5 +64,7 @@ def parse_load_url(text: str, name: str) -> str:
     """The URL of a node to load; the load generator speaks plain HTTP only."""
     url = parse_url(text, name)
     if urlsplit(url).scheme != "http":
-        raise bad_value(name, text, "an http URL: the load generator does not speak https")
+        raise bad_value(
+            name, text, "an http URL, because the load generator does not support https"
+        )
     return url

@@ -273,6 +273,14 @@ def find_own(wanted: ProcessMark) -> psutil.Process | None:
         return None
 
 
+def is_active(wanted: ProcessMark | None) -> bool:
+    """Whether a process that this user started is running, and is not frozen."""
+    with suppress(psutil.NoSuchProcess):
+        process = find_own(wanted) if wanted else None
+        return process is not None and process.status() not in INACTIVE
+    return False
+
+
 @contextmanager
 def no_child_left() -> Iterator[None]:
     """Kill every process that was started inside and still runs at the end.
@@ -303,7 +311,7 @@ def tail(log_path: Path, start: int = 0) -> str:
             lines = log.read().decode(errors="replace").splitlines()
     except OSError:
         lines = []
-    return "\n".join(lines[-TAIL_LINES:]) or "(it printed nothing)"
+    return "\n".join(lines[-TAIL_LINES:]) or "(no output)"
 
 
 def _wait(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:
@@ -365,12 +373,17 @@ def divide_cores(load_processes: int) -> Cores:
     separated.
     """
     if not hasattr(psutil.Process, "cpu_affinity"):
-        raise UsageError("--pin: this system cannot tie a process to some cores; leave it out.")
+        raise UsageError(
+            "--pin is not supported, because this operating system cannot pin a process to CPU "
+            "cores. Omit --pin."
+        )
     available = physical_cores()
     if len(available) == 1:
         available = [[thread] for thread in available[0]]
     if len(available) < 2:  # noqa: PLR2004 - one for each side
-        raise UsageError("--pin takes two cores at least, and this machine has one; leave it out.")
+        raise UsageError(
+            "--pin requires at least two CPU cores, but only one is available. Omit --pin."
+        )
     count = min(load_processes, len(available) - 1)
     return Cores(
         store=tuple(chain(*available[:-count])), generator=tuple(chain(*available[-count:]))

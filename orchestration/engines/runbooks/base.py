@@ -9,7 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from importlib import import_module
 
+from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.engines.registry import Engine, Manual
+from orchestration.text import plural, series
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,11 +69,12 @@ class Policy:
         Followers in the leader's zone acknowledge first and fail together with it. If there are k
         or more of them, an engine that takes names waits only for followers in other zones.
         """
-        outside = self.outside_zone_of(leader) if leader in self.zones else ()
-        is_kept_in_zone = 0 < self.k <= self.followers - len(outside)
-        if self.engine.takes_names and is_kept_in_zone and self.k <= len(outside):
-            return Wait(k=self.k, among=outside)
-        return Wait(k=self.k)
+        any_follower = Wait(k=self.k)
+        if self.engine.takes_names and self.k and leader in self.zones:
+            outside = self.outside_zone_of(leader)
+            if self.k <= len(outside) and not self._survives(leader, any_follower):
+                return Wait(k=self.k, among=outside)
+        return any_follower
 
     @property
     def wait(self) -> Wait:
@@ -90,8 +93,19 @@ class Policy:
 
     def survives_zone_of(self, leader: str) -> bool:
         """Whether every acknowledged write is outside this leader's zone."""
-        inside = self.followers - len(self.outside_zone_of(leader))
-        return bool(self.wait_of(leader).among) or self.k > inside
+        return self._survives(leader, self.wait_of(leader))
+
+    def _survives(self, leader: str, wait: Wait) -> bool:
+        followers = [name for name in self.zones if name != leader]
+        layout = Layout(
+            zones=[self.zones[name] for name in followers],
+            leader_zone=self.zones[leader],
+            counted=frozenset(map(followers.index, wait.among)) or None,
+        )
+        guaranteed = guarantees(layout, wait.k)
+        if guaranteed.leader_zone is None:  # a leader without a zone fails alone
+            return guaranteed.failures_without_loss > 0
+        return guaranteed.leader_zone.keeps_writes
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,22 +150,32 @@ class Runbook:
 
 def fence_old_leader(policy: Policy) -> Step:
     leader = policy.engine.leader_noun
-    return Step(f"Make sure that the old {leader} is stopped and cannot restart by itself.")
+    return Step(f"Make sure that the old {leader} is stopped and cannot restart automatically.")
 
 
 def left_out_clause(policy: Policy) -> str:
-    return f"The sweep left out {' and '.join(map('`{}`'.format, policy.left_out))}"
+    return f"The sweep excluded {series(map('`{}`'.format, policy.left_out))}"
+
+
+def if_too_few(policy: Policy) -> str:
+    """Return the clause that begins `Runbook.too_few`: "If fewer than 2 standbys are reachable"."""
+    noun = "listed " * bool(policy.wait.among) + policy.engine.follower_noun
+    if policy.k <= 1:
+        return f"If no {noun} is reachable"
+    return f"If fewer than {policy.k} {plural(noun)} are reachable"
 
 
 def reach_followers(policy: Policy) -> str:
     """Return the sentence on how many followers a failover without data loss needs."""
     noun, wait = policy.engine.follower_noun, policy.wait
     if not policy.k:
-        return f"With k=0 no {noun} is guaranteed to have every acknowledged write."
+        return f"With k=0, no {noun} is guaranteed to have every acknowledged write."
     needed, candidates = policy.needed_for_failover, policy.candidates
-    which = f"At least {needed} of the {candidates} {noun}s"
+    which = f"At least {needed} of the {candidates} {plural(noun)}"
     if needed == candidates:
-        which = {1: f"The {noun}", 2: f"Both {noun}s"}.get(needed, f"All {needed} {noun}s")
+        which = {1: f"The {noun}", 2: f"Both {plural(noun)}"}.get(
+            needed, f"All {needed} {plural(noun)}"
+        )
     where = f" outside the {policy.engine.leader_noun}'s zone" if wait.among else ""
     return f"{which}{where} must be reachable; otherwise a promotion can lose acknowledged writes."
 
@@ -179,5 +203,5 @@ def _from_manual(policy: Policy) -> Runbook:
         configuration=(Step(f"Apply this setting. {manual.names}".strip(), code),),
         failover=(Step(manual.next_leader),),
         rollback=(Step(f"Restore the previous value. {manual.change}".strip()),),
-        too_few=f"With more down, {manual.too_few}.",
+        too_few=f"{if_too_few(policy)}, {manual.too_few}.",
     )

@@ -5,6 +5,7 @@ from orchestration.engines.runbooks.base import (
     Runbook,
     Step,
     fence_old_leader,
+    if_too_few,
     reach_followers,
 )
 
@@ -16,13 +17,19 @@ def quorum_variables(k: int) -> dict[str, str]:
 
 def runbook(policy: Policy) -> Runbook:
     variables = "\n".join(f"{name}={value}" for name, value in quorum_variables(policy.k).items())
-    disk = Step("Give every node a folder of its own in `DATA_DIR`, so that it syncs each write.")
-    memory = "The nodes hold writes in memory, so a power failure on all of them loses everything."
+    disk = Step(
+        "Set `DATA_DIR` to a separate directory on each node, so that the node flushes every "
+        "write to disk."
+    )
+    memory = "The nodes keep writes only in memory, so a power failure on all nodes loses all data."
     return Runbook(
         configuration=(
             Step("For a new cluster, set this variable on the leader.", variables, "sh"),
             Step(
-                "On an existing cluster, call the leader instead. Fill in its URL.",
+                (
+                    "On an existing cluster, send this request to the leader instead. Replace "
+                    "NODE_URL with the leader's URL."
+                ),
                 _set_quorum(policy.k),
                 "sh",
             ),
@@ -30,24 +37,26 @@ def runbook(policy: Policy) -> Runbook:
         ),
         verification=(
             Step(
-                f"Ask the leader. `write_quorum` must be {policy.k}.",
+                f"Query the leader. In the response, `write_quorum` must be {policy.k}.",
                 "curl NODE_URL/admin/quorum",
                 "sh",
             ),
         ),
         conditions=(memory,) * (policy.ack != "fsync"),
-        too_few="With more down, the leader refuses writes.",
+        too_few=f"{if_too_few(policy)}, the leader rejects writes.",
         failover=(
             fence_old_leader(policy),
             Step(
-                f"{reach_followers(policy)} An election also needs a majority of the nodes. Run "
-                "this with the URL of a reachable node. It chooses the new leader, and refuses if "
-                "too few are reachable.",
+                (
+                    f"{reach_followers(policy)} An election also requires a majority of the "
+                    "nodes. Run this command with the URL of any reachable node. It chooses the "
+                    "new leader, and refuses to promote one if too few nodes are reachable."
+                ),
                 "quorumeter failover --node NODE_URL",
                 "sh",
             ),
         ),
-        rollback=(Step("Repeat the call to the leader with the previous value."),),
+        rollback=(Step("Send the same request to the leader with the previous value."),),
     )
 
 

@@ -2,7 +2,7 @@
 
 from urllib.parse import urlencode
 
-from orchestration.engines.runbooks.base import Policy, Runbook, Step, left_out_clause
+from orchestration.engines.runbooks.base import Policy, Runbook, Step, if_too_few, left_out_clause
 
 WAIT_TIMEOUT_MS = 5_000
 
@@ -22,9 +22,9 @@ def runbook(policy: Policy) -> Runbook:
     majority = members // 2 + 1
     election_ms = policy.setting("electionTimeoutMillis")
     left_out = (
-        f"{left_out_clause(policy)}. If such a member votes, the majority is larger than the "
-        "numbers in this memo, and its latency was not measured; repeat the sweep with "
-        "`w=majority` in the URL."
+        f"{left_out_clause(policy)}. If an excluded member has a vote, the majority is larger "
+        "than this memo assumes, and its latency was not measured. In that case, repeat the "
+        "sweep with `w=majority` in the URL."
     )
     return Runbook(
         configuration=(
@@ -44,22 +44,26 @@ def runbook(policy: Policy) -> Runbook:
         ),
         conditions=(
             (
-                "This holds for clients that use this write concern. A write that reports a write "
-                "concern error is not undone, but can be rolled back later."
+                "The guarantee applies only to clients that use this write concern. A write "
+                "that reports a write concern error is not undone, but can be rolled back "
+                "later."
             ),
             *[left_out] * bool(policy.left_out),
         ),
-        too_few=f"With more down, writes report an error after at most {WAIT_TIMEOUT_MS // 1_000} "
-        f"s. With fewer than {majority} members reachable, the primary also steps down.",
+        too_few=(
+            f"{if_too_few(policy)}, writes report an error after at most "
+            f"{WAIT_TIMEOUT_MS // 1_000} s. If fewer than {majority} members are reachable, the "
+            "primary also steps down."
+        ),
         downtime_notes=(
             f"The runs used `electionTimeoutMillis: {election_ms}`; the default is 10000.",
         )
         * (election_ms != "10000"),
         failover=(
             Step(
-                f"The members elect a new primary by themselves if {majority} of the {members} can "
-                "reach each other. Clients find it if their connection string names the replica "
-                "set."
+                f"The members elect a new primary automatically if at least {majority} of the "
+                f"{members} members can reach each other. Clients find the new primary if "
+                "their connection string names the replica set."
             ),
         ),
         rollback=(

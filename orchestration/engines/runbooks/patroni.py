@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.json import encode
 
-from orchestration.engines.runbooks.base import Policy, Runbook, Step
+from orchestration.engines.runbooks.base import Policy, Runbook, Step, if_too_few
 from orchestration.engines.runbooks.postgres import (
     CANCELLED_WAIT,
     STANDBY_STATES,
@@ -36,18 +36,25 @@ def parameters(policy: Policy) -> dict[str, Any]:
 def runbook(policy: Policy) -> Runbook:
     settings = parameters(policy)
     is_quorum = settings["synchronous_mode"] == "quorum"
-    needs = " Quorum mode requires Patroni 4.0; older versions read it as off." * is_quorum
+    needs = (
+        " Quorum mode requires Patroni 4.0 or later. Older versions treat it as off." * is_quorum
+    )
     state = "quorum" if is_quorum else "sync"
     expected = f"At least {policy.k} of the rows must have `sync_state` = `{state}`."
     if settings["synchronous_mode_strict"]:
         lowering = "Patroni lowers k to the number of standbys that are left, but not below 1."
-        too_few = f"With more down, {lowering} With no standby left, commits block."
+        too_few = (
+            f"{if_too_few(policy)}, commits block. Patroni then lowers k to the number of "
+            "remaining standbys, but not below 1, so commits continue only if a standby is left."
+        )
     else:
         lowering = (
             "Patroni lowers k to the number of standbys that are left. With none left, commits "
             "succeed on the primary alone, unless `synchronous_mode_strict` is `true`."
         )
-        too_few = "With more down, commits wait until Patroni has lowered k, and then continue."
+        too_few = (
+            f"{if_too_few(policy)}, commits wait until Patroni has lowered k, and then continue."
+        )
     if policy.zones:
         lowering += " A lowered k may be met by standbys in the primary's own zone."
     return Runbook(
@@ -71,13 +78,17 @@ def runbook(policy: Policy) -> Runbook:
         ),
         failover=(
             Step(
-                "Patroni promotes a standby by itself. In a synchronous mode it does so only if it "
-                "can reach a standby that is guaranteed to have every acknowledged commit."
+                "Patroni promotes a standby automatically. In synchronous mode, it does so "
+                "only if it can reach a standby that is guaranteed to have every "
+                "acknowledged commit."
             ),
         ),
         rollback=(
             Step(
-                f"{EDIT} It restores Patroni's defaults; if you had other values, set those.",
+                (
+                    f"{EDIT} This restores Patroni's defaults. If you had other values before, "
+                    "set those instead."
+                ),
                 _yaml(_unset(settings)),
                 "yaml",
             ),

@@ -7,8 +7,10 @@ from orchestration.engines.runbooks.base import (
     Runbook,
     Step,
     fence_old_leader,
+    if_too_few,
     reach_followers,
 )
+from orchestration.text import series
 
 STANDBY_NAMES = "synchronous_standby_names"
 SYNCHRONOUS_COMMIT = {"memory": "remote_write", "fsync": "on", "apply": "remote_apply"}
@@ -18,11 +20,13 @@ RELOAD = "SELECT pg_reload_conf();"
 RECEIVED = "GREATEST(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())"
 STANDBY_STATES = "SELECT application_name, state, sync_state FROM pg_stat_replication;"
 OTHER_MANAGERS = (
-    "If Patroni, CloudNativePG or a cloud service manages these servers, configure that instead."
+    "If Patroni, CloudNativePG or a cloud service manages these servers, configure "
+    "replication there instead."
 )
 CANCELLED_WAIT = (
-    "A commit whose wait is cancelled reports success with a warning, and can be lost. So can "
-    "commits of sessions that set `synchronous_commit` to `off` or `local`."
+    "A commit whose wait for standbys is canceled reports success with a warning, and can be "
+    "lost. Commits of sessions that set `synchronous_commit` to `off` or `local` can also be "
+    "lost."
 )
 
 
@@ -40,14 +44,18 @@ def standby_names(method: str, k: int, names: Iterable[str]) -> str:
 
 
 def literal(text: str) -> str:
-    """Return a text as an SQL literal; ALTER SYSTEM takes no parameters."""
-    return "'" + text.replace("'", "''") + "'"
+    """Return a text as an SQL literal; ALTER SYSTEM takes no parameters.
+
+    Only in E'...' does a backslash mean the same whatever ``standard_conforming_strings`` is.
+    """
+    quoted = "'" + text.replace("'", "''") + "'"
+    return "E" + quoted.replace("\\", "\\\\") if "\\" in text else quoted
 
 
 def runbook(policy: Policy) -> Runbook:
     is_first = policy.setting("synchronous_standbys") == "FIRST"
     state = "sync" if is_first else "quorum"
-    too_few = "With more down, commits block until a standby returns."
+    too_few = f"{if_too_few(policy)}, commits block until a standby returns."
     if is_first:
         too_few += (
             " With `FIRST`, commits also block if a synchronous standby goes silent without "
@@ -69,8 +77,11 @@ def runbook(policy: Policy) -> Runbook:
         failover=_failover(policy),
         rollback=(
             Step(
-                "On every server, return to the values in `postgresql.conf`. If you had set either "
-                "with `ALTER SYSTEM` before, set that value instead.",
+                (
+                    "On every server, return to the values in `postgresql.conf`. If you had "
+                    "previously changed either setting with `ALTER SYSTEM`, set it to that value "
+                    "instead."
+                ),
                 "\n".join(
                     [*(f"ALTER SYSTEM RESET {name};" for name in parameters(policy)), RELOAD]
                 ),
@@ -108,7 +119,7 @@ def _configuration(policy: Policy) -> list[Step]:
         text = "Run this on the primary and on every standby. No restart is needed."
         return [Step(text, next(iter(servers_by_code)), "sql")]
     return [
-        Step(f"Run this on {' and '.join(map('`{}`'.format, servers))}.", code, "sql", (*servers,))
+        Step(f"Run this on {series(map('`{}`'.format, servers))}.", code, "sql", (*servers,))
         for code, servers in servers_by_code.items()
     ]
 
@@ -130,16 +141,20 @@ def _failover(policy: Policy) -> tuple[Step, ...]:
         ),
         Step("Promote the standby with the highest result.", "SELECT pg_promote();", "sql"),
         Step(
-            "Point each other standby at the new primary. Fill in the four values in capitals, and "
-            "keep any other parameters of its present `primary_conninfo`.",
+            (
+                "Point each remaining standby at the new primary. Replace the four uppercase "
+                "placeholders, and keep any other parameters of its current `primary_conninfo`."
+            ),
             _alter_system({"primary_conninfo": conninfo}),
             "sql",
         ),
     )
     unblock = Step(
-        "If too few of the listed standbys are left, commits on the new primary block until you "
-        "add one. To accept commits without a standby in the meantime, run this there. Apply the "
-        "configuration again once the standbys are back.",
+        (
+            "If too few of the listed standbys are left, commits on the new primary block until "
+            "you add one. To accept commits without a standby in the meantime, run this on the "
+            "new primary. Apply the configuration again once the standbys are back."
+        ),
         _alter_system({STANDBY_NAMES: ""}),
         "sql",
     )

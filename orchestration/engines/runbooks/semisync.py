@@ -8,6 +8,7 @@ from orchestration.engines.runbooks.base import (
     Runbook,
     Step,
     fence_old_leader,
+    if_too_few,
     reach_followers,
 )
 
@@ -44,8 +45,10 @@ MYSQL_DIALECT = Dialect(
     source="rpl_semi_sync_source",
     replica="rpl_semi_sync_replica",
     prerequisites={"plugin_load_add": "semisync_source.so;semisync_replica.so"},
-    prerequisites_text=" These names require MySQL 8.0.26 or later. Leave out the first setting if "
-    "both plugins are already installed.",
+    prerequisites_text=(
+        "These names require MySQL 8.0.26 or later. Omit the first setting if both plugins are "
+        "already installed."
+    ),
     keyword="REPLICA",
     catch_up="STOP REPLICA IO_THREAD;\n"
     "SELECT WAIT_FOR_EXECUTED_GTID_SET(RECEIVED_TRANSACTION_SET)\n"
@@ -58,8 +61,9 @@ MARIADB_DIALECT = Dialect(
     source="rpl_semi_sync_master",
     replica="rpl_semi_sync_slave",
     prerequisites={"log_slave_updates": 1},
-    prerequisites_text=" A replica needs a binary log to be promoted. Leave out `log_bin` if it is "
-    "already set.",
+    prerequisites_text=(
+        "A replica needs a binary log to be promoted. Omit `log_bin` if it is already set."
+    ),
     keyword="SLAVE",
     catch_up="STOP SLAVE IO_THREAD;\nSHOW SLAVE STATUS;\nSELECT @@gtid_slave_pos;",
     catch_up_text="repeat this until the last result equals `Gtid_IO_Pos` in the status.",
@@ -99,18 +103,19 @@ def runbook(policy: Policy) -> Runbook:
     timeout_ms = max(measured_ms, DEFAULT_TIMEOUT_MS)
     policy = replace(policy, settings={**policy.settings, timeout: str(timeout_ms)})
     if timeout_ms == LONGEST_TIMEOUT_MS:
-        too_few = "With more down, commits block until a replica returns."
-        conditions = [f"This holds until `{timeout}` expires, which takes 49 days."]
+        too_few = f"{if_too_few(policy)}, commits block until a replica returns."
+        conditions = [f"The guarantee holds until `{timeout}` expires, which takes 49 days."]
     else:
         too_few = (
-            f"With more down, commits block for {timeout_ms // 1_000} s. Then replication becomes "
-            "asynchronous, and commits succeed without an error."
+            f"{if_too_few(policy)}, commits block for {timeout_ms // 1_000} s. Then "
+            "replication becomes asynchronous, and commits succeed without an error."
         )
         conditions = [
             (
-                f"This holds only until `{timeout}` expires. A {source} that is partitioned for "
-                f"more than {timeout_ms // 1_000} s acknowledges commits that no replica has, and "
-                f"a failover loses them. To block instead, set the timeout to {LONGEST_TIMEOUT_MS}."
+                f"The guarantee holds only until `{timeout}` expires. A {source} that is "
+                f"partitioned for more than {timeout_ms // 1_000} s acknowledges commits that "
+                "no replica has, and a failover loses them. To block instead, set the "
+                f"timeout to {LONGEST_TIMEOUT_MS}."
             )
         ]
     if policy.setting(f"{dialect.source}_wait_point") == "AFTER_COMMIT":
@@ -148,7 +153,12 @@ def runbook(policy: Policy) -> Runbook:
         ),
         untested=(f"the default timeout of 10 s (the runs used {measured_ms // 1_000} s)",)
         * (measured_ms != timeout_ms),
-        attach_notes=("Also name every replica with `--follower`, so that its settings are read.",),
+        attach_notes=(
+            (
+                "Also pass the URL of every replica with `--follower`, so that its settings can be "
+                "checked."
+            ),
+        ),
     )
 
 
@@ -169,21 +179,30 @@ def _failover(policy: Policy, dialect: Dialect) -> tuple[Step, ...]:
             "sql",
         ),
         Step(
-            "Promote the replica whose last result includes those of all others. Then give it the "
-            f"{source}'s `my.cnf` lines, because `SET GLOBAL` does not outlast a restart.",
+            (
+                "Promote the replica whose GTID position (the last result) includes the "
+                f"transactions of all other replicas. Then add the {source}'s lines to its "
+                "`my.cnf`, because `SET GLOBAL` does not persist across a restart."
+            ),
             f"STOP {keyword};\nRESET {keyword} ALL;\n{switch} = {min(policy.k, 1)};\n"
             "SET GLOBAL read_only = OFF;",
             "sql",
         ),
         Step(
-            f"Point each other replica at the new {source}. Fill in its host and port.",
+            (
+                f"Point each remaining replica at the new {source}. Replace NEW_HOST and NEW_PORT "
+                "with its address."
+            ),
             f"STOP {keyword};\n{dialect.change_source}\nSTART {keyword};",
             "sql",
         ),
     )
     unblock = Step(
-        f"If too few replicas are left, commits on the new {source} block until the timeout. To "
-        "accept commits without a replica at once, run this there. Set it to 1 again later.",
+        (
+            f"If too few replicas are left, commits on the new {source} block until the timeout. "
+            f"To accept commits without a replica immediately, run this on the new {source}. Set "
+            "the variable to 1 again once the replicas are back."
+        ),
         f"{switch} = 0;",
         "sql",
     )

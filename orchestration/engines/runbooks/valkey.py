@@ -7,6 +7,7 @@ from orchestration.engines.runbooks.base import (
     Runbook,
     Step,
     fence_old_leader,
+    if_too_few,
     left_out_clause,
     reach_followers,
 )
@@ -37,20 +38,21 @@ def runbook(policy: Policy) -> Runbook:
     )
     no_wait = Step("Clients need no `WAIT`; replication is asynchronous by default.")
     undo = Step(
-        "On every server, restore the defaults; if you had other values, set those.",
+        "On every server, restore the defaults. If you had other values before, set those instead.",
         "CONFIG SET appendonly no\nCONFIG SET appendfsync everysec\nCONFIG REWRITE",
     )
     restart = (
-        "The primary must not restart by itself after a crash. Without an append-only file it "
-        "comes back empty, or with an old snapshot, and the replicas copy that state."
+        "The primary must not restart automatically after a crash. Without an append-only "
+        "file, it comes back empty or with an old snapshot, and the replicas copy that state."
     )
     sentinel = (
         "The failover must follow the steps below. Sentinel does not guarantee that: it prefers a "
         "lower `replica-priority`, and promotes a replica even if it cannot reach the others."
     )
     left_out = (
-        f"{left_out_clause(policy)}, but any replica can acknowledge a write. The failover steps "
-        "must include every replica, and the one to promote may be one that was left out."
+        f"{left_out_clause(policy)}, but any replica can acknowledge a write. The failover "
+        "steps must therefore include every replica, and you may have to promote an excluded "
+        "one."
     )
     with_all_replicas = replace(policy, followers=policy.followers + len(policy.left_out))
     return Runbook(
@@ -63,8 +65,11 @@ def runbook(policy: Policy) -> Runbook:
             ),
         ),
         conditions=(*[restart] * (not directives), sentinel, *[left_out] * bool(policy.left_out)),
-        too_few=f"With more down, the command returns a number below {policy.k} after "
-        f"{WAIT_TIMEOUT_MS // 1_000} s. The write stays on the primary.",
+        too_few=(
+            f"{if_too_few(policy)}, `{command.split()[0]}` times out after "
+            f"{WAIT_TIMEOUT_MS // 1_000} s and reports too few acknowledgments. The write remains "
+            "on the primary."
+        ),
         failover=(
             fence_old_leader(policy),
             Step(
@@ -74,10 +79,16 @@ def runbook(policy: Policy) -> Runbook:
             ),
             Step("Promote the replica with the highest offset.", "REPLICAOF NO ONE"),
             Step(
-                "Point each other replica at the new primary. Fill in its host and port. If too "
-                "few replicas are left, clients must wait for fewer until you add one.",
+                (
+                    "Point each remaining replica at the new primary. Replace NEW_HOST and "
+                    "NEW_PORT with its address. If fewer than k replicas are left, clients must "
+                    "use a smaller k until you add a replica."
+                ),
                 "REPLICAOF NEW_HOST NEW_PORT",
             ),
         ),
-        rollback=(Step("Stop sending the command after writes."), *[undo] * bool(directives)),
+        rollback=(
+            Step(f"Have clients stop sending `{command.split()[0]}` after writes."),
+            *[undo] * bool(directives),
+        ),
     )

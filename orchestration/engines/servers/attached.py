@@ -23,6 +23,7 @@ from orchestration.engines.cluster import (
 from orchestration.engines.registry import Engine
 from orchestration.engines.state import Before, forget_before, note_before, noted_before
 from orchestration.errors import ClusterError, UsageError, bad_value
+from orchestration.text import count, plural
 
 
 class Replica(NamedTuple):
@@ -143,12 +144,13 @@ class AttachedServers(Cluster):
         replicas, wanted = self.replicas() or [], self.order.replica_names
         names = [replica.name for replica in replicas]
         if unknown := [name for name in wanted if name not in names]:
+            noun = self.engine.follower_noun
             raise UsageError(
-                f"--replica {unknown[0]}: no such replica is connected. Choose from "
+                f"--replica {unknown[0]}: no {noun} with this name is connected. Choose from: "
                 f"{', '.join(names)}."
                 if names
-                else f"--replica: {self.leader_url} has no replica that can be chosen by name. "
-                "Omit the option."
+                else f"--replica cannot be used, because {self.leader_url} reports no "
+                f"{plural(noun)} by name. Omit the option."
             )
         if wanted:
             return [name for name in names if name in wanted]
@@ -163,19 +165,22 @@ class AttachedServers(Cluster):
         quorum = self.quorum()
         self.examine()
         load = (
-            f"The load goes to {self.leader_url}, into {self.place}, which is removed afterwards."
+            f"This run sends load to {self.leader_url}. It writes only to {self.place}, which "
+            "it removes afterward."
         )
         parts = [load, *self._describe_replicas(quorum), *self.caveats(), self._changes(quorum)]
         return " ".join(filter(None, parts))
 
     def _describe_replicas(self, quorum: Quorum) -> list[str]:
-        counted = self.counted()
-        sentences = [f"Replicas that count toward k: {', '.join(counted) or quorum.followers}."]
+        counted, nouns = self.counted(), plural(self.engine.follower_noun).capitalize()
+        sentences = [f"{nouns} that count toward k: {', '.join(counted) or quorum.followers}."]
         for name, why_unfit in self.replicas() or ():
             if why_unfit and name in counted:
                 sentences.append(f"{name} counts although {why_unfit}.")
             elif why_unfit:
-                sentences.append(f"{name} is left out because {why_unfit}; --replica includes it.")
+                sentences.append(
+                    f"{name} is excluded because {why_unfit}. Use --replica to include it."
+                )
         if not quorum.followers:
             sentences.append(
                 "If a managed service replicates this server in a way that clients cannot see, the "
@@ -186,16 +191,17 @@ class AttachedServers(Cluster):
     def _changes(self, quorum: Quorum) -> str:
         if quorum.is_fixed:
             why = self.why_fixed()
-            return f"The write quorum stays at k={quorum.k}: {why}." if why else ""
+            return f"The write quorum stays at k={quorum.k} because {why}." if why else ""
         # After a killed run the server may still have our value: the owner's is in the note.
         changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
         if not changed:
             return ""
         now = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        noun = self.engine.follower_noun
         return (
-            "The write quorum is changed meanwhile, also for all other clients: at k=0 their "
-            "commits wait for no follower, and at a larger k they stop while fewer are connected. "
-            f"Afterwards it is restored to {now}."
+            "The run changes the write quorum for all clients of this cluster. At k=0, their "
+            f"commits wait for no {noun}. At a larger k, their commits block while fewer than "
+            f"k {plural(noun)} are connected. Afterward, the run restores {now}."
         )
 
     def start(self) -> None:
@@ -210,8 +216,9 @@ class AttachedServers(Cluster):
         self.examine()
         if self.has_place():
             raise ClusterError(
-                f"{self.leader_url} has {self.place} already, and no run with this URL has left it "
-                f"there. If you do not need it: {self.by_hand({})}"
+                f"Cannot start: {self.leader_url} already contains {self.place}, and there is "
+                "no record of an earlier run with this URL. If you do not need that data, "
+                f"remove it with: {self.by_hand({})}"
             )
         setting = self.setting()
         note_before(self.leader_url, Before(0, setting=json.dumps(dict(setting))))
@@ -233,11 +240,13 @@ class AttachedServers(Cluster):
         """Refuse another k than the deployment's if that cannot be changed."""
         found = self.quorum()
         if found.is_fixed and k != found.k:
-            raise bad_value("k", k, f"{found.k}, which the deployment has")
+            raise bad_value("k", k, f"{found.k}, because k cannot be changed on this cluster")
         if not found.is_fixed and k > found.followers:
+            noun = self.engine.follower_noun
             raise ClusterError(
                 f"Cannot set k={k}, because writes would block: {self.leader_url} now has "
-                f"{found.followers} of the replicas that count. Reconnect the others, then resume."
+                f"only {count(found.followers, f'connected {noun}')} counting toward k. "
+                f"Reconnect the other {plural(noun)}, then resume the run."
             )
 
     def facts(self) -> Facts:
@@ -258,9 +267,9 @@ class AttachedServers(Cluster):
             wanted = self._positions().leader
             if self.order.reached_urls:
                 parity = super().compare(say)
-                found = [_by_position(one, wanted) for one in self._positions().followers]
-                lag = next((one.detail for one in found if one.status == "error"), "")
-                return Parity.of(_unless_late(one, lag) for one in parity.replicas)
+                positions = [follower.position for follower in self._positions().followers]
+                is_late = any(position is None or position < wanted for position in positions)
+                return Parity.of(map(_as_late, parity.replicas)) if is_late else parity
             # With a time limit: in a busy deployment, followers may catch up for hours.
             with suppress(ClusterError):
                 wait_until(lambda: not behind(self.positions(), wanted), "", SETTLE_TIMEOUT_S)
@@ -277,8 +286,8 @@ class AttachedServers(Cluster):
         if (setting := self._noted()) is not None:
             self._leave(setting)
             self.order.say(
-                f"An earlier run on {self.leader_url} was killed: removed {self.place}, which it "
-                "had left."
+                f"An earlier run on {self.leader_url} did not finish its cleanup. Removed "
+                f"{self.place}."
             )
 
     def _noted(self) -> dict[str, str] | None:
@@ -302,9 +311,11 @@ class AttachedServers(Cluster):
             except ClusterError as problem:
                 problems.append(str(problem))
         if problems:
+            reasons = "; ".join(problem.rstrip(". \n") for problem in problems)
             raise ClusterError(
-                f"{self.leader_url} is not left as it was found ({'; '.join(problems)}). The next "
-                f"command that attaches to this URL tries again. By hand: {self.by_hand(setting)}"
+                f"Cleanup of {self.leader_url} failed: {reasons}. The next command that "
+                "attaches to this URL will retry. To clean up manually, run: "
+                f"{self.by_hand(setting)}"
             )
         forget_before(self.leader_url)
 
@@ -313,17 +324,19 @@ class AttachedServers(Cluster):
             self.remove_place()
 
 
-def _unless_late(replica: ReplicaParity, lag: str) -> ReplicaParity:
-    """Turn a mismatch into an error if a follower lags: it may be only late."""
-    if replica.status != "mismatch" or not lag:
+def _as_late(replica: ReplicaParity) -> ReplicaParity:
+    """Turn a mismatch into an error: a lagging follower may still receive the missing writes."""
+    if replica.status != "mismatch":
         return replica
-    return ReplicaParity(replica.url, "error", detail=f"{replica.detail}, and {lag}")
+    return ReplicaParity(
+        replica.url, "error", detail=f"{replica.detail}, possibly because a follower is lagging"
+    )
 
 
 def _by_position(follower: FollowerPosition, leader: int) -> ReplicaParity:
     if follower.position is None:
-        return ReplicaParity(follower.name, "error", detail="it has no connection to its leader")
+        return ReplicaParity(follower.name, "error", detail="it is not connected to the leader")
     if follower.position < leader:
-        return ReplicaParity(follower.name, "error", detail="it does not catch up")
-    detail = "by its position; name it with --follower to have its contents compared"
+        return ReplicaParity(follower.name, "error", detail="it did not catch up with the leader")
+    detail = "only log positions were compared; pass its URL with --follower to compare its data"
     return ReplicaParity(follower.name, "match", detail=detail)

@@ -38,18 +38,19 @@ from orchestration.engines.servers.programs import (
     unprivileged,
     version_of,
 )
-from orchestration.errors import ClusterError, bad_value
+from orchestration.errors import ClusterError, PortTakenError, bad_value
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
+from orchestration.text import count, plural
 
 # Another program may take a free port before the server does; then all servers start again.
 START_ATTEMPTS = 3
-PORT_TAKEN = "already in use"
+PORT_TAKEN = "already in use"  # in the server's log; its exit code does not tell
 START_TIMEOUT_S = 90.0
 REAP_TIMEOUT_S = 1.0
 # In place of the leader's port, this cuts a link: no server listens at port 0.
 NOWHERE = 0
-NO_RELAY = "{} can be cut off only if links have a delay: set --delay."
+NO_RELAY = "Cannot isolate {}, because a network partition requires delayed links. Pass --delay."
 # Longer than any engine takes to notice that its leader is gone, and to choose another.
 ELECTION_TIMEOUT_S = 60.0
 
@@ -81,6 +82,7 @@ class LocalServers(Cluster):
         self._nodes: list[Node] = []
         self._leader = 0
         self._is_leader_cut_off = False
+        self._isolated: set[str] = set()
         self._k = 0
         self._links: DelayedLinks | None = None
         self._relay_ms = 0.0
@@ -238,8 +240,8 @@ class LocalServers(Cluster):
         for attempt in range(1, START_ATTEMPTS + 1):
             try:
                 self._start()
-            except ClusterError as problem:
-                if attempt == START_ATTEMPTS or PORT_TAKEN not in str(problem):
+            except PortTakenError:
+                if attempt == START_ATTEMPTS:
                     raise
                 self.stop()
             else:
@@ -253,6 +255,7 @@ class LocalServers(Cluster):
         """
         nodes, self._nodes, self._leader = self._nodes, [], 0
         self._is_leader_cut_off = False
+        self._isolated.clear()
         marks = [node.process for node in nodes if node.process is not None]
         left = processes.stop(marks, type(self).ask_to_end)
         for child in self._children:
@@ -268,7 +271,7 @@ class LocalServers(Cluster):
         if left:
             pids = ", ".join(str(one.pid) for one in left)
             raise ClusterError(
-                f"Processes {pids} of {self.program.name} do not end: end them by hand."
+                f"Cannot stop {self.program.name}. Stop these processes manually: {pids}."
             )
 
     def set_quorum(self, k: int) -> None:
@@ -298,6 +301,7 @@ class LocalServers(Cluster):
         if (mark := self._nodes[index].process) is not None:
             processes.stop([mark], type(self).ask_to_end)
         self._children[index].wait()
+        self._isolated.discard(node_id)
         self.rejoin(index)
 
     def isolate(self, node_id: str, *, is_on: bool) -> None:
@@ -311,6 +315,7 @@ class LocalServers(Cluster):
             self._is_leader_cut_off = True
         if self._links is None:
             raise ClusterError(NO_RELAY.format(node_id))
+        self._note_isolation(node_id, is_on=is_on or (is_leader and self._is_leader_cut_off))
         if is_on:
             cut = range(len(self._nodes)) if is_leader else [index]
             for each in cut:
@@ -318,6 +323,24 @@ class LocalServers(Cluster):
                     self.link_to_leader(each, NOWHERE)
         elif not is_leader and not self._is_leader_cut_off:
             self.link_to_leader(index, urlsplit(self.leader_url).port or 0)
+
+    def _note_isolation(self, node_id: str, *, is_on: bool) -> None:
+        (self._isolated.add if is_on else self._isolated.discard)(node_id)
+
+    def healthy_followers(self) -> int:
+        """How many followers can reach the leader: neither end is killed, frozen or isolated.
+
+        This asks no server, since a frozen one would hold up the caller until a timeout.
+        """
+        healthy = {
+            node.url
+            for node in self._nodes
+            if node.node_id not in self._isolated and processes.is_active(node.server)
+        }
+        return len(healthy) - 1 if self.leader_url in healthy else 0
+
+    def is_degraded(self) -> bool:
+        return self.healthy_followers() < self.order.followers
 
     def is_whole(self) -> bool:
         with suppress(ClusterError):
@@ -345,18 +368,20 @@ class LocalServers(Cluster):
             return [node.node_id for node, child in started if child.poll() is not None]
 
         reason = ""
+        problem = f"not all {plural(self.engine.follower_noun)} are replicating"
         try:
-            wait_until(
-                lambda: bool(ended()) or self.is_ready(), "not all replicas follow", START_TIMEOUT_S
-            )
-        except ClusterError as problem:
-            reason = str(problem)
+            wait_until(lambda: bool(ended()) or self.is_ready(), problem, START_TIMEOUT_S)
+        except ClusterError as error:
+            reason = str(error)
         if names := ended():
-            reason = f"{names[0]} ended while it started."
+            reason = f"The node {names[0]} exited during startup."
         if reason:
-            name = next(iter(names), self._nodes[0].node_id)
-            lines = processes.tail(self.log_of(name))
-            raise ClusterError(f"{self.program.name}: {reason} Last lines of {name}:\n{lines}")
+            log = self.log_of(next(iter(names), self._nodes[0].node_id))
+            lines = processes.tail(log)
+            kind = PortTakenError if PORT_TAKEN in lines else ClusterError
+            raise kind(
+                f"Cannot start {self.program.name}. {reason}\nLast lines of {log.name}:\n{lines}"
+            )
 
 
 class ElectingServers(LocalServers):
@@ -407,7 +432,11 @@ class ElectingServers(LocalServers):
         if rule not in self.engine.promotes:
             return super().promote(rule)
         others = [one.url for one in self._nodes if one.url != self.leader_url or not one.server]
-        wait_until(lambda: self.has_leader(others), "no other member leads", ELECTION_TIMEOUT_S)
+        wait_until(
+            lambda: self.has_leader(others),
+            f"no new {self.engine.leader_noun} was elected",
+            ELECTION_TIMEOUT_S,
+        )
         return self.leader_url
 
     def restart(self, node_id: str) -> None:
@@ -420,6 +449,7 @@ class ElectingServers(LocalServers):
     def isolate(self, node_id: str, *, is_on: bool) -> None:
         if self._links is None:
             raise ClusterError(NO_RELAY.format(node_id))
+        self._note_isolation(node_id, is_on=is_on)
         self._links.tell("cut", self.index_of(node_id), is_on)
 
 
@@ -428,17 +458,28 @@ class ElectingServers(LocalServers):
 
 
 class TooFewError(ClusterError):
-    """Too few replicas answer for a promotion."""
+    """Too few followers are reachable for a promotion.
 
-    def __init__(self, answering: int, followers: int, rule: str, required: int) -> None:
+    Attributes:
+        answering: how many followers are reachable.
+        finding: the reason as a clause, without the advice on the command line.
+    """
+
+    def __init__(
+        self, answering: int, followers: int, rule: str, required: int, noun: str = "follower"
+    ) -> None:
         self.answering = answering
         self.finding = (
-            f"{answering} of {followers} replicas answer, and the rule {rule} needs {required}"
+            f"{answering} of {count(followers, noun)} {'is' if answering == 1 else 'are'} "
+            f"reachable, but the promotion rule {rule} requires {required}"
         )
-        super().__init__(f"{self.finding}: restart the others, or choose another --rule.")
+        super().__init__(
+            f"Cannot promote a {noun}: {self.finding}. Restart the unreachable {plural(noun)}"
+            + (", or choose another --rule." if answering else ".")
+        )
 
 
-def choose(rule: str, positions: Mapping[str, int], quorum: Quorum) -> str:
+def choose(rule: str, positions: Mapping[str, int], quorum: Quorum, noun: str = "follower") -> str:
     """The URL of the replica to promote.
 
     Args:
@@ -448,13 +489,14 @@ def choose(rule: str, positions: Mapping[str, int], quorum: Quorum) -> str:
             advanced has them all. With k = 0 all n have to answer.
         positions: the log position of each replica that answers, by URL.
         quorum: k and n.
+        noun: what the engine calls a follower.
 
     Raises:
-        TooFewError: Too few answer.
+        TooFewError: Too few replicas are reachable.
     """
     required = min(quorum.followers - quorum.k + 1, quorum.followers) if rule == "quorum" else 1
     if len(positions) < (required := max(required, 1)):
-        raise TooFewError(len(positions), quorum.followers, rule, required)
+        raise TooFewError(len(positions), quorum.followers, rule, required, noun)
     return next(iter(positions)) if rule == "first" else max(positions, key=positions.__getitem__)
 
 
@@ -523,7 +565,10 @@ class DelayedLinks:
             answer: list[int] = json.loads(stdout.readline())
         except (OSError, ValueError) as problem:
             last = processes.tail(self._log_path)
-            raise ClusterError(f"The relay of the link delays has ended:\n{last}") from problem
+            raise ClusterError(
+                "The relay process that delays the links has exited. Last lines of its "
+                f"log:\n{last}"
+            ) from problem
         return answer
 
 

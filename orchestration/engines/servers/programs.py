@@ -16,6 +16,7 @@ import psutil
 
 from orchestration.engines.registry import KV, Engine, Program
 from orchestration.errors import ClusterError
+from orchestration.installation import command_to_install
 
 # --------------------------------------------------------------------------------------------------
 # Finds the programs of engines: on the PATH, or where systems install them.
@@ -35,18 +36,21 @@ def find_program(wanted: Program) -> Path:
         said = _output(found, "--version") if wanted.says or wanted.unless else ""
         if wanted.says in said and not (wanted.unless and wanted.unless in said):
             return found
-    ways = {
-        f"your system's package {wanted.package}": wanted.package,
-        f"conda install -c conda-forge {wanted.conda}": wanted.conda,
-        f"pip install '{wanted.pypi}'": wanted.pypi,
-    }
-    terms = [f"{wanted.oldest} or newer"] * bool(wanted.oldest)
-    terms += [f"licence {wanted.licence}"] * bool(wanted.licence)
-    raise ClusterError(
-        f"There is no {wanted.name} here: install it by "
-        + " or ".join(way for way, name in ways.items() if name)
-        + (f" ({'; '.join(terms)})." if terms else ".")
-    )
+    raise ClusterError(_how_to_install(wanted))
+
+
+def _how_to_install(program: Program) -> str:
+    ways = []
+    if program.package:
+        ways.append(f"your package manager (on Debian: apt install {program.package})")
+    if program.conda:
+        ways.append(f"`conda install -c conda-forge {program.conda}`")
+    if program.pypi:
+        ways.append(f"`{command_to_install(program.pypi)}`")
+    what = f"version {program.oldest} or later" if program.oldest else "it"
+    how = f" with {' or '.join(ways)}" if ways else ""
+    licence = f" It is licensed under the {program.licence}." if program.licence else ""
+    return f"{program.name} was not found. Install {what}{how}.{licence}"
 
 
 def _candidates(wanted: Program) -> Iterator[Path]:
@@ -99,7 +103,7 @@ class Availability(NamedTuple):
     """Whether an engine can start here.
 
     Attributes:
-        program: The path of its server; empty if it is missing, and for our own store.
+        program: The path of its server; empty if it is missing, and for the built-in store.
         version: The server's version.
         why_not: Why it cannot start, and what to do, in a sentence; empty if it can.
     """
@@ -121,7 +125,7 @@ def availability(engine: Engine) -> Availability:
         return Availability(str(program), why_not=why)
     version, oldest = version_of(program), engine.program.oldest
     if version and oldest and _numbers(version) < _numbers(oldest):
-        why = f"{program} has version {version}: {oldest} or newer is needed."
+        why = f"{program} is version {version}, but {oldest} or later is required. Upgrade it."
         return Availability(str(program), version, why)
     return Availability(str(program), version)
 

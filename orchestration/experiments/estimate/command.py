@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import math
+import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -15,14 +18,14 @@ from orchestration.engines.runbooks.postgres import SYNCHRONOUS_COMMIT
 from orchestration.errors import ClusterError
 from orchestration.experiments.estimate import state as states
 from orchestration.experiments.estimate.primary import WatchedPostgres
-from orchestration.experiments.estimate.results import Activity, prices, waits
+from orchestration.experiments.estimate.results import GRACE_S, Activity, prices, waits
 from orchestration.experiments.session import password_of
 from orchestration.report.document import Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
-from orchestration.spec.limits import format_duration
+from orchestration.spec.limits import WATCHED
 from orchestration.system.terminal import make_console, print_json, print_note
-from orchestration.text import count, decimals_for, fixed
+from orchestration.text import count, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -33,15 +36,40 @@ if TYPE_CHECKING:
     from orchestration.experiments.estimate.results import Prices, Wait
     from orchestration.experiments.estimate.state import State
 
+# The commit rate varies, so a suggested duration is longer than the one that would just suffice.
+DURATION_MARGIN = 1.2
 BLOCKED = (
-    "Commits are blocked, so there is nothing to estimate. Bring a synchronous standby back, or "
-    "lower k in synchronous_standby_names."
+    "Commits are blocked, so there is nothing to estimate. Reconnect a synchronous standby, "
+    "or lower k in synchronous_standby_names."
 )
 NO_STANDBY = (
     "No standby is connected to {url}, so there is nothing to estimate. A managed service can "
     "replicate in a way that PostgreSQL does not show. In that case, or to plan new standbys, use "
     "`quorumeter predict`."
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation:
+    """The user's arguments, for suggesting the same command with another duration.
+
+    The URL has no password, since the command line refuses one.
+    """
+
+    url: str
+    ack: str | None = None
+    password_file: Path | None = None
+    is_json: bool = False
+
+    def with_duration(self, duration_s: float) -> str:
+        words = ["quorumeter", "estimate", self.url, "--duration", f"{math.ceil(duration_s)}s"]
+        if self.ack:
+            words += ["--ack", self.ack]
+        if self.password_file:
+            words += ["--password-file", str(self.password_file)]
+        if self.is_json:
+            words.append("--json")
+        return shlex.join(words)
 
 
 def run(
@@ -51,6 +79,7 @@ def run(
     secret = password_of(POSTGRES, "attached", password_file)
     primary = WatchedPostgres(ClusterOrder(place="attached", attach_url=url, secret=secret))
     console = make_console(stderr=is_json)
+    invocation = Invocation(url, ack, password_file, is_json)
     try:
         state = primary.state()
         _show_state(console, state)
@@ -58,14 +87,30 @@ def run(
             raise ClusterError(NO_STANDBY.format(url=url))
         levels = {level: name for name, level in SYNCHRONOUS_COMMIT.items()}
         ack = ack or levels.get(state.synchronous_commit, "fsync")
-        estimate = _watch(primary, state, ack, duration_s, console)
+        estimate = _watch(primary, state, ack, duration_s, console, invocation)
     finally:
         primary.stop()
     if is_json:
         print_json(to_json(estimate).decode())
     else:
         print_document(console, document(estimate))
+        if estimate.flushes < SAMPLES_NEEDED["p99"]:
+            advice = _longer_run(invocation, estimate.flushes, estimate.measured_s, "p99")
+            console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
     return 0
+
+
+def _longer_run(invocation: Invocation, flushes: int, measured_s: float, percentile: str) -> str:
+    """Return how to observe enough WAL flushes for a percentile, at the rate that was seen."""
+    needed = SAMPLES_NEEDED[percentile]
+    duration_s = DURATION_MARGIN * measured_s * needed / flushes + GRACE_S
+    shortage = (
+        f"The primary flushed WAL {count(flushes, 'time')} in {measured_s:.0f} s, but estimating "
+        f"the {percentile} requires {needed:,} flushes."
+    )
+    if duration_s > WATCHED.high:
+        return f"{shortage} Run the command again when the application writes more."
+    return f"{shortage} To collect enough, run: {invocation.with_duration(duration_s)}"
 
 
 def _show_state(console: Console, state: State) -> None:
@@ -79,32 +124,38 @@ def _show_state(console: Console, state: State) -> None:
 
 
 def _watch(
-    primary: WatchedPostgres, before: State, ack: str, duration_s: float, console: Console
+    primary: WatchedPostgres,
+    before: State,
+    ack: str,
+    duration_s: float,
+    console: Console,
+    invocation: Invocation,
 ) -> Prices:
     names = primary.standbys()
-    print_note(f"Watching {', '.join(names.values())} for {duration_s:g} s.")
+    print_note(f"Observing commits for {exact(duration_s)} s.")
     with primary.sampling_sessions() as sessions:
         first_transaction = primary.next_transaction()
         rows = np.concatenate([*primary.watch(ack, duration_s)])
         transactions = primary.next_transaction() - first_transaction
     state = primary.state()
     if state.is_blocked or len(states.warnings(state)) > len(states.warnings(before)):
-        console.print("The state has changed:")
+        console.print("The replication state changed during the observation:")
         _show_state(console, state)
     if changed := {name for _, name in names.items() ^ primary.standbys().items()}:
-        which = ", ".join(sorted(changed))
-        raise ClusterError(f"{which} connected or disconnected meanwhile. Run the command again.")
+        which = series(sorted(changed))
+        raise ClusterError(
+            f"The estimate is invalid, because {which} connected or disconnected during the "
+            "observation. Run the command again."
+        )
     looks = np.stack([rows[rows[:, 0] == pid, 1:] for pid in names])
     found = waits(looks)
-    flushes, needed = len(found.at_s), SAMPLES_NEEDED["p50"]
+    flushes = len(found.at_s)
     if not flushes or not transactions:
-        raise ClusterError("No commit was seen. Run the command while the application writes.")
-    if flushes < needed:
         raise ClusterError(
-            f"The primary flushed WAL {count(flushes, 'time')} in {found.measured_s:.0f} s, and an "
-            f"estimate requires {needed}. Run the command for "
-            f"{format_duration(found.measured_s * needed / flushes)}, or under more load."
+            "No commit was observed. Run the command while the application is writing."
         )
+    if flushes < SAMPLES_NEEDED["p50"]:
+        raise ClusterError(_longer_run(invocation, flushes, found.measured_s, "p50"))
     activity = Activity(
         commits_per_s=transactions / float(looks[0, -1, 0] - looks[0, 0, 0]),
         lock_waits=sessions.lock_waits,
@@ -115,41 +166,42 @@ def _watch(
 
 def document(found: Prices) -> Document:
     ks, standbys, state = found.quorums, found.standbys, found.state
-    needed = SAMPLES_NEEDED["p99"]
-    longer = format_duration(needed * found.measured_s / found.flushes)
     in_force = state.k if state and state.waits and not state.is_by_priority else 0
+    decimals = latency_decimals(price.wait_ms["p50"] for price in ks)
     of_ks = [
-        Column("k", [f"{price.k}{' (in force)' * (price.k == in_force)}" for price in ks]),
-        *_waits(ks),
-        Column("waits for", [f"{price.last} ({price.last_share:.0%})" for price in ks]),
-        Column("commits/s per row", [f"≤ {price.commits_per_s_per_client:,.0f}" for price in ks]),
+        Column("k", [f"{price.k}{' (current)' * (price.k == in_force)}" for price in ks]),
+        *_waits(ks, decimals),
+        Column("usually waits for", [f"{price.last} ({price.last_share:.0%})" for price in ks]),
+        Column("max commits/s per row", [f"{price.commits_per_s_per_client:,.0f}" for price in ks]),
     ]
     of_standbys = [
         Column("standby", [standby.name for standby in standbys]),
-        *_waits(standbys),
-        Column("commits behind, mean", [fixed(standby.waiting_mean, 1) for standby in standbys]),
-        Column("maximum", [f"{standby.waiting_most:,}" for standby in standbys]),
+        *_waits(standbys, decimals),
+        Column("mean lag (commits)", [fixed(standby.waiting_mean, 1) for standby in standbys]),
+        Column("max lag (commits)", [f"{standby.waiting_most:,}" for standby in standbys]),
     ]
     meaning = (
-        f"Milliseconds that a commit would wait with ANY k and synchronous_commit = "
-        f"{SYNCHRONOUS_COMMIT[found.ack]}, from {count(found.commits, 'commit')} "
-        f"({found.commits / found.measured_s:,.0f} per second). A commit holds its row locks while "
-        "it waits, which limits the commits per second to any one row, and of any one client."
+        "The table shows how long a commit would wait for standbys with ANY k and "
+        f"synchronous_commit = {SYNCHRONOUS_COMMIT[found.ack]}. It is based on "
+        f"{count(found.commits, 'commit')} ({found.commits / found.measured_s:,.0f} per "
+        "second). A commit holds its row locks while it waits, which limits the commit rate "
+        "for any single row or client."
     )
     by_priority = state is not None and state.waits and state.is_by_priority
     of_first = (
-        "The setting in force lists standbys by priority. Commits wait for each standby whose "
-        "state is sync, so the second table applies to them, not the first."
+        "The current setting lists standbys by priority. Commits wait for each standby whose "
+        "state is sync, so use the table of standbys, not the table of k."
     )
-    behind = "With k=0, a failover to a standby loses the commits that it is behind."
+    behind = (
+        "The table shows how long a commit would wait for each standby. With k=0, promoting a "
+        "standby loses the commits by which it lags."
+    )
     return Document(
         name="estimate",
         sentence=found.sentence,
         notes=[
             *[of_first] * by_priority,
             *found.warnings,
-            *[f"A p99 requires {needed:,} WAL flushes: {longer} at this rate."]
-            * (found.flushes < needed),
         ],
         blocks=[
             Table(columns=of_ks, caption=lambda _: meaning),
@@ -158,11 +210,11 @@ def document(found: Prices) -> Document:
     )
 
 
-def _waits(rows: Sequence[Wait]) -> list[Column]:
-    decimals = decimals_for(row.wait_ms["p50"] for row in rows)
+def _waits(rows: Sequence[Wait], decimals: int) -> list[Column]:
     return [
         Column(
-            name, ["blocks" if row.hangs else fixed(row.wait_ms[name], decimals) for row in rows]
+            f"{name} (ms)",
+            ["blocks" if row.hangs else fixed(row.wait_ms[name], decimals) for row in rows],
         )
         for name in ("p50", "p99")
     ]

@@ -92,15 +92,15 @@ class WatchedPostgres(AttachedPostgres):
                     name=receiver.name, sync_state=receiver.sync_state, apply_delay_s=delay_s
                 )
             )
-        overrides = [
-            value + f" for role {role}" * bool(role) + f" in database {database}" * bool(database)
-            for value, role, database in self._ask(self.leader_url, OVERRIDES)
-            if value != level
-        ]
+        overrides = [row for row in self._ask(self.leader_url, OVERRIDES) if row[0] != level]
         return State(
             synchronous_standby_names=names,
             synchronous_commit=level,
-            overrides=overrides,
+            overrides=[
+                value + f" for role {role}" * bool(role) + f" in database {name}" * bool(name)
+                for value, role, name in overrides
+            ],
+            override_levels=[value for value, _, _ in overrides],
             standbys=receivers[True],
             other_receivers=receivers[False],
             blocked_commits=self._blocked_commits(),

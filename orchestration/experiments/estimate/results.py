@@ -19,7 +19,7 @@ import numpy as np
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
 from orchestration.experiments.estimate.state import State
 from orchestration.load.contract.results import new_histogram
-from orchestration.text import count, ms
+from orchestration.text import count, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -207,9 +207,9 @@ def prices(found: Waits, names: Sequence[str], ack: str, activity: Activity) -> 
     # A session that waits for its flush has at most one commit in each.
     if 0 < activity.sessions < per_flush and flushes < RESOLVED_FLUSHES_PER_S * found.measured_s:
         warnings.append(
-            f"There were {per_flush:,.0f} commits per WAL flush, from at most {activity.sessions} "
-            "sessions. Clients probably set synchronous_commit = off, and no value of k protects "
-            "such commits."
+            f"There were {per_flush:,.0f} commits per WAL flush, from at most "
+            f"{count(activity.sessions, 'session')}. Clients probably set synchronous_commit "
+            "= off, and no value of k protects such commits."
         )
     return Prices(
         sentence=_sentence(quorums, found.measured_s),
@@ -237,19 +237,23 @@ def _contention(
     if price is None:
         return []
     limit = (
-        f"With k={price.k}, one row allows at most {price.commits_per_s_per_client:,.0f} commits "
-        f"per second, and the application makes {commits_per_s:,.0f} in total."
+        f"With k={price.k}, a single row can take at most "
+        f"{price.commits_per_s_per_client:,.0f} commits per second. The application currently "
+        f"makes {commits_per_s:,.0f} commits per second in total."
     )
     if lock_wait_share:
         return [
             (
-                f"Row contention: sessions were waiting for row locks in {lock_wait_share:.1%} of "
-                f"the samples. {limit} If many of them update the same row, they will queue, and "
-                "latency will rise far more than shown here."
+                "Row contention: sessions were waiting for row locks in "
+                f"{lock_wait_share:.1%} of the samples. {limit} If many of these commits "
+                "update the same row, they will queue, and latency will rise far more than "
+                "shown here."
             )
         ]
     seen = "No lock wait was seen" if lock_wait_share == 0 else "Lock waits could not be sampled"
-    return [f"{limit} {seen}, so it is not known whether many of them update the same row."]
+    return [
+        (f"{limit} {seen}, so it is not known whether many of these commits update the same row.")
+    ]
 
 
 def _described(
@@ -273,15 +277,17 @@ def _described(
 
 
 def _sentence(quorums: Sequence[Price], measured_s: float) -> str:
-    costs = [f"{ms(p50)} with k={price.k}" for price in quorums if (p50 := price.wait_ms["p50"])]
-    sentences = [f"A commit would wait {', '.join(costs)} (p50)."] * bool(costs)
+    medians = {price.k: p50 for price in quorums if (p50 := price.wait_ms["p50"])}
+    decimals = latency_decimals(medians.values())
+    costs = [f"{fixed(p50, decimals)} ms with k={k}" for k, p50 in medians.items()]
+    sentences = [f"At the median, a commit would wait {series(costs)}."] * bool(costs)
     if hanging := [price for price in quorums if price.hangs]:
         first = hanging[0]
         sentences.append(f"With k={first.k} or more, commits would block waiting for {first.last}.")
     behind = count(quorums[0].waiting_most, "commit")
     sentences.append(
-        f"In these {measured_s:.0f} s, the most advanced standby was at most about {behind} "
-        "behind. That does not bound the data loss at k=0, which is far larger after a network "
-        "partition."
+        f"During these {measured_s:.0f} s, the most advanced standby lagged by up to about "
+        f"{behind}. This is not a bound on data loss at k=0, which can be far larger after a "
+        "network partition."
     )
     return " ".join(sentences)

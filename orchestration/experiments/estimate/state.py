@@ -7,14 +7,16 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from orchestration.engines.postgres import quorum_of
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.engines.postgres import listed_names, quorum_of
+from orchestration.engines.runbooks.postgres import literal
 from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-WITHOUT_WAIT = ("off", "local")
-_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
+# PostgreSQL accepts all of these for a role or database, and stores them as they were typed.
+WITHOUT_WAIT = ("off", "local", "false", "no", "0")
 
 
 class StandbyState(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +38,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         synchronous_commit: Its value for a new session of this user in this database.
         overrides: Other values of it, such as "off for role app".
+        override_levels: The values alone, such as "off".
         other_receivers: The names of WAL receivers that are not standbys, such as pg_receivewal.
         blocked_commits: How many commits were waiting for standbys and did not finish.
     """
@@ -43,6 +46,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     synchronous_standby_names: str
     synchronous_commit: str
     overrides: list[str] = []
+    override_levels: list[str] = []
     standbys: list[StandbyState]
     other_receivers: list[StandbyState] = []
     blocked_commits: int = 0
@@ -53,7 +57,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_by_priority(self) -> bool:
-        return bool(self.k) and not self.synchronous_standby_names.strip().upper().startswith("ANY")
+        is_any = re.match(r"\s*ANY\s+\d", self.synchronous_standby_names, re.IGNORECASE)
+        return bool(self.k) and not is_any
 
     @property
     def missing(self) -> list[str]:
@@ -70,8 +75,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def levels_wait(self) -> set[bool]:
         """Whether commits wait for standbys, for each ``synchronous_commit`` that is configured."""
-        levels = (self.synchronous_commit, *(text.split()[0] for text in self.overrides))
-        return {level not in WITHOUT_WAIT for level in levels}
+        levels = (self.synchronous_commit, *self.override_levels)
+        return {level.lower() not in WITHOUT_WAIT for level in levels}
 
     @property
     def waits(self) -> bool:
@@ -86,22 +91,14 @@ def _synchronous(receivers: list[StandbyState]) -> int:
     return sum(receiver.sync_state != "async" for receiver in receivers)
 
 
-def listed_names(setting: str) -> list[str]:
-    """Return the names in 'ANY 1 ("db-2", db3)' or in 'db2, db3'."""
-    inside = re.fullmatch(
-        r"\s*(?:ANY|FIRST)?\s*\d+\s*\((.*)\)\s*", setting, re.IGNORECASE | re.DOTALL
-    )
-    matches = _NAME.findall(inside[1] if inside else setting)
-    return [bare or quoted.replace('""', '"') for quoted, bare in matches]
-
-
 def describe(state: State) -> list[str]:
     """Return a line on the settings, one on the standbys, and one on what the cluster survives."""
     standbys = ", ".join(f"{standby.name} ({standby.sync_state})" for standby in state.standbys)
     return [
         (
-            f"In force: synchronous_standby_names = '{state.synchronous_standby_names}', "
-            f"synchronous_commit = {state.synchronous_commit}."
+            "Current settings: synchronous_standby_names = "
+            f"{literal(state.synchronous_standby_names)}, synchronous_commit = "
+            f"{state.synchronous_commit}."
         ),
         f"Connected standbys: {standbys or 'none'}.",
         " ".join(_survival(state)),
@@ -114,22 +111,27 @@ def _survival(state: State) -> Iterator[str]:
         if state.blocked_commits:
             yield f"Sessions waiting for a standby: {state.blocked_commits}."
         if state.candidates < state.k:
-            yield f"They need {count(state.k, 'standby')}; connected: {state.candidates}."
+            yield (
+                f"Each commit requires {count(state.k, 'synchronous standby')}, but "
+                f"{state.candidates} {'is' if state.candidates == 1 else 'are'} connected."
+            )
         return
     if not state.waits:
         yield "Commits wait for no standby, so a failover can lose acknowledged commits."
         return
+    guaranteed = guarantees(Layout([""] * state.candidates), state.k)
     # A receiver that cannot be promoted may have given one of the acknowledgments.
-    copies = state.k - _synchronous(state.other_receivers)
+    copies = guaranteed.failures_without_loss - _synchronous(state.other_receivers)
     if copies > 0:
-        standbys = count(copies, "standby")
-        yield f"Each new commit is on at least {standbys}, and survives the loss of the primary."
+        yield (
+            f"Each new commit is on at least {count(copies, 'standby')}. It survives the failure "
+            "of the primary if a standby that has it is promoted."
+        )
     else:
         yield "A WAL receiver other than a standby can acknowledge commits, which risks data loss."
     if not all(state.levels_wait):
         yield "Commits with synchronous_commit off or local wait for no standby, and can be lost."
-    spare = state.candidates - state.k
-    if spare:
+    if spare := guaranteed.failures_without_blocking:
         yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
     else:
         yield "Commits will block if one more synchronous standby fails."
@@ -137,7 +139,10 @@ def _survival(state: State) -> Iterator[str]:
 
 def warnings(state: State) -> list[str]:
     found = [
-        f"{name} is listed, but is not connected. Ignore this if it is the primary's own name."
+        (
+            f"{name} is listed in synchronous_standby_names, but is not connected. Ignore this if "
+            "it is the primary's own name."
+        )
         for name in state.missing
     ]
     found += [

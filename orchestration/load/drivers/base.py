@@ -3,7 +3,7 @@
 Each engine's module in this folder has a class `CLIENT`, of one of two kinds. A `WireProtocol` only
 turns operations into bytes and bytes into outcomes; the load generator sends and receives them, for
 all connections in one loop. A `Driver` wraps a client library and blocks until an answer is there,
-which costs the load generator more processor time.
+which costs the load generator more CPU time.
 """
 
 from __future__ import annotations
@@ -96,8 +96,8 @@ class UnderAcknowledgedError(DriverError):
 
     def __init__(self, acks: int | None = None, asked: int | None = None) -> None:
         known = acks is not None and asked is not None
-        detail = f"{acks} of {asked}" if known else "too few followers"
-        detail += " acknowledged in time"
+        received = f"{acks} of {asked}" if known else "too few"
+        detail = f"{received} acknowledgments arrived before the timeout"
         super().__init__(UNDER_ACKNOWLEDGED, definite=False, detail=detail)
 
 
@@ -200,12 +200,11 @@ def parse_target(
     A URL with a password is refused: the password comes as the token.
     """
     if has_password(target):
-        raise ValueError(f"The address contains a password; give one like {example}, without it")
+        raise ValueError(f"The URL contains a password. Use the form {example}, without it")
     parts = urlsplit(target)
     if parts.scheme not in schemes or not parts.hostname:
         raise ValueError(
-            f"{parts.hostname!r} is not a node's address; give one like {example}, without a "
-            "password"
+            f"The URL is not valid for this engine. Use the form {example}, without a password"
         )
     return parts, (parts.hostname, parts.port or urlsplit(example).port or 0)
 
@@ -216,7 +215,9 @@ def client_of(engine: str) -> type[Driver | WireProtocol]:
         module = import_module(engine if "." in engine else f"{__package__}.{engine}")
         found: type[Driver | WireProtocol] = module.CLIENT
     except (ImportError, AttributeError) as error:
-        raise ValueError(f"--engine {engine}: there is no client of this name ({error})") from error
+        raise ValueError(
+            f"--engine {engine}: cannot load a client with this name ({error})"
+        ) from error
     return found
 
 
@@ -333,7 +334,7 @@ class HttpProtocol(WireProtocol):
     def __init__(self, target: str, token: str | None = None) -> None:
         parts = urlsplit(target)
         if parts.scheme != "http" or not parts.hostname:
-            raise ValueError(f"{target!r} is not a node's address; give one like {self.example}")
+            raise ValueError(f"{target!r} is not a valid node URL. Use the form {self.example}")
         self.address = (parts.hostname, parts.port or self.default_port)
         self._target = target
         self._prefix = parts.path.rstrip("/")
@@ -370,6 +371,7 @@ C = TypeVar("C")
 class PooledDriver(Driver, Generic[C]):
     """A pool of connections to one server; the one used last is used next."""
 
+    follower_noun: ClassVar[str] = "replica"
     _free: float = math.inf
     """How many more connections the server would accept, when this pool last opened one."""
 
@@ -403,7 +405,9 @@ class PooledDriver(Driver, Generic[C]):
         for connection in taken:
             self._idle.put(connection)
         if is_replica:
-            raise ValueError(f"{self._target} is a replica; give the primary's address with --host")
+            raise ValueError(
+                f"{self._target} is a {self.follower_noun}. Pass the URL of the primary with --host"
+            )
 
     def ask(self, operation: Any) -> Any:
         connection = self._take()

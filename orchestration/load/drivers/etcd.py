@@ -65,7 +65,9 @@ class EtcdProtocol(HttpProtocol):
         del write_quorum  # always a majority
         status = ask(Call("/v3/maintenance/status", {}))
         if status.get("leader") != status["header"]["member_id"]:
-            raise ValueError(f"{self._target} does not lead; give the leader's address with --host")
+            raise ValueError(
+                f"{self._target} is not the leader. Pass the URL of the leader with --host"
+            )
 
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
         found = ask(Call("/v3/cluster/member/list", {}))

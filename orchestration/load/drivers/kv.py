@@ -1,4 +1,4 @@
-"""The client of the project's own store: encodes its HTTP calls and decodes the answers."""
+"""The client of the built-in store: encodes its HTTP calls and decodes the answers."""
 
 from __future__ import annotations
 
@@ -70,7 +70,9 @@ class KvProtocol(HttpProtocol):
     def prepare(self, ask: Callable[[Any], Any], write_quorum: int | None) -> None:
         """Refuses a follower; sets the leader's write quorum unless that is None."""
         if ask(Call("/health")).get("role") == "follower":
-            raise ValueError(f"{self._target} is a follower; give the leader's address with --host")
+            raise ValueError(
+                f"{self._target} is a follower. Pass the URL of the leader with --host"
+            )
         if write_quorum is not None:
             try:
                 ask(Call("/admin/quorum", {"write_quorum": write_quorum}))

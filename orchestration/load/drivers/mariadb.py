@@ -78,8 +78,8 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
                     case Delete():
                         cursor.execute(REMOVE, (operation.key,))
         except pymysql.MySQLError as error:
-            code, detail = error.args[0] if error.args else 0, str(error)
-            if isinstance(code, int) and code and code not in CLIENT_ERRORS:
+            detail = str(error)
+            if code := _server_code(error):
                 return DriverError(f"mysql_{code}", definite=True, detail=detail)
             raise DriverError("connection_lost", definite=False, detail=detail) from error
         return Committed(None, None)
@@ -104,12 +104,19 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
                 cursor.execute("SELECT @@max_connections")
                 self._free = cursor.fetchall()[0][0] - int(connected)
         except (pymysql.MySQLError, OSError) as error:
-            raise DriverError("unreachable", definite=True, detail=str(error)) from error
+            code = "refused" if _server_code(error) else "unreachable"
+            raise DriverError(code, definite=True, detail=str(error)) from error
         return connection
 
     def _disconnect(self, connection: Connection[Any]) -> None:
         with suppress(pymysql.MySQLError, OSError):
             connection.close()
+
+
+def _server_code(error: Exception) -> int:
+    """The number of an error that the server sent; 0 for one of the client or the network."""
+    code = error.args[0] if isinstance(error, pymysql.MySQLError) and error.args else 0
+    return code if isinstance(code, int) and code not in CLIENT_ERRORS else 0
 
 
 def _show(connection: Connection[Any], what: str, older: str) -> Sequence[tuple[Any, ...]]:

@@ -71,7 +71,9 @@ class MongoDriver(Driver):
     def prepare(self, write_quorum: int | None) -> None:
         """Has each write from now on wait for so many secondaries; refuses a secondary."""
         if not self._command("hello")["isWritablePrimary"]:
-            raise ValueError(f"{self._target} is a secondary; give the primary's with --host")
+            raise ValueError(
+                f"{self._target} is a secondary. Pass the URL of the primary with --host"
+            )
         concern = self._client.write_concern.document | {"wtimeout": WAIT_TIMEOUT_MS}
         if write_quorum is not None and concern.get("w") != "majority":
             concern["w"] = write_quorum + 1

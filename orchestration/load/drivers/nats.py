@@ -75,7 +75,9 @@ class NatsProtocol(WireProtocol):
         del write_quorum  # always a majority
         found = ask(Call(f"$JS.API.STREAM.INFO.{STREAM}"))
         if error := found.get("error"):
-            raise ValueError(f"there is no stream {STREAM} here: {error.get('description')}")
+            raise ValueError(
+                f"The stream {STREAM} is not available on this server: {error.get('description')}"
+            )
 
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
         """Empty: a server does not report at which addresses clients reach the others."""
@@ -158,7 +160,7 @@ class NatsConnection:
             case b"INFO" | b"+OK" | b"PONG":
                 pass
             case other:
-                raise ValueError(f"no message begins with {other!r}")
+                raise ValueError(f"unexpected message type {other!r}")
         del self._unread[:length]
         return True
 

@@ -75,6 +75,8 @@ class _Connection:
 class PostgresDriver(PooledDriver[_Connection]):
     """One server, at a URL like postgresql://user@host:port/database."""
 
+    follower_noun = "standby"
+
     def __init__(self, target: str, token: str | None = None) -> None:
         parse_target(target, ("postgresql", "postgres"), "postgresql://user@host:5432/database")
         super().__init__(target, token)
@@ -101,7 +103,8 @@ class PostgresDriver(PooledDriver[_Connection]):
             connection = _Connection(self._target, self._password)
             (self._free,) = connection.client.execute(FREE).fetchone() or (0,)
         except psycopg.Error as error:
-            raise DriverError("unreachable", definite=True, detail=str(error)) from error
+            code = "refused" if _is_refusal(error) else "unreachable"
+            raise DriverError(code, definite=True, detail=str(error)) from error
         return connection
 
     def _disconnect(self, connection: _Connection) -> None:
@@ -133,6 +136,12 @@ class PostgresDriver(PooledDriver[_Connection]):
         finally:
             connection.busy_since_s = math.inf
         return UnderAcknowledgedError() if connection.has_warned else Committed(None, None)
+
+
+def _is_refusal(error: psycopg.Error) -> bool:
+    """Whether the server responded. libpq gives a failed login no SQLSTATE, only a severity."""
+    needs_password = error.pgconn is not None and error.pgconn.needs_password
+    return bool(error.sqlstate or needs_password or "FATAL:" in str(error))
 
 
 CLIENT = PostgresDriver

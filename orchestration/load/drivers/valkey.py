@@ -71,13 +71,15 @@ class ValkeyProtocol(WireProtocol):
             ask(Command(("select", self._database)))
         role, _, replicas, *_ = ask(_ROLE)
         if role != b"master":
-            raise ValueError(f"{self._target} is a replica; give the primary's address with --host")
+            raise ValueError(
+                f"{self._target} is a replica. Pass the URL of the primary with --host"
+            )
         if write_quorum is None:
             return
         if write_quorum > len(replicas):
             raise ValueError(
-                f"{self._target} has {len(replicas)} replicas, so no write can wait for "
-                f"{write_quorum}"
+                f"The write quorum {write_quorum} exceeds the number of replicas of "
+                f"{self._target} ({len(replicas)}). Choose a smaller quorum"
             )
         self._set_quorum(write_quorum)
 
@@ -115,7 +117,7 @@ class ValkeyConnection:
             case Delete():
                 data = self._command("DEL", PREFIX + operation.key) + self._wait()
             case Read(linearizable=True):
-                detail = "this engine has no read that always returns the newest value"
+                detail = "this engine does not support linearizable reads"
                 raise DriverError("not_linearizable", definite=True, detail=detail)
             case Read():
                 data = self._command("GET", PREFIX + operation.key)
@@ -182,7 +184,7 @@ def _written(reply: Any, acks: Any, write_quorum: int) -> Committed | DriverErro
         if not is_synced:
             return UnderAcknowledgedError()
     if not isinstance(acks, int):
-        raise ValueError(f"WAIT was answered with {acks!r}")  # noqa: TRY004 - as for bad RESP
+        raise ValueError(f"unexpected reply to WAIT: {acks!r}")  # noqa: TRY004 - as for bad RESP
     if acks < write_quorum:
         return UnderAcknowledgedError(acks, write_quorum)
     return Committed(acks, None)
@@ -214,7 +216,7 @@ def _parse(data: bytearray, start: int) -> tuple[Any, int] | None:
             return _parse_text(data, end, int(line))
         case b"*":
             return _parse_list(data, end, int(line))
-    raise ValueError(f"no reply begins with {bytes(kind)!r}")
+    raise ValueError(f"unexpected reply type {bytes(kind)!r}")
 
 
 def _parse_text(data: bytearray, start: int, length: int) -> tuple[bytes | None, int] | None:

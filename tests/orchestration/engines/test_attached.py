@@ -26,15 +26,17 @@ from orchestration.engines.etcd import OURS, EtcdServers
 from orchestration.engines.mariadb import number_of
 from orchestration.engines.mysql import count_of
 from orchestration.engines.postgres import PostgresCluster, quorum_of
+from orchestration.engines.runbooks.postgres import literal
 from orchestration.engines.servers.attached import AttachedServers
 from orchestration.engines.servers.local import LocalServers
 from orchestration.engines.valkey import ask
-from orchestration.errors import ClusterError, UsageError
+from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.experiments.session import resolve
 from orchestration.load.contract.workload import PREFIX
-from orchestration.load.drivers.base import client_of
+from orchestration.load.drivers.base import DriverError, client_of
 from orchestration.spec.request import SweepRequest
 from orchestration.system.network import free_ports
+from orchestration.text import plural
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import Tool
 from tests.orchestration.engines.owners import (
@@ -125,7 +127,10 @@ def test_deployment_is_left_as_it_was_found(theirs):
     before = found(cluster)
     assert cluster.quorum().followers == FOLLOWERS
     assert cluster.ack() == theirs.order.ack
-    assert "Replicas that count toward k: " in cluster.warning()
+    assert (
+        f"{plural(theirs.engine.follower_noun).capitalize()} that count toward k: "
+        in cluster.warning()
+    )
     assert cluster.leader_url in cluster.warning()
     cluster.start()
     try:
@@ -179,7 +184,7 @@ def test_place_that_is_somebodys_is_not_touched(theirs):
     try:
         cluster.warning()
         assert cluster.contents(cluster.leader_url) == before
-        with pytest.raises(ClusterError, match="already, and no run with this URL has left it"):
+        with pytest.raises(ClusterError, match=r"already contains .* no record of an earlier run"):
             cluster.start()
         cluster.stop()
         assert cluster.contents(cluster.leader_url) == before
@@ -229,7 +234,7 @@ def test_without_a_right_nothing_of_the_owners_changes(theirs):
         else:
             with pytest.raises(ClusterError) as refused:
                 use_as_guest(theirs, rights.keys() - {missing})
-            for advice in re.findall("GRANT .* TO guest", str(refused.value)):
+            for advice in re.findall("GRANT .* TO (?:guest|`guest`@`%`)", str(refused.value)):
                 assert use_as_guest(theirs, rights.keys() - {missing}, advice) == usual
         assert seen(theirs) == before, missing
 
@@ -245,7 +250,7 @@ def test_a_follower_is_refused_before_anything_is_written(theirs):
         wait_until(is_idle, "they have what earlier tests wrote")
     before, positions = seen(theirs), theirs.positions()
     for url in theirs.follower_urls:
-        with pytest.raises(ClusterError, match="attach to"):
+        with pytest.raises(ClusterError, match=r"Use the URL of (its|the) (primary|source|leader)"):
             attached(theirs, url).start()
     assert seen(theirs) == before
     if theirs.engine.name in {"mariadb", "mysql"}:  # others go on by themselves
@@ -257,7 +262,7 @@ def test_load_that_does_not_fit_is_refused(theirs):
     """Else it would cost the owner's keys, or all writes of the cluster."""
     if theirs.engine.name != "etcd":
         ask(theirs.leader_url, "CONFIG", "SET", "maxmemory", "1gb")
-    with pytest.raises(ClusterError, match="Send less"):
+    with pytest.raises(ClusterError, match="Reduce the load"):
         attached(theirs, planned_bytes=2**32).warning()
 
 
@@ -353,7 +358,7 @@ def test_commits_that_wait_for_nobody_are_k_0(theirs):
     try:
         cluster = attached(theirs)
         assert cluster.quorum() == (0, FOLLOWERS, True)
-        assert "wait for no standby" in cluster.warning()
+        assert "synchronous_commit is off or local" in cluster.warning()
     finally:
         theirs._ask(theirs.leader_url, "ALTER ROLE quorumeter RESET synchronous_commit")
 
@@ -513,7 +518,7 @@ def test_leader_that_is_gone_is_an_error_of_the_comparison(theirs, monkeypatch):
 def test_logical_replication_of_all_tables_is_refused_and_the_remedy_works(theirs, create, drop):
     theirs._ask(theirs.leader_url, create)
     try:
-        with pytest.raises(ClusterError, match="attach to another database") as refused:
+        with pytest.raises(ClusterError, match="Use another database") as refused:
             attached(theirs).start()
         assert not attached(theirs).has_place()
         theirs._ask(theirs.leader_url, re.search(r"CREATE DATABASE \w+", str(refused.value))[0])
@@ -576,7 +581,7 @@ def standby_setting(theirs, index, name, value):
     url = theirs.nodes[index].url
     ((old,),) = theirs._ask(url, f"SHOW {name}")
     try:
-        theirs._ask(url, f"ALTER SYSTEM SET {name} = '{value.format(old)}'")
+        theirs._ask(url, f"ALTER SYSTEM SET {name} = {literal(value.replace('{}', old, 1))}")
         theirs._ask(url, "SELECT pg_reload_conf()")
         yield
     finally:
@@ -589,8 +594,96 @@ def standby_setting(theirs, index, name, value):
 def test_k_stays_if_another_program_manages_it(theirs, name):
     with standby_setting(theirs, 2, "primary_conninfo", f"{{}} application_name={name}"):
         wait_until(lambda: name in attached(theirs).counted(), "the standby has its new name")
-        assert "stays at k=1: pg_auto_failover or Stolon" in attached(theirs).warning()
+        assert "stays at k=1 because pg_auto_failover or Stolon" in attached(theirs).warning()
     wait_until(lambda: attached(theirs).counted() == ["follower1", "follower2"], "it is back")
+
+
+# --- names and refusals ---------------------------------------------------------------------------
+
+
+@contextmanager
+def standby_named(theirs, name):
+    escaped = name.replace("\\", "\\\\").replace("'", "\\'")
+    with standby_setting(theirs, 2, "primary_conninfo", f"{{}} application_name='{escaped}'"):
+        expected = sorted([name, "follower1"])
+        wait_until(lambda: sorted(attached(theirs).counted()) == expected, "it has its new name")
+        yield
+    wait_until(lambda: attached(theirs).counted() == ["follower1", "follower2"], "it is back")
+
+
+@pytest.mark.engines("postgres")
+@pytest.mark.parametrize(
+    "name",
+    [
+        *('db"2', "db-2", "db2.example", "quorumeter_replica1", "o'clock", "a,b", "x) (y"),
+        *("ANY", "2", "back\\slash\\", "100%s {k}", '""', " padded ", "'; SELECT 1; --", "n" * 63),
+    ],
+)
+def test_standby_name_stays_text(theirs, name):
+    """Also where the owner's setting has it, and backslashes in literals are escapes."""
+    owners = f'FIRST 1 ("{name.replace(chr(34), 2 * chr(34))}", follower1)'
+    url = f"{theirs.leader_url}?options=-c%20standard_conforming_strings%3Doff"
+    try:
+        with standby_named(theirs, name):
+            theirs.tell_quorum(owners)
+            before, cluster = seen(theirs), attached(theirs, url)
+            try:
+                cluster.start()
+                cluster.set_quorum(2)
+                states = {receiver.name: receiver.sync_state for receiver in cluster.receivers()}
+                assert states == {name: "quorum", "follower1": "quorum"}
+            finally:
+                cluster.stop()
+            assert seen(theirs) == before
+    finally:
+        theirs.set_quorum(1)
+
+
+@pytest.mark.engines("postgres")
+@pytest.mark.parametrize(
+    ("name", "chosen"), [("FOLLOWER1", "follower1"), ("*", "*"), ("quorumeter", "follower1")]
+)
+def test_k_stays_if_the_setting_would_match_an_excluded_standby(theirs, name, chosen):
+    with standby_named(theirs, name):
+        cluster = attached(theirs, reached_urls=(), replica_names=(chosen,))
+        assert cluster.quorum().is_fixed
+        assert f"named {name.lower()}" in cluster.warning()
+
+
+@pytest.mark.engines("postgres", "mariadb", "mysql")
+def test_suggested_grant_quotes_the_user(theirs):
+    is_postgres = theirs.engine.name == "postgres"
+    user = '"App-1"' if is_postgres else "`App-1`@`127.0.0.1`"
+    password = "PASSWORD" if is_postgres else "IDENTIFIED BY"
+    cluster = attached(theirs, theirs.leader_url.replace("quorumeter@", "App-1@"), reached_urls=())
+    theirs._ask(theirs.leader_url, f"CREATE USER {user} {password} '{SECRET}'")
+    try:
+        check = cluster.quorum if is_postgres else cluster.examine
+        with pytest.raises(ClusterError, match="GRANT") as refused:
+            check()
+        grant = re.search(r"GRANT .*(?=\.$)", str(refused.value))[0]
+        theirs._ask(theirs.leader_url, grant)
+        assert grant.endswith(f" TO {user}")
+    finally:
+        cluster.stop()
+        theirs._ask(theirs.leader_url, f"DROP USER {user}")
+
+
+@pytest.mark.engines("postgres", "mariadb", "mysql", "mongodb")
+@pytest.mark.parametrize("secret", ["wrong", ""])
+def test_rejected_login_is_not_reported_as_unreachable(theirs, secret, monkeypatch):
+    monkeypatch.delenv("PGPASSWORD", raising=False)
+    engine = theirs.engine
+    order = ClusterOrder(place="attached", attach_url=theirs.leader_url, secret=secret)
+    with pytest.raises(ClusterError) as error:
+        make_cluster(engine.name, order).check()
+    assert "The connection to" not in str(error.value)
+    if secret:
+        assert isinstance(error.value, RefusedError)
+        driver = client_of(engine.client or engine.name)(theirs.leader_url, secret)
+        with closing(driver), pytest.raises(DriverError) as failure:
+            driver.prepare(1)
+        assert failure.value.code in {"refused", "mongodb_18"}
 
 
 # --- which replicas count -------------------------------------------------------------------------
@@ -607,7 +700,7 @@ def test_delayed_standby_never_becomes_synchronous_unless_it_is_named(theirs):
 
         cluster = attached(theirs, reached_urls=())
         assert (
-            "count toward k: follower1. follower2 is left out because it applies"
+            "count toward k: follower1. follower2 is excluded because it applies"
             in cluster.warning()
         )
         for names, chosen in ((("follower1",), cluster), (("follower1", "follower2"), None)):
@@ -644,7 +737,7 @@ def test_delayed_member_is_left_out(theirs):
     reconfigure(priority=0, hidden=True, secondaryDelaySecs=3600)
     cluster = attached(theirs, reached_urls=())
     try:
-        assert "is left out because it is delayed by 3600 s" in cluster.warning()
+        assert "is excluded because it is delayed by 3600 s" in cluster.warning()
         cluster.start()
         assert (cluster.quorum().followers, cluster.compare().status) == (1, "match")
     finally:
@@ -660,7 +753,7 @@ def test_replica_that_is_never_promoted_is_left_out(theirs):
     url = next(iter(theirs.follower_urls))
     ask(url, "CONFIG", "SET", "replica-priority", "0")
     try:
-        assert "is left out because its replica-priority is 0" in attached(theirs).warning()
+        assert "is excluded because its replica-priority is 0" in attached(theirs).warning()
         assert attached(theirs).quorum().followers == 1
         assert len(attached(theirs).facts().left_out_names) == 1
     finally:
@@ -679,7 +772,7 @@ def test_sentinel_is_named_as_such(require_server, tmp_path):
     def is_told():
         with pytest.raises(ClusterError) as refused:
             make_cluster("valkey", order).quorum()
-        return "is a Sentinel: attach to the primary" in str(refused.value)
+        return "is a Sentinel. Use the URL of the primary" in str(refused.value)
 
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
         try:
@@ -796,7 +889,7 @@ def test_killed_sweep_and_the_next_leave_all_that_is_the_owners(theirs, tmp_path
     assert seen(theirs) != before
     with sweeping(theirs, tool, *SHORT) as process:
         told, _ = process.communicate(timeout=60)
-    assert "was killed: removed the " in told
+    assert "did not finish its cleanup. Removed the " in told
     assert process.returncode in {0, 2}, told
     assert "replicas match" in told, told
     manifest = json.loads((tmp_path / "out" / "latest" / "manifest.json").read_text())
@@ -831,7 +924,7 @@ def test_interrupted_sweep_of_a_frozen_server_ends_and_the_next_cleans_up(
         finally:
             faults.end("pause", theirs, leader)
     assert process.returncode == 130, told
-    assert "By hand: " in told
+    assert "To clean up manually, run: " in told
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
     cluster = attached(theirs)
     cluster.start()

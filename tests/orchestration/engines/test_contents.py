@@ -91,7 +91,7 @@ def test_follower_that_stays_behind_lacks_what_it_lacks():
     found, waited_s = compared({"a": "1"}, 3, say=said.append)
     assert found.replicas[0].mismatch_keys == ("b",)
     assert waited_s >= SETTLE_TIMEOUT_S
-    assert said == ["Waiting for followers as long as they catch up: f."]
+    assert said == ["Waiting for these followers to catch up: f."]
 
 
 def test_follower_that_catches_up_is_waited_for_however_long_it_takes():
@@ -107,7 +107,7 @@ def test_node_without_an_answer_is_an_error_and_no_exception():
     found, waited_s = compared(None, None)
     assert (found.status, found.replicas[0].detail, waited_s) == ("error", "follower is gone", 0.0)
     found, _ = compared(FULL, leader=None)
-    assert found.replicas[0].detail == "nothing to compare with: leader is gone"
+    assert found.replicas[0].detail == "the leader's data could not be read: leader is gone"
 
 
 def test_keys_of_a_run_are_compared_while_others_write():

@@ -74,7 +74,8 @@ def test_a_node_that_may_be_cut_off_is_not_forgotten_while_it_does_not_answer(
     monkeypatch.setattr(processes, "find", lambda _: None)
     for _ in range(2):
         silent, ending = faults.mend_leftovers()
-        assert "f1 may still be cut off by a killed run: http://127.0.0.1:9 does not" in silent
+        assert "f1 may still be partitioned by a chaos run that was killed." in silent
+    assert "http://127.0.0.1:9 did not respond" in silent
         assert str(*tmp_path.iterdir()) in ending
     faults.forget_fault()
     assert faults.mend_leftovers() == []

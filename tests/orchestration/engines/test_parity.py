@@ -36,7 +36,7 @@ def test_compare_of_very_different_replicas_names_a_bounded_number_of_keys():
     """A report stays readable, and still tells how many there are."""
     found = compare("u", {f"k{i}": "v" for i in range(1_000)}, {})
     assert len(found.mismatch_keys) == MAX_NAMED_KEYS
-    assert "1000 keys" in found.detail
+    assert "1,000 missing or different keys" in found.detail
 
 
 Version = tuple[str, int, int]
@@ -214,7 +214,7 @@ def test_who_is_waited_for_is_told_once_and_not_at_once():
         )
     [(said_s, text)] = said
     assert 1 <= said_s < 1.1
-    assert text.startswith(f"Waiting for followers as long as they catch up: {KNOWN} ")
+    assert text.startswith(f"Waiting for these followers to catch up: {KNOWN} ")
 
 
 def test_a_difference_is_a_mismatch_that_names_its_keys():
@@ -239,10 +239,10 @@ def test_a_follower_out_of_reach_is_asked_through_its_leader(relayed, status):
 @pytest.mark.parametrize(
     ("make", "words"),
     [
-        (lambda: FakeCluster([at(5)], {}, {}), "5 of the leader's 9"),
+        (lambda: FakeCluster([at(5)], {}, {}), "position 5 of 9"),
         (lambda: FakeCluster([at(9, connected=False)], {}, {}), "not connected"),
-        (lambda: FakeCluster([at(9)], {}, None), "does not answer"),
-        (lambda: FakeCluster([at(9, stable=7)], {}, {}), "2 entries"),
+        (lambda: FakeCluster([at(9)], {}, None), "did not respond"),
+        (lambda: FakeCluster([at(9, stable=7)], {}, {}), "2 uncommitted entries"),
     ],
 )
 def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
@@ -337,4 +337,4 @@ def test_digests_of_two_positions_are_not_compared():
     found = FakeStore({"a": ("1", 1, 9)}, {"a": ("2", 1, 10)}).check()
     assert found.status == "error"
     assert "10" in found.detail
-    assert "stop all writes" in found.detail
+    assert "Stop all writes" in found.detail

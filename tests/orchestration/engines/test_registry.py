@@ -83,13 +83,13 @@ def test_run_of_an_unknown_engine_claims_nothing():
 def test_a_majority_is_the_one_k_of_a_sweep(followers, k):
     request = SweepRequest(engine="mongodb", acks=("majority",))
     assert to_scenario(request, followers=followers, fresh_seed=1).quorums == (k,)
-    with pytest.raises(UsageError, match=f"a majority is the leader and k={k}"):
+    with pytest.raises(UsageError, match=f"--k must be {k} with --ack majority"):
         to_scenario(replace(request, quorums="0"), followers=followers, fresh_seed=1)
 
 
 def test_links_that_differ_fit_one_size():
     request = SweepRequest(engine="etcd", links=parse_links("1:2,3:4", "--delay"))
-    with pytest.raises(UsageError, match="fits only --size 3"):
+    with pytest.raises(UsageError, match="Pass --size 3"):
         to_scenario(request, followers=2, fresh_seed=1)
     assert len(to_scenario(replace(request, sizes="3"), followers=2, fresh_seed=1).links) == 2
     assert make_plan(ChaosRequest(engine="etcd", links=request.links), fresh_seed=1).followers == 2

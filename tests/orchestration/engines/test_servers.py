@@ -164,7 +164,7 @@ def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
 
 def test_target_can_be_checked_without_the_password(engine, cluster):
     """Locust does that when it reads its options."""
-    with pytest.raises(ValueError, match="give one like"):
+    with pytest.raises(ValueError, match="Use the form"):
         client_class(engine.client or engine.name)("ftp://host")
     assert client_class(engine.client or engine.name)(cluster.leader_url)
 
@@ -289,7 +289,7 @@ def test_attached_to_patroni_k_stays_as_patroni_has_set_it(cluster):
     order = ClusterOrder(place="attached", attach_url=cluster.leader_url, secret=SECRET)
     attached = make_cluster("postgres", order)
     assert attached.quorum() == (1, FOLLOWERS, True)
-    assert "stays at k=1: Patroni" in attached.warning()
+    assert "stays at k=1 because Patroni" in attached.warning()
     assert not attached.setting()
 
 

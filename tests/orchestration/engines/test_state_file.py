@@ -115,7 +115,11 @@ def test_the_folder_is_its_owners_only(tmp_path):
 def test_one_command_at_a_time_changes_the_kept_cluster(tmp_path):
     """The second of two `up` is told at once, and may go on when the first has ended."""
     first, second = StateFile(tmp_path), StateFile(tmp_path)
-    with first.locked(), pytest.raises(ClusterError, match="is at work"), second.locked():
+    with (
+        first.locked(),
+        pytest.raises(ClusterError, match="is using this cluster"),
+        second.locked(),
+    ):
         pass
     with second.locked():
         pass

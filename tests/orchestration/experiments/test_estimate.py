@@ -4,6 +4,7 @@ import itertools
 import json
 import lzma
 import re
+import shlex
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -20,7 +21,7 @@ from orchestration.cli.main import run
 from orchestration.engines import faults, postgres
 from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
 from orchestration.engines.registry import POSTGRES
-from orchestration.experiments.estimate import results
+from orchestration.experiments.estimate import command, results
 from orchestration.experiments.estimate.command import document
 from orchestration.experiments.estimate.primary import WatchedPostgres
 from orchestration.experiments.estimate.results import Activity, Waits, prices, waits
@@ -158,11 +159,12 @@ def test_standby_without_an_answer_has_no_price():
     assert [one.hangs for one in found.quorums] == [False, True]
     assert found.quorums[1].wait_ms["p50"] is None
     assert found.sentence.startswith(
-        "A commit would wait 2.00 ms with k=1 (p50). With k=2 or more, commits would block waiting "
-        "for gone. In these 9 s, the most advanced standby was at most about 1 commit behind."
+        "At the median, a commit would wait 2.0 ms with k=1. With k=2 or more, commits would block "
+        "waiting for gone. During these 9 s, the most advanced standby lagged by up to about 1 "
+        "commit."
     )
     columns = {column.heading: column.texts for column in document(found).tables[0].columns}
-    assert columns["p50"] == ["2.00", "blocks"]
+    assert columns["p50 (ms)"] == ["2.0", "blocks"]
     nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
 
@@ -190,7 +192,7 @@ def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_
         ("ANY 1 (*)", "local", "quorum quorum", "", "Commits wait for no standby"),
         ("ANY 1 (*)", "on", "quorum quorum", "", "continue if 1 of the synchronous standbys fails"),
         ("FIRST 1 (*)", "on", "sync async", "", "will block if one more"),
-        ("ANY 2 (*)", "on", "quorum async", "", "They need 2 standbys; connected: 1."),
+        ("ANY 2 (*)", "on", "quorum async", "", "requires 2 synchronous standbys, but 1 is"),
         ("ANY 1 (*)", "on", "quorum", "quorum", "other than a standby can acknowledge"),
         ("ANY 2 (*)", "on", "quorum quorum", "quorum", "is on at least 1 standby"),
     ],
@@ -211,11 +213,22 @@ def test_state_takes_the_levels_of_other_roles_into_account():
             synchronous_standby_names="ANY 1 (*)",
             synchronous_commit=level,
             overrides=[f"{override} for role app"],
+            override_levels=[override],
             standbys=[StandbyState(name=name, sync_state="quorum") for name in standbys],
         )
 
-    assert "off or local wait for no standby" in describe(state("on", "off", "s1"))[-1]
+    for spelling in ("off", "LOCAL", "false", "no", "0"):
+        assert "off or local wait for no standby" in describe(state("on", spelling, "s1"))[-1]
     assert state("local", "on").is_blocked
+
+
+@pytest.mark.parametrize(
+    ("setting", "is_by_priority"),
+    [("any 1 (a, b)", False), ("anya, b", True), ('"ANY 1", b', True), ("1 (a)", True)],
+)
+def test_standby_name_is_not_read_as_the_keyword_any(setting, is_by_priority):
+    state = State(synchronous_standby_names=setting, synchronous_commit="on", standbys=[])
+    assert state.is_by_priority == is_by_priority
 
 
 # --------------------------------------------------------------------------------------------------
@@ -315,14 +328,41 @@ def test_price_takes_commits(estimate):
     code, found, said = estimate()
     assert (code, found) == (2, None)
     # The server itself writes to its log now and then.
-    assert "Run the command " in said
+    assert "Run the command " in said or "run: quorumeter estimate " in said
     assert "Connected standbys: follower1 (async)" in said
+
+
+@pytest.mark.usefixtures("writer")
+def test_suggested_command_repeats_the_options_and_collects_enough(
+    cluster, tmp_path, monkeypatch, capfd
+):
+    wait_until(cluster.is_whole, "a standby is still cut off")
+    password = tmp_path / "it's a $ecret"
+    password.write_text(SECRET)
+    password.chmod(0o600)
+    url = f"{cluster.leader_url}?application_name=a%20b&connect_timeout=9"
+    options = ["--ack", "apply", "--password-file", str(password), "--json"]
+    monkeypatch.setattr(command, "SAMPLES_NEEDED", {"p50": 120, "p99": 120})  # 1 s has under 100
+    monkeypatch.setattr(command, "DURATION_MARGIN", 3.0)  # the writer's rate varies on a busy CPU
+    assert run(["estimate", url, "--duration", "2s", *options]) == 2
+    said = capfd.readouterr().err
+    assert SECRET not in said
+    program, *words = shlex.split(said.rpartition("run: ")[2])
+    assert [program, *words[:3], *words[4:]] == [
+        "quorumeter",
+        "estimate",
+        url,
+        "--duration",
+        *options,
+    ]
+    assert run(words) == 0
+    assert json.loads(capfd.readouterr().out)["ack"] == "apply"
 
 
 def test_standby_is_no_primary(cluster, estimate):
     code, _, said = estimate(url=next(iter(cluster.follower_urls)))
     assert code == 2
-    assert "it is a standby; attach to its primary" in said
+    assert "it is a standby. Use the URL of its primary" in said
 
 
 @pytest.mark.usefixtures("writer")
@@ -352,7 +392,7 @@ def test_standby_that_reconnects_spoils_the_estimate(cluster, estimate, monkeypa
     monkeypatch.setattr(WatchedPostgres, "watch", watch_and_cut)
     code, _, said = estimate()
     assert code == 2
-    assert "follower2 connected or disconnected meanwhile." in said
+    assert "follower2 connected or disconnected during the observation." in said
 
 
 @pytest.mark.usefixtures("writer")
@@ -411,9 +451,11 @@ def test_blocked_commits_are_named_and_fail_the_command(cluster, estimate):
         wait_until(lambda: bool(cluster._ask(cluster.leader_url, waiting)), "no commit waits")
         code, found, said = estimate()
     assert (code, found) == (2, None)
-    assert said.startswith("In force: synchronous_standby_names = 'ANY 2 (follower1, \"db-9\")'")
+    assert said.startswith(
+        "Current settings: synchronous_standby_names = 'ANY 2 (follower1, \"db-9"
+    )
     assert "Commits are blocked. Sessions waiting for a standby: 1." in said
-    assert "db-9 is listed, but is not connected." in said
+    assert "db-9 is listed in synchronous_standby_names, but is not connected." in said
 
 
 @pytest.mark.usefixtures("writer")

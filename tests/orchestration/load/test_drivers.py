@@ -39,7 +39,7 @@ def test_a_client_is_found_by_the_name_of_its_module(monkeypatch):
 @pytest.mark.parametrize("engine", ["nosuch", "base", "no.such"])
 def test_an_engine_without_a_client_is_refused_by_name(engine):
     """As a value that will not do, not as a fault."""
-    with pytest.raises(ValueError, match=f"--engine {engine}: there is no client"):
+    with pytest.raises(ValueError, match=f"--engine {engine}: cannot load a client"):
         client_of(engine)
 
 
@@ -154,7 +154,7 @@ def test_many_values_are_one_write():
 @pytest.mark.parametrize("target", ["127.0.0.1:8000", "https://127.0.0.1", "http://"])
 def test_a_target_is_a_url(target):
     """The message shows what one looks like."""
-    with pytest.raises(ValueError, match="is not a node's address; give one like http://127"):
+    with pytest.raises(ValueError, match="Use the form http://127"):
         KvProtocol(target)
 
 
@@ -177,7 +177,7 @@ def test_the_leader_is_told_its_write_quorum_and_a_follower_is_refused():
     health = ("/health", None)
     assert asked == [health, health, ("/admin/quorum", {"write_quorum": 2})]
     asked, ask = store("follower")
-    with pytest.raises(ValueError, match=r"is a follower; give the leader's address"):
+    with pytest.raises(ValueError, match=r"is a follower\. Pass the URL of the leader"):
         KvProtocol(URL).prepare(ask, 2)
     assert asked == [health]
 

@@ -133,7 +133,7 @@ def test_only_a_leader_of_etcd_will_do():
     protocol = etcd.EtcdProtocol("http://127.0.0.1:2379", "token")
     assert b"Authorization: token\r\n" in protocol.request(Read("k"))
     protocol.prepare(answering({"header": {"member_id": "1"}, "leader": "1"}), 1)
-    with pytest.raises(ValueError, match="does not lead"):
+    with pytest.raises(ValueError, match="is not the leader"):
         protocol.prepare(answering({"header": {"member_id": "1"}, "leader": "2"}), 1)
     members = [{"ID": "1"}, {"ID": "2", "clientURLs": ["http://b:1"]}, {"ID": "3"}]
     found = protocol.followers(answering({"header": {"member_id": "1"}, "members": members}))
@@ -146,19 +146,21 @@ def test_nats_needs_its_stream():
     assert protocol.address == ("127.0.0.1", 4222)
     protocol.prepare(answering({"config": {}}), 1)
     assert protocol.followers(answering()) == []
-    with pytest.raises(ValueError, match="no stream quorumeter here: stream not found"):
+    with pytest.raises(
+        ValueError, match="quorumeter is not available on this server: stream not found"
+    ):
         protocol.prepare(answering({"error": {"description": "stream not found"}}), 1)
 
 
 @pytest.mark.parametrize("target", ["nats://:secret@host", "http://host", "nats://"])
 def test_a_target_of_nats_is_an_address_without_a_password(target):
     """A password in it would end up in command lines and files; the message has none."""
-    with pytest.raises(ValueError, match="give one like") as caught:
+    with pytest.raises(ValueError, match="Use the form") as caught:
         nats.NatsProtocol(target)
     assert "secret" not in str(caught.value)
 
 
 def test_a_target_of_etcd_is_an_address():
     """Without TLS, which this client does not speak."""
-    with pytest.raises(ValueError, match="give one like"):
+    with pytest.raises(ValueError, match="Use the form"):
         etcd.EtcdProtocol("https://host")

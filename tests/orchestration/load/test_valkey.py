@@ -148,9 +148,9 @@ def test_synced_files_are_waited_for_where_the_url_says_so():
 def test_only_a_primary_with_enough_replicas_will_do():
     """The sentence says what is wrong; None leaves the write quorum alone."""
     protocol = ValkeyProtocol(URL)
-    with pytest.raises(ValueError, match="is a replica; give the primary"):
+    with pytest.raises(ValueError, match=r"is a replica\. Pass the URL of the primary"):
         protocol.prepare(answering(REPLICA, protocol), 1)
-    with pytest.raises(ValueError, match="2 replicas, so no write can wait for 3"):
+    with pytest.raises(ValueError, match=r"quorum 3 exceeds the number of replicas .*\(2\)"):
         protocol.prepare(answering(PRIMARY, protocol), 3)
     protocol.prepare(answering(PRIMARY, protocol), 1)
     protocol.prepare(answering(PRIMARY, protocol), None)
@@ -188,7 +188,7 @@ def test_replicas_are_named_as_they_can_be_asked():
 @pytest.mark.parametrize("target", ["http://127.0.0.1:1", "valkey://", "redis://:secret@host"])
 def test_a_target_is_an_address_without_a_password(target):
     """A password in it would end up in command lines and files; the message has none."""
-    with pytest.raises(ValueError, match="like valkey://host:6379") as caught:
+    with pytest.raises(ValueError, match="form valkey://host:6379") as caught:
         ValkeyProtocol(target)
     assert "secret" not in str(caught.value)
 
@@ -250,6 +250,6 @@ def test_real_servers_take_it_as_meant(tmp_path, require_server):
         "write_without_a_replica": [
             "under_acknowledged",
             False,
-            "0 of 1 acknowledged in time",
+            "0 of 1 acknowledgments arrived before the timeout",
         ],
     }

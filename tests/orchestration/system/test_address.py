@@ -74,5 +74,5 @@ def test_a_password_in_a_url_is_refused_and_not_repeated(text):
 def test_a_load_goes_to_plain_http_only():
     """It is refused before k is set on a cluster that no trial could then reach."""
     assert network.parse_load_url("http://h:1/", "--attach") == "http://h:1"
-    with pytest.raises(UsageError, match="does not speak https"):
+    with pytest.raises(UsageError, match="does not support https"):
         network.parse_load_url("https://h:1", "--attach")

@@ -44,14 +44,14 @@ def test_threads_of_one_core_stay_on_one_side(
 def test_one_core_cannot_be_divided(monkeypatch):
     """The sentence says what to do."""
     monkeypatch.setattr(psutil.Process, "cpu_affinity", lambda _: [0], raising=False)
-    with pytest.raises(UsageError, match="leave it out"):
+    with pytest.raises(UsageError, match="Omit --pin"):
         divide_cores(1)
 
 
 def test_a_system_that_cannot_pin_says_so(monkeypatch):
     """MacOS has no such call."""
     monkeypatch.delattr(psutil.Process, "cpu_affinity")
-    with pytest.raises(UsageError, match="this system"):
+    with pytest.raises(UsageError, match="this operating system"):
         divide_cores(1)
 
 

@@ -31,7 +31,7 @@ def test_ports_that_are_all_taken_are_told(monkeypatch):
     monkeypatch.setattr(network, "PORTS", range(port, port + 1))
     with (
         socket.create_server((network.HOST, port)),
-        pytest.raises(OSError, match=f"from {port} to {port} is free") as refusal,
+        pytest.raises(OSError, match=f"between {port} and {port}") as refusal,
     ):
         network.free_ports(1)
     assert refusal.value.errno == errno.EADDRINUSE

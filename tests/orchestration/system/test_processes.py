@@ -155,7 +155,7 @@ def test_the_tail_of_a_log_is_its_last_lines(tmp_path):
     log.write_text("\n".join(str(i) for i in range(100)), newline="\n")
     assert processes.tail(log).splitlines() == [str(i) for i in range(85, 100)]
     assert processes.tail(log, len("0\n" * 10 + "10\n" * 88)).splitlines() == ["98", "99"]
-    assert processes.tail(tmp_path / "none") == "(it printed nothing)"
+    assert processes.tail(tmp_path / "none") == "(no output)"
 
 
 def test_a_log_of_one_long_line_is_read_from_its_end(tmp_path):

@@ -78,4 +78,4 @@ def test_majority_within_one_zone_is_not_said_to_survive_that_zone():
 
 def test_member_that_was_left_out_may_raise_the_majority():
     memo = memo_for("mongodb", left_out=["db-4:27017"])
-    assert "left out `db-4:27017`. If such a member votes" in memo["Data loss (RPO)"]
+    assert "excluded `db-4:27017`. If an excluded member has a vote" in memo["Data loss (RPO)"]

@@ -54,7 +54,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
 
     servers.crash(1)
     wait_until(lambda: write(0, "one-down") == 1, "no replica acknowledges")
-    assert "returns a number below 1 after 5 s. The write stays" in memo["Downtime (RTO)"]
+    assert "times out after 5 s and reports too few acknowledgments" in memo["Downtime (RTO)"]
     servers.crash(2)
     assert (write(0, "two-down"), send(servers, 0, "GET two-down")) == (0, b"x")
     servers.boot(2)
@@ -80,7 +80,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
 def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(start_stock):
     servers = start_stock("valkey", followers=1)
     memo = memo_for("valkey", ack="memory", followers=1)
-    assert "must not restart by itself" in memo["Data loss (RPO)"]
+    assert "must not restart automatically" in memo["Data loss (RPO)"]
     assert send(servers, 0, "\n".join(["SET key x", *memo.code("Configuration")])) == 1
     servers.crash(0)
     servers.boot(0)
@@ -89,5 +89,5 @@ def test_primary_that_restarts_empty_empties_its_replicas_as_the_memo_warns(star
 
 def test_failover_includes_a_replica_that_was_left_out():
     memo = memo_for("valkey", followers=1, ack="memory", left_out=["10.0.0.3:6379"])
-    assert "left out `10.0.0.3:6379`, but any replica can acknowledge" in memo["Data loss (RPO)"]
+    assert "excluded `10.0.0.3:6379`, but any replica can acknowledge" in memo["Data loss (RPO)"]
     assert "Both replicas must be reachable" in memo["Failover"]

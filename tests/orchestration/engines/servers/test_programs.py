@@ -14,6 +14,7 @@ from orchestration.engines.registry import REDIS, Program
 from orchestration.engines.servers import programs
 from orchestration.engines.servers.programs import NOBODY, Account
 from orchestration.errors import ClusterError
+from orchestration.installation import command_to_install
 
 as_root = pytest.mark.usefixtures("require_root")
 
@@ -54,7 +55,7 @@ def test_another_program_of_the_same_name_is_passed_over(tmp_path, monkeypatch):
     other = make_program(tmp_path / "other" / "serve-it", "another 9.1.0")
     wanted = Program("serve-it", says="server 1")
     monkeypatch.setenv("PATH", f"{other.parent}{os.pathsep}{os.environ['PATH']}")
-    with pytest.raises(ClusterError, match="There is no serve-it here"):
+    with pytest.raises(ClusterError, match="serve-it was not found"):
         programs.find_program(wanted)
     right = make_program(tmp_path / "right" / "serve-it")
     monkeypatch.setenv("PATH", f"{other.parent}{os.pathsep}{right.parent}")
@@ -62,7 +63,7 @@ def test_another_program_of_the_same_name_is_passed_over(tmp_path, monkeypatch):
     assert programs.find_program(Program("serve-it", unless="another")) == right
 
 
-@pytest.mark.parametrize(("version", "why_not"), [("6.2.6", "7.0 or newer"), ("10.0", "")])
+@pytest.mark.parametrize(("version", "why_not"), [("6.2.6", "7.0 or later"), ("10.0", "")])
 def test_a_version_that_is_too_old_is_told(tmp_path, version, why_not):
     place = str(make_program(tmp_path / "serve-it", version))
     engine = replace(REDIS, program=Program("serve-it", places=(place,), oldest="7.0"))
@@ -73,17 +74,20 @@ def test_a_version_that_is_too_old_is_told(tmp_path, version, why_not):
 def test_a_missing_client_is_told_with_the_package_that_has_it(tmp_path):
     place = str(make_program(tmp_path / "serve-it"))
     engine = replace(REDIS, program=Program("serve-it", places=(place,)), library="no_such[binary]")
-    assert "pip install 'no_such[binary]'" in programs.availability(engine).why_not
+    assert command_to_install("no_such[binary]") in programs.availability(engine).why_not
 
 
 def test_what_is_nowhere_is_told_with_all_ways_to_get_it():
     """The system's package, and conda-forge's."""
     wanted = Program("serve-it", package="its-package", conda="its-name")
-    with pytest.raises(ClusterError, match=r"its-package or conda install -c conda-forge its-name"):
+    with pytest.raises(
+        ClusterError, match=r"its-package. or `conda install -c conda-forge its-name"
+    ):
         programs.find_program(wanted)
     wanted = Program("serve-it", pypi="it[all]", oldest="5.0", licence="SSPL")
-    with pytest.raises(ClusterError, match=r"by pip install 'it.all.' .5.0 or newer; licence SSPL"):
+    with pytest.raises(ClusterError, match=r"Install version 5\.0 or later .* the SSPL") as error:
         programs.find_program(wanted)
+    assert command_to_install("it[all]") in str(error.value)
 
 
 @as_root

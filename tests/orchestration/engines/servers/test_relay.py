@@ -87,7 +87,7 @@ def test_a_relay_that_has_ended_is_named(tmp_path):
     with links(tmp_path) as relay:
         assert 0.0 <= relay.own_ms() < DELAY_MS[0]
         processes.stop([processes.mark(relay.process.pid)])
-        with pytest.raises(ClusterError, match="relay of the link delays has ended"):
+        with pytest.raises(ClusterError, match="relay process that delays the links has exited"):
             relay.chunks()
 
 

@@ -1,0 +1,55 @@
+"""k can be changed while a follower is down, which is when an operator needs it most."""
+
+import pytest
+
+from orchestration.engines import faults
+from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
+from orchestration.engines.registry import ENGINES
+from tests.orchestration.engines.test_servers import SECRET, client_of
+
+
+@pytest.fixture(params=["postgres", "patroni", "mariadb", "mysql", "mongodb", "valkey"])
+def cluster(request, tmp_path, require_server):
+    require_server(request.param)
+    engine = ENGINES[request.param]
+    order = ClusterOrder(
+        place="local",
+        followers=2,
+        log_dir=tmp_path / "nodes",
+        data_dir=tmp_path / "data" if engine.needs_disk else None,
+        ack=next(iter(engine.acks)),
+        delay_ms=(1.0, 1.0),
+        secret=SECRET,
+    )
+    cluster = make_cluster(engine.name, order)
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.stop()
+
+
+def assert_quorum_can_be_lowered(cluster):
+    """Every k can be set, and with k=1 the remaining follower acknowledges a write."""
+    for k in (cluster.engine.quorums(2)[-1], 0, 1):
+        cluster.set_quorum(k)
+        assert cluster.quorum().k == k
+    unconfirmed = cluster.unconfirmed()
+    with client_of(cluster.engine, cluster.leader_url) as client:
+        wait_until(lambda: "committed" in client.ask("write", "key", "1"), "no write commits")
+    assert cluster.unconfirmed() == unconfirmed
+
+
+def test_k_changes_while_followers_are_frozen_partitioned_or_killed(cluster):
+    first, second = (node for node in cluster.nodes if node.url != cluster.leader_url)
+    faults.begin("pause", cluster, second)
+    assert_quorum_can_be_lowered(cluster)
+    cluster.isolate(second.node_id, is_on=True)
+    faults.end("pause", cluster, second)
+    assert_quorum_can_be_lowered(cluster)
+    faults.begin("crash", cluster, second)
+    assert_quorum_can_be_lowered(cluster)
+    faults.begin("crash", cluster, first)
+    for k in (0, 1):
+        cluster.set_quorum(k)
+        assert cluster.quorum().k == k
