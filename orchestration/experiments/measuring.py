@@ -16,20 +16,30 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from orchestration.engines.registry import find
 from orchestration.errors import ClusterError, ExitCode, QuorumeterError
+from orchestration.findings.wording import store_name
 from orchestration.load.contract import renamed
 from orchestration.runs.folder import RunFolder, RunStatus, timestamp, write_manifest
+from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import TrialRow
-from orchestration.spec.scenario import BURN_IN, burn_ins, plan
+from orchestration.spec.scenario import (
+    BURN_IN,
+    TRIAL_OVERHEAD_S,
+    burn_ins,
+    expected_loading_s,
+    expected_trial_s,
+    plan,
+)
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.processes import Cores
-from orchestration.trials.audit import ENDED_EARLY
+from orchestration.text import count
 from orchestration.trials.locust import LoadgenError
 from orchestration.trials.machine import TrialWatch
-from orchestration.trials.row import append_row, at_quorum, empty_result, trial_row
+from orchestration.trials.row import append_row, at_quorum, empty_result, reason_fields, trial_row
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Collection, Iterable
 
     from orchestration.engines.cluster import Cluster, ClusterGroup, Facts
     from orchestration.experiments.progress import Progress
@@ -69,6 +79,7 @@ class Session:
         request: where the cluster is, if it is attached.
         done: trials that were measured before.
         repeated: trials whose spoilt attempts were set aside before, once for each attempt.
+        announcement: the sentence that says how long the run will take.
     """
 
     request: SweepRequest
@@ -78,6 +89,7 @@ class Session:
     cores: Cores = Cores()  # noqa: RUF009 - it is frozen
     done: tuple[PlannedTrial, ...] = ()
     repeated: tuple[PlannedTrial, ...] = ()
+    announcement: str = ""
 
 
 class _LoadRun(NamedTuple):
@@ -125,6 +137,8 @@ class Measurement:
         """How many attempts at each trial of the plan were spoilt, and set aside."""
         self._clusters = clusters
         self._run = session.run
+        self._announcement = session.announcement
+        self._engine = find(session.scenario.engine)
         self._manifest = session.manifest
         self._run_trial = run_trial
         self._held = held
@@ -147,7 +161,7 @@ class Measurement:
             ending = Ending(
                 "interrupted",
                 interrupt.exit_code,
-                f"The run was {interrupt}: {self.trials_done} trials of it are finished.",
+                f"The run was {interrupt} after {count(self.trials_done, 'trial')}.",
             )
         except QuorumeterError as problem:
             ending = Ending("failed", problem.exit_code, str(problem))
@@ -180,7 +194,9 @@ class Measurement:
             result = at_quorum(result, trial.k, run.waits)
         facts = self._facts[kind]
         row = trial_row(self.scenario, trial, result, facts, run.observed, run.started_at)
-        return row | {"reason": run.failure} if run.failure else row
+        if run.failure:
+            row |= reason_fields(Reason(Code.LOAD_FAILED, {"text": run.failure}), row["engine"])
+        return row
 
     def keep(self, row: dict[str, Any]) -> None:
         append_row(self._run.rows, row)
@@ -200,13 +216,21 @@ class Measurement:
             self._clusters.used.check()
         except ClusterError as problem:
             raise ClusterError(
-                f"The leader is gone, so the sweep ends here ({problem}); "
-                f"its log may say why: {self._run.node_logs}"
+                f"The run cannot continue because the {self._engine.leader_noun} is unreachable "
+                f"({str(problem).removesuffix('.')}). {self._where_logs_are()}"
             ) from problem
+
+    def _where_logs_are(self) -> str:
+        if self.scenario.place == "attached":
+            return "Its log may show the cause."
+        return f"Its log in {self._run.node_logs} may show the cause."
 
     def _execute(self, course: Course) -> Ending:
         try:
-            self.progress.say(f"Starting the cluster ({self.scenario.cluster_kind}).")
+            if self._announcement:
+                self.progress.say(self._announcement)
+            action = "Connecting to" if self.scenario.place == "attached" else "Starting"
+            self.progress.say(f"{action} the cluster ({store_name(self.scenario.cluster_kind)}).")
             self._clusters.start()
             self._note_clusters()
             course(self)
@@ -227,7 +251,8 @@ class Measurement:
         cluster.set_quorum(trial.k)
         watch = self._watches.get(kind)
         if watch is None:
-            watch = self._watches[kind] = TrialWatch(cluster)
+            attached = self._engine if self.scenario.place == "attached" else None
+            watch = self._watches[kind] = TrialWatch(cluster, attached)
         started_at, failure = timestamp(self._now()), ""
         before = self._waits(cluster)
         watch.begin()
@@ -281,8 +306,8 @@ class Measurement:
         if changed or sizes != [kind.followers for kind in self._clusters]:
             self._manifest |= noted
             raise ClusterError(
-                "The cluster is not the one that the run began with (followers, acknowledgments or "
-                "delays differ): restore it, or begin a new run."
+                "The run cannot be resumed because the cluster's size, acknowledgment mode or link "
+                "delays have changed. Restore the cluster's settings, or start a new run."
             )
 
 
@@ -303,6 +328,16 @@ REPEATED_SHARE: Final = 0.2
 machine is not fit for the measurement, and the report should say so."""
 
 
+def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial]) -> float:
+    """Return how long the missing trials of a sweep should take, with their burn-ins."""
+    missing = [trial for trial in plan(scenario) if trial not in done]
+    in_use = {scenario.kind_of(trial) for trial in missing}
+    warming = [trial for trial in burn_ins(scenario) if scenario.kind_of(trial) in in_use]
+    runs = {scenario.run_of(trial) for trial in (*warming, *missing)}
+    trials_s = sum(expected_trial_s(scenario, run.k) + TRIAL_OVERHEAD_S for run in runs)
+    return expected_loading_s(scenario) + trials_s
+
+
 def in_plan_order(measurement: Measurement) -> None:
     """Measure all missing trials of the plan, after a burn-in on each cluster."""
     scenario = measurement.scenario
@@ -311,7 +346,8 @@ def in_plan_order(measurement: Measurement) -> None:
     in_use = {scenario.kind_of(trial) for trial in missing}
     # A quick sweep stays quick: to repeat all of it is as easy.
     most_repeats = 0 if scenario.is_quick else math.ceil(REPEATED_SHARE * len(trials))
-    with measurement.progress.running(len(trials)):
+    expected_s = expected_measuring_s(scenario, measurement.done)
+    with measurement.progress.running(len(trials), expected_s, done=len(measurement.done)):
         for trial in burn_ins(scenario):
             if scenario.kind_of(trial) in in_use:
                 measurement.set_aside(trial, measurement.run(trial))
@@ -353,5 +389,5 @@ def is_spoilt(row: TrialRow) -> bool:
         return False
     if row.stamp == "invalid":
         # Without a single planned request, the load process left no result.
-        return row.reason == ENDED_EARLY or not row.offered
+        return row.cause.code == Code.ENDED_EARLY or not row.offered
     return row.stamp in {"machine-bound", "generator-bound"}

@@ -15,7 +15,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from shlex import quote
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -42,9 +42,10 @@ from orchestration.spec.scenario import records_bytes, written_bytes
 from orchestration.spec.target import PASSWORD_VARIABLE
 from orchestration.system import processes
 from orchestration.system.files import replace_file
-from orchestration.system.machine import usable_memory
+from orchestration.system.machine import machine, usable_memory, versions
 from orchestration.system.processes import Cores, divide_cores
 from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import series
 from orchestration.trials.locust import SECRET_VARIABLE, make_runner
 from orchestration.trials.workers import Workers, forking
 
@@ -79,8 +80,8 @@ def resolve(request: SweepRequest, *, fresh_seed: int) -> Scenario:
     fixed = request.what.fixed_followers.get(request.where, followers)
     if followers != fixed:
         raise UsageError(
-            f"--followers is {followers}, but docker-compose.yml has {fixed}: leave the option "
-            "out, or use --engine local."
+            f"--followers is {followers}, but docker-compose.yml declares {fixed}. Omit "
+            "--followers, or use --engine local."
         )
     if request.attach_url is None:
         return to_scenario(request, followers=followers, fresh_seed=fresh_seed)
@@ -118,9 +119,11 @@ def confirm(warning: str, *, is_confirmed: bool) -> None:
     if is_confirmed:
         return
     if not sys.stdin.isatty():
-        raise UsageError("This needs a confirmation, and stdin is no terminal: add --yes.")
-    if not click.confirm("Go on?", err=True):
-        raise UsageError("Nothing was changed.")
+        raise UsageError(
+            "Cannot ask for confirmation because stdin is not a terminal. Pass --yes to confirm."
+        )
+    if not click.confirm("Continue?", err=True):
+        raise UsageError("Canceled. Nothing was changed.")
 
 
 def in_gib(size: int) -> str:
@@ -135,12 +138,31 @@ def check_machine(scenario: Scenario, *, forks: bool = True) -> Cores:
     needed, usable = records_bytes(scenario), usable_memory()
     if scenario.place != "attached" and needed > usable:
         raise UsageError(
-            f"The records of {scenario.workload} take about {in_gib(needed)} in all nodes, but "
-            f"{in_gib(usable)} may be used here: give a smaller --record-count or --value-bytes."
+            f"The records of {scenario.workload} need about {in_gib(needed)} of memory across all "
+            f"nodes, but only {in_gib(usable)} is available. Use a smaller --record-count or "
+            "--value-bytes."
         )
     if scenario.processes > 1 and forks and os.name == "nt":
-        raise UsageError("--processes: Locust cannot fork on Windows; leave it out there.")
+        raise UsageError(
+            "--processes does not work on Windows, where Locust cannot fork. Omit --processes."
+        )
     return divide_cores(scenario.processes) if scenario.is_pinned else Cores()
+
+
+def check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:
+    """Refuse to resume a run on another machine, or with other versions of the software.
+
+    Args:
+        recorded: the machine and the versions in the run's manifest. A field that an old manifest
+            lacks is unknown, not different.
+    """
+    now = {**machine(), **versions()}
+    known = sorted((now.keys() & recorded.keys()) - {"quorumeter"})
+    if changed := [name for name in known if recorded[name] != now[name]]:
+        raise UsageError(
+            f"{path} cannot be resumed because it was measured on another machine or with other "
+            f"software versions (changed: {series(changed)}). Start a new run."
+        )
 
 
 def begin(
@@ -227,8 +249,8 @@ def _workers(
         return nullcontext()
     if order.address is not None and not order.address.is_loopback:
         print_note(
-            f"Locust asks for no password: any program that reaches {order.address} can take part "
-            "in the load, and change its results. Let only your workers reach ports "
+            f"Locust has no authentication, so any program that can reach {order.address} can join "
+            "the run and change its results. Allow only your workers to reach ports "
             f"{order.address.port} and {order.address.port + 1}."
         )
     return Workers(
@@ -263,8 +285,13 @@ def report_run(
     """
     kind = kind_of(folder)
     report, page = kind.write(folder), folder / PAGE
+    conclusion = kind.conclude(report.summary, is_strict=output.is_strict)
     if output.prints_report:
-        print_results(report.summary, report.document, page, output)
+        # An explanation of the exit code names the report itself.
+        names_page = not output.is_quiet and not _explanation(ending, conclusion)
+        print_results(
+            report.summary, report.document, page, replace(output, is_quiet=not names_page)
+        )
     if root is not None:
         for refusal in publish(root, folder):
             print_note(refusal)
@@ -272,9 +299,7 @@ def report_run(
     hint = ""
     if ending.status != "complete":
         hint = kind.to_finish.format(folder=quote(str(folder)), seed=report.summary.seed)
-    return explain_end(
-        ending, kind.conclude(report.summary, is_strict=output.is_strict), page, hint
-    )
+    return explain_end(ending, conclusion, page, hint)
 
 
 def print_plan(found: Mapping[str, object], text: str, *, is_json: bool) -> int:
@@ -315,14 +340,15 @@ def explain_end(
         conclusion: the exit code for the results, and the reason.
         hint: what to do.
     """
-    code, found = conclusion
-    reasons = [ending.message] if ending.exit_code is not None else [found, ending.message]
-    reason = " ".join(filter(None, reasons))
-    # A reason may end with the last lines of a log: the rest begins on a new line.
-    separator = "\n" if "\n" in reason else " "
-    if reason:
-        tell(separator.join(filter(None, [reason, hint, f"The report is {page}"])))
-    return code if ending.exit_code is None else ending.exit_code
+    if reason := _explanation(ending, conclusion):
+        # The hint comes last and on its own line, because it may end with a command to paste.
+        tell("\n".join(filter(None, [reason, f"Report: {page}", hint])))
+    return conclusion[0] if ending.exit_code is None else ending.exit_code
+
+
+def _explanation(ending: Ending, conclusion: tuple[ExitCode, str]) -> str:
+    reasons = [ending.message] if ending.exit_code is not None else [conclusion[1], ending.message]
+    return " ".join(filter(None, reasons))
 
 
 def worst(codes: Sequence[int]) -> int:
@@ -426,7 +452,13 @@ def _read(path: Path) -> str:
     try:
         mode = path.stat().st_mode
         if os.name == "posix" and mode & (stat.S_IRWXG | stat.S_IRWXO):
-            raise UsageError(f"--password-file {path}: other users can read it; chmod 600 {path}.")
+            raise UsageError(
+                f"--password-file {path} is accessible to other users. Restrict it with: "
+                f"chmod 600 {quote(str(path))}"
+            )
         return path.read_text(encoding="utf-8").strip()
-    except (OSError, UnicodeDecodeError) as problem:
-        raise UsageError(f"--password-file {path} cannot be read: {problem}.") from problem
+    except OSError as problem:
+        raise UsageError(f"--password-file {path} cannot be read: {problem.strerror}.") from problem
+    except UnicodeDecodeError:
+        # Python's message would quote a byte of the password.
+        raise UsageError(f"--password-file {path} cannot be read: it is not UTF-8 text.") from None

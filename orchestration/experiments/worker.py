@@ -60,10 +60,11 @@ def work(sweep: Address) -> int:
         closing(_connected(sweep)) as wire,
     ):
         print_note(
-            f"Connected to the sweep at {sweep}. Ctrl-C ends this worker, and spoils its trial."
+            f"Connected to the sweep at {sweep}. Press Ctrl-C to stop this worker, which "
+            "invalidates the running trial."
         )
         _Worker(sweep.host, Path(folder), start, wire).serve()
-    print_note(f"The sweep at {sweep} is over.")
+    print_note(f"The sweep at {sweep} has ended.")
     return 0
 
 
@@ -91,7 +92,7 @@ class _Worker:
         except LostError as error:
             if self._locust is not None:
                 raise ClusterError(
-                    "The connection to the sweep was lost during a trial: start the worker again."
+                    "The connection to the sweep was lost during a trial. Restart the worker."
                 ) from error
         finally:
             self._end(0.0)
@@ -114,7 +115,7 @@ class _Worker:
         self._locust = None
         if exit_code:
             ended = how_ended(locust.pid, exit_code)
-            print_note(f"{ended}. Its last lines:\n{processes.tail(self._log_path)}")
+            print_note(f"{ended}. Its log ends with:\n{processes.tail(self._log_path)}")
         self._wire.send(Ended(exit_code))
 
     def _end(self, grace_s: float) -> None:
@@ -141,6 +142,6 @@ def _connected(sweep: Address) -> Wire:
             return Wire(socket.create_connection(sweep, CONNECT_TIMEOUT_S))
         except OSError as error:
             if (why := error.strerror or str(error)) not in reasons:
-                print_note(f"No sweep awaits workers at {sweep} yet ({why}).")
+                print_note(f"Waiting for a sweep to start at {sweep} ({why}).")
                 reasons.add(why)
             time.sleep(RETRY_S)

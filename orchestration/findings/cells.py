@@ -1,7 +1,7 @@
-"""The figures of each cell of a run, with intervals and theory.
+"""The results of each configuration of a run, with confidence intervals and predictions.
 
-A cell is one (scenario, ack, rate, users, k). docs/reports.md explains its fields. A figure that is
-not valid is null, and ``notes`` has the reasons as sentences.
+A configuration (`Cell`) is one combination of scenario, ack, rate, users and k. docs/reports.md
+explains its fields. A result that is not valid is null, and ``remarks`` has the reasons.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from orchestration.analysis import stats
 from orchestration.analysis.stats import STATISTICS, Estimate, describe_ms, estimate
 from orchestration.engines.cluster import ParityStatus
+from orchestration.findings.notes import Note, notes_on
 from orchestration.findings.validity import (
     has_service_time,
     model_of,
-    notes_on,
     reasons_of,
     refusal,
     samples_needed,
@@ -102,6 +102,8 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     disk_cost_ms: Difference | None
     operations: dict[str, Operation]
     notes: list[str]
+    remarks: list[Note] = []
+    """The notes as codes and values."""
 
     @property
     def key(self) -> CellKey:
@@ -147,7 +149,8 @@ def _cell(
     timed = {name for name in STATISTICS if has_service_time(trials, name)}
     response = _response(trials)
     others = sorted({name for row in trials for name in row.operations} - {first.operation})
-    theory, error_ms, why = _theory(trials)
+    theory, error_ms = _theory(trials)
+    notes = notes_on(trials)
     fewest_uncorrected = min(row.uncorrected_samples for row in trials)
     return Cell(
         scenario=first.scenario,
@@ -157,7 +160,7 @@ def _cell(
         rate=first.rate,
         users=first.users,
         stamp=stamp,
-        reason=reasons_of(trials, stamp),
+        reason="; ".join(reason.describe(first.engine) for reason in reasons_of(trials, stamp)),
         trials=len(trials),
         samples=sum(row.samples for row in trials),
         headline_ok=sum(row.headline_ok for row in trials),
@@ -180,7 +183,8 @@ def _cell(
         cost_ms=_difference(trials, base),
         disk_cost_ms=_difference(trials, in_memory) if in_memory else None,
         operations={name: _operation(trials, name) for name in others},
-        notes=[*notes_on(trials), *([why] if why else [])],
+        notes=[note.text for note in notes],
+        remarks=notes,
     )
 
 
@@ -208,16 +212,16 @@ def _mean_rate(rates: Sequence[float | None]) -> float | None:
     return sum(known) / len(known) if known else None
 
 
-def _theory(trials: Sequence[TrialRow]) -> tuple[Latency, float | None, str | None]:
-    """Return the model's figures and the sampling error of the mean, or why no model applies."""
+def _theory(trials: Sequence[TrialRow]) -> tuple[Latency, float | None]:
+    """Return the predicted latency and the sampling error of its mean, if a model applies."""
     first = trials[0]
     wait = model_of(first)
     if isinstance(wait, str):
-        return Latency(ci95=dict.fromkeys(STATISTICS)), None, wait
+        return Latency(ci95=dict.fromkeys(STATISTICS)), None
     p50, p95, p99 = wait.percentiles_ms([50, 95, 99])
     found = Latency(wait.mean_ms, p50, p95, p99, wait.max_ms, dict.fromkeys(STATISTICS))
     headline_ok = sum(row.headline_ok for row in trials)
-    return found, wait.mean_error_ms(headline_ok) if headline_ok else None, None
+    return found, wait.mean_error_ms(headline_ok) if headline_ok else None
 
 
 def _response(trials: Sequence[TrialRow]) -> Latency:

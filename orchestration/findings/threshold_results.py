@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import asdict
@@ -24,9 +24,11 @@ from orchestration.analysis.stats import (
 from orchestration.analysis.wait import QuorumWait
 from orchestration.engines.registry import counted
 from orchestration.errors import OF_THRESHOLD, ExitCode
-from orchestration.findings.validity import Reason, why_missing
+from orchestration.findings.notes import why_missing
+from orchestration.findings.validity import too_few_samples
 from orchestration.findings.wording import labels, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
+from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import CellKey, OperationRow, response_histogram
 from orchestration.spec.goal import requests_needed
 from orchestration.spec.limits import format_quorums
@@ -37,7 +39,7 @@ from orchestration.spec.thresholds import (
     Unit,
     parse_thresholds,
 )
-from orchestration.text import count, decimals_for
+from orchestration.text import count, decimals_for, exact, latency_decimals
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -58,7 +60,16 @@ class Check(CellKey, frozen=True, kw_only=True):
     status: ThresholdStatus
     measured: float | None = None
     ci95: tuple[float, float] | None = None
-    reason: Reason = Reason("")
+    reason: str = ""
+    obstacle: str = ""
+    """Why nothing was measured: the status of the configuration, or the missing statistic."""
+
+
+class _Unmeasured(NamedTuple):
+    """Why a threshold has no value to check: `Check.obstacle`, and a clause with the details."""
+
+    obstacle: str
+    details: str
 
 
 class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,37 +137,39 @@ def _worst(found: set[ThresholdStatus]) -> ThresholdStatus:
 def _why_absent(wanted: Sequence[int] | None, measured: set[int]) -> str:
     absent = set(wanted or ()) - measured
     if absent:
-        return f"no cell with k={format_quorums(absent)} was measured"
-    return "" if measured else "no cell was measured"
+        return f"k={format_quorums(absent)} was not measured"
+    return "" if measured else "nothing was measured"
 
 
 def _check(threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]) -> Check:
-    found, reason = _figure(threshold, cell, trials)
-    status: ThresholdStatus = "unknown"
-    if found is not None:
-        answers = {threshold.is_met_by(end) for end in (found.value, *(found.interval or ()))}
-        status = "unclear" if len(answers) > 1 else "passed" if answers.pop() else "breached"
-    elif threshold.is_response_time and threshold.is_upper_bound and cell.stamp == "saturated":
-        status = "breached"
+    value = _measure(threshold, cell, trials)
+    if isinstance(value, _Unmeasured):
+        is_latency_limit = threshold.is_response_time and threshold.is_upper_bound
+        return Check(
+            **asdict(cell.key),
+            status="breached" if is_latency_limit and cell.stamp == "saturated" else "unknown",
+            reason=f"{value.obstacle}: {value.details}",
+            obstacle=value.obstacle,
+        )
+    answers = {threshold.is_met_by(end) for end in (value.value, *(value.interval or ()))}
     return Check(
         **asdict(cell.key),
-        status=status,
-        measured=None if found is None else found.value,
-        ci95=None if found is None else found.interval,
-        reason=reason,
+        status="unclear" if len(answers) > 1 else "passed" if answers.pop() else "breached",
+        measured=value.value,
+        ci95=value.interval,
     )
 
 
-def _figure(
+def _measure(
     threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]
-) -> tuple[Estimate | None, Reason]:
-    """The cell's figure in the threshold's unit, or the reason why there is none."""
+) -> Estimate | _Unmeasured:
+    """Return the configuration's result in the threshold's unit, or why there is none."""
     if threshold.is_response_time:
         return _response_time(threshold, cell, trials)
-    found = _rate(cell, trials) if threshold.quantity == "rate" else _error_percent(trials)
-    if not _is_valid(threshold, cell, found):
-        return None, Reason(cell.stamp, cell.reason)
-    return found, Reason("" if found is not None else "no request finished")
+    value = _rate(cell, trials) if threshold.quantity == "rate" else _error_percent(trials)
+    if not _is_valid(threshold, cell, value):
+        return _Unmeasured(cell.stamp, cell.reason)
+    return value or _Unmeasured("no result", Reason(Code.NONE_FINISHED).describe())
 
 
 def _is_valid(threshold: Threshold, cell: Cell, found: Estimate | None) -> bool:
@@ -192,26 +205,23 @@ def _rate(cell: Cell, trials: Sequence[TrialRow]) -> Estimate | None:
 
 def _response_time(
     threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]
-) -> tuple[Estimate | None, Reason]:
+) -> Estimate | _Unmeasured:
     name, operation = threshold.quantity, threshold.operation or cell.operation
     if cell.stamp != "ok":
-        return None, Reason(cell.stamp, cell.reason)
+        return _Unmeasured(cell.stamp, cell.reason)
     if operation == cell.operation:
         reported = name if name in FIGURES else _next_lower(name)
-        figure: float | None = getattr(cell.response_ms, reported)
-        if figure is None:
-            return None, why_missing(cell.notes, reported)
+        value: float | None = getattr(cell.response_ms, reported)
+        if value is None:
+            return _Unmeasured(f"no {reported}", why_missing(cell.remarks, reported))
         if reported == name:
-            return Estimate(figure, cell.response_ms.ci95.get(name)), Reason("")
+            return Estimate(value, cell.response_ms.ci95.get(name))
     parts = [row.operations.get(operation) or OperationRow() for row in trials]
     fewest, needed = min(part.ok for part in parts), samples_needed(name)
     if fewest < needed:
-        what = OPERATIONS[operation].many
-        return None, Reason(f"no {name}", f"it takes {needed:,} {what} a trial, one had {fewest:,}")
+        return _Unmeasured(f"no {name}", too_few_samples(operation, fewest, needed).describe())
     values = [_value_ms(response_histogram(part), name) for part in parts]
-    if name == "max":
-        return Estimate(max(values), None), Reason("")
-    return estimate(values).not_below(0.0), Reason("")
+    return Estimate(max(values), None) if name == "max" else estimate(values).not_below(0.0)
 
 
 def samples_needed(quantity: str) -> int:
@@ -261,11 +271,13 @@ def finding(outcome: ThresholdResult) -> str:
     """Return the cells that did not pass, or else the one that is closest to the limit."""
     named = list(zip(labels(outcome.checks), outcome.checks, strict=True))
     if outcome.status == "passed":
-        name, check = min(named, key=lambda one: abs((one[1].measured or 0.0) - outcome.limit))
-        rest = f", the closest of {len(named)} cells" if len(named) > 1 else ""
+        name, check = min(named, key=lambda pair: abs((pair[1].measured or 0.0) - outcome.limit))
+        rest = (
+            f" (of {len(named)} configurations, the closest to the limit)" if len(named) > 1 else ""
+        )
         return f"{_figure_in_words(check, outcome)} at {name}{rest}"
     decisive = [
-        f"{name} {check.reason.short}"
+        f"{check.obstacle} at {name}"
         if check.measured is None
         else f"{_figure_in_words(check, outcome)} at {name}"
         for status in ("breached", "unknown", "unclear")
@@ -289,13 +301,15 @@ def _figure_in_words(check: Check, outcome: ThresholdResult) -> str:
     """Return "45.2 ±1.3 ms", and whether the limit lies within that interval."""
     found = Estimate(check.measured or 0.0, check.ci95)
     unit = " ms" if outcome.unit == "ms" else outcome.unit
-    text = with_interval(found, _decimals(found.value, outcome.limit)) + unit
-    return f"{text} (the limit is within the interval)" if check.status == "unclear" else text
+    text = with_interval(found, _decimals(found.value, outcome)) + unit
+    return f"{text} (the 95% CI includes the limit)" if check.status == "unclear" else text
 
 
-def _decimals(figure: float, limit: float) -> int:
+def _decimals(figure: float, outcome: ThresholdResult) -> int:
     """Return how many decimals show on which side of the limit the figure lies."""
-    for decimals in range(decimals_for([figure]), MOST_DECIMALS):
+    limit = outcome.limit
+    least = latency_decimals([figure]) if outcome.unit == "ms" else decimals_for([figure])
+    for decimals in range(least, MOST_DECIMALS):
         shown = round(figure, decimals)
         if (shown > limit, shown < limit) == (figure > limit, figure < limit):
             return decimals
@@ -319,17 +333,21 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
     if scenario.rate_per_s is None or scenario.duration_s is None:
         return  # the number of requests is not known
     shares = scenario.shares
-    objectives = {one.text: one for one in parse_thresholds(scenario.thresholds, "--threshold")}
-    for name, one in {"All latencies": ANY_LATENCY, **objectives}.items():
-        if not one.is_response_time:
+    thresholds = parse_thresholds(scenario.thresholds, "--threshold")
+    named = {
+        f"The threshold {threshold.text} may stay unknown": threshold for threshold in thresholds
+    }
+    for risk, threshold in {"The run may report no latency": ANY_LATENCY, **named}.items():
+        if not threshold.is_response_time:
             continue
-        operation, needed = one.operation or scenario.headline, samples_needed(one.quantity)
+        operation = threshold.operation or scenario.headline
+        needed = samples_needed(threshold.quantity)
         requests = requests_needed(needed, shares[operation], scenario.arrivals)
         if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
             what = OPERATIONS[operation].many if needed > 1 else OPERATIONS[operation].one
             yield (
-                f"{name} may stay unknown: {one.quantity} takes {needed:,} {what} a trial. "
-                f"--duration {math.ceil(needed_s)}s is enough."
+                f"{risk}, because the {threshold.quantity} requires {needed:,} {what} per trial. "
+                f"Pass --duration {math.ceil(needed_s)}s or more."
             )
 
 
@@ -348,21 +366,21 @@ def _too_slow(scenario: Scenario) -> Iterator[str]:
         ]
         if late:
             yield (
-                f"{what} (k={format_quorums(late)}): link delays alone take longer than "
-                f"{limit.value:g} {limit.written_unit}. Give a smaller --delay{remedy}."
+                f"At k={format_quorums(late)}, {what}, because the link delays alone exceed "
+                f"{exact(limit.value)} {limit.written_unit}. Use a smaller --delay{remedy}."
             )
 
 
 def _limits(scenario: Scenario) -> Iterator[tuple[str, Threshold, str]]:
     """Yield (consequence of a longer response time, the limit, a further remedy)."""
-    yield "Writes will fail", Threshold("p99", "<=", STORE_TIMEOUT_S, "s"), ""
+    yield "writes will time out", Threshold("p99", "<=", STORE_TIMEOUT_S, "s"), ""
     if scenario.users and scenario.warmup_s and scenario.duration_s:
         trial_s = scenario.warmup_s + scenario.duration_s
-        what = "Clients will still wait for their first answers when a trial ends"
-        yield what, Threshold("mean", "<", trial_s, "s"), ", or a longer --duration"
-    for one in parse_thresholds(scenario.thresholds, "--threshold"):
-        if one.is_response_time and one.is_upper_bound and one.operation in {"", "write"}:
-            yield f"{one.text} can hardly be met", one, ", or a higher limit"
+        what = "trials will end before clients receive their first response"
+        yield what, Threshold("mean", "<", trial_s, "s"), " or a longer --duration"
+    for limit in parse_thresholds(scenario.thresholds, "--threshold"):
+        if limit.is_response_time and limit.is_upper_bound and limit.operation in {"", "write"}:
+            yield f"the threshold {limit.text} is unlikely to be met", limit, " or a higher limit"
 
 
 def _is_late(wait: QuorumWait, limit: Threshold) -> bool:

@@ -1,4 +1,4 @@
-"""Decides which figures may be reported, and whether a trial met an objective, with reasons."""
+"""Decides which statistics may be reported, and whether a trial met an SLO."""
 
 from __future__ import annotations
 
@@ -7,17 +7,16 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, Self, get_args
 from msgspec.structs import replace
 
 from orchestration.analysis.links import same_links
-from orchestration.analysis.stats import FIGURES, FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED, STATISTICS
+from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED
 from orchestration.analysis.wait import choose_wait, steady_spacing_ms
 from orchestration.engines.registry import counted
-from orchestration.findings.wording import merge_similar
+from orchestration.runs.reasons import Code, merge_reasons
+from orchestration.runs.reasons import Reason as Cause
 from orchestration.runs.records import WRITE, Stamp
 from orchestration.spec.thresholds import OPERATIONS
 from orchestration.trials.audit import (
     ACCOUNTED_SHARE,
-    ENDED_EARLY,
     FOREIGN_SHARE,
-    MISCOUNTED,
     generator_share,
     has_many_errors,
 )
@@ -65,18 +64,25 @@ class Refusal(NamedTuple):
         is_bound = self.because == "stamp" and self.stamp == "machine-bound"
         return is_bound and self.fewest >= self.needed
 
-    def why(self, trials: Sequence[TrialRow]) -> str:
+    def reasons(self, trials: Sequence[TrialRow]) -> list[Cause]:
         if self.because == "stamp":
             return reasons_of(trials, self.stamp)
-        what = OPERATIONS[trials[0].operation]
-        if self.because == "samples" and not self.fewest:
-            return f"a trial had no {what.one} that succeeded"
-        return {
-            "operations": "its trials are of different operations",
-            "samples": f"it takes {self.needed:,} {what.many} a trial, one had {self.fewest:,}",
-            "generator": f"{self.late:.0%} of it is the load generator's own lateness",
-            "absent": "a trial recorded none",
-        }[self.because]
+        if self.because == "samples":
+            return [too_few_samples(trials[0].operation, self.fewest, self.needed)]
+        if self.because == "generator":
+            return [Cause(Code.LAG_IN_STATISTIC, {"share": self.late})]
+        return [Cause(Code.MIXED_OPERATIONS if self.because == "operations" else Code.NO_VALUE)]
+
+    def why(self, trials: Sequence[TrialRow]) -> str:
+        """Return the reasons as a clause."""
+        return "; ".join(reason.describe(trials[0].engine) for reason in self.reasons(trials))
+
+
+def too_few_samples(operation: str, fewest: int, needed: int) -> Cause:
+    operations = OPERATIONS[operation].many
+    if not fewest:
+        return Cause(Code.NO_SAMPLES, {"operations": operations})
+    return Cause(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})
 
 
 def worst_stamp(trials: Sequence[TrialRow]) -> Stamp:
@@ -130,18 +136,18 @@ def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
     return late_ms <= FOREIGN_SHARE * service_ms
 
 
-def reasons_of(trials: Sequence[TrialRow], stamp: Stamp) -> str:
-    """Return the distinct reasons of the trials with this stamp; empty if all are ok."""
-    if stamp == "ok":
-        return ""
-    reasons = merge_similar(
-        (row.reason, None) for row in trials if row.stamp == stamp and row.reason
-    )
-    return "; ".join(reasons) or "no reason was recorded"
+def reasons_of(trials: Sequence[TrialRow], stamp: Stamp) -> list[Cause]:
+    """Return the distinct reasons of the trials with this status; none if it is ok."""
+    causes = [row.cause for row in trials if row.stamp == stamp != "ok"]
+    recorded = [cause for cause in causes if cause.code != Code.UNRECORDED] or causes
+    return [reason for reason, _ in merge_reasons((cause, None) for cause in recorded)]
 
 
 # --------------------------------------------------------------------------------------------------
-# Whether a trial met an objective; pure.
+# Whether a trial met an SLO; pure.
+
+# With these reasons, failed requests say nothing about the store.
+_NOT_ABOUT_THE_STORE = frozenset({Code.ENDED_EARLY, Code.WRITES_MISSING, Code.OTHER_WRITER})
 
 
 def judge_answers(row: TrialRow, objective: Threshold) -> Answer:
@@ -178,14 +184,12 @@ def has_failed(row: TrialRow) -> bool:
     if not has_many_errors(failed, row.samples):
         return False
     is_differing = row.parity.status in {"error", "mismatch"}
-    is_spoilt = row.reason.startswith((ENDED_EARLY, MISCOUNTED)) or is_differing
+    is_spoilt = row.cause.code in _NOT_ABOUT_THE_STORE or is_differing
     return row.stamp in {"ok", "machine-bound"} or (row.stamp == "invalid" and not is_spoilt)
 
 
 # --------------------------------------------------------------------------------------------------
-# The notes of a cell: why figures are missing or doubtful, and which replicas differ.
-
-KEYS_NAMED = 10
+# Short and long text.
 
 
 class Reason(str):
@@ -212,91 +216,22 @@ class Reason(str):
         return made
 
 
-def notes_on(trials: Sequence[TrialRow]) -> list[str]:
-    """Return sentences on missing and doubtful figures of a cell, and on replicas that differ."""
-    return [
-        *_why_missing(trials),
-        *_why_few_samples(trials),
-        *_why_not_audited(trials),
-        *_why_no_match(trials),
-    ]
-
-
-def why_missing(notes: Sequence[str], figure: str) -> Reason:
-    """Return the note on a missing figure, as a clause."""
-    found = (note for note in notes if isinstance(note, Reason) and figure in note.figures)
-    note = next(found, Reason(f"no {figure} was recorded"))
-    return Reason(note.short, note.details.removesuffix("."))
-
-
-def _why_missing(trials: Sequence[TrialRow]) -> list[str]:
-    missing = {name: found for name in STATISTICS if (found := refusal(trials, name))}
-    mean = missing.get("mean")
-    if mean is None or mean.because in {"generator", "absent"}:
-        return [
-            Reason(f"no {name}", f"{found.why(trials)}.", (name,))
-            for name, found in missing.items()
-        ]
-    stamp = f"{mean.stamp}, so " if mean.because == "stamp" else ""
-    return [Reason(f"{stamp}no valid response time", f"{mean.why(trials)}.", FIGURES)]
-
-
-def _why_few_samples(trials: Sequence[TrialRow]) -> list[str]:
-    """Return a note on figures of the first version, which needed fewer samples than today's."""
-    fewest, valid = min(row.headline_ok for row in trials), samples_needed(trials)
-    few = [
-        name
-        for name, needed in SAMPLES_NEEDED.items()
-        if valid[name] <= fewest < needed and refusal(trials, name) is None
-    ]
-    if not few:
-        return []
-    what = OPERATIONS[trials[0].operation].many
-    why = f"today {few[-1]} takes {SAMPLES_NEEDED[few[-1]]:,} {what} a trial, one had {fewest:,}."
-    return [Reason(f"{' and '.join(few)} may be a little low", why)]
-
-
-def _why_not_audited(trials: Sequence[TrialRow]) -> list[str]:
-    """Return a note if a busy machine would not have been noticed."""
-    is_known = all(
-        row.machine.leader_wait is not None
-        and (row.k == 0 or row.machine.followers_wait is not None)
-        for row in trials
-    )
-    if is_known or worst_stamp(trials) != "ok":
-        return []
-    return [Reason("machine not audited", "whether nodes had to wait for a core is not known.")]
-
-
-def _why_no_match(trials: Sequence[TrialRow]) -> list[str]:
-    lines = []
-    for row in trials:
-        for replica in row.parity.replicas:
-            if replica.status == "match":
-                continue
-            keys = [*(replica.mismatch_keys or []), *(replica.extra_keys or [])]
-            named = ", ".join(keys[:KEYS_NAMED]) or replica.detail or "no detail was recorded"
-            more = f" and {len(keys) - KEYS_NAMED:,} more keys" if len(keys) > KEYS_NAMED else ""
-            lines.append(f"block {row.block}, {replica.url}, {replica.status}: {named}{more}.")
-    return lines
-
-
 # --------------------------------------------------------------------------------------------------
-# Chooses the theoretical model with which a trial is compared.
+# Chooses the model that predicts the latency of a trial.
 
-# The theory holds if links delay each write on its own: one message a write, within 5%.
+# The model holds if links delay each write separately: one message per write, within 5%.
 _ONE_MESSAGE = (0.95, 1.05)
 
 
 def model_of(row: TrialRow) -> QuorumWait | str:
     """Return the model, or the reason why none applies, as a sentence."""
     if row.operation != WRITE:
-        return "Theory is about writes: reads wait for no quorum."
+        return "There is no predicted latency, because reads do not wait for a write quorum."
     messages = row.chunks_per_write
     if row.k and messages is not None and not _ONE_MESSAGE[0] <= messages <= _ONE_MESSAGE[1]:
         return (
-            "Theory does not apply: it is about writes that are delayed one by one, and links "
-            f"carried {messages:.2f} messages a write."
+            "There is no predicted latency, because the model assumes one message per write, and "
+            f"the links carried {messages:.2f} messages per write."
         )
     # Evenly spaced are only the writes of one process. Old runs do not name their workload ("").
     rate = row.rate if row.workload in {"", "writes"} and row.processes == 1 else None

@@ -1,4 +1,4 @@
-"""Puts a run's conditions, the names of its cells, and numbers into words."""
+"""Describes the conditions of a run, and names its configurations."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from orchestration.engines.registry import KV, known
+from orchestration.runs.reasons import merge_reasons
 from orchestration.spec.scenario import BURN_IN
-from orchestration.text import ABSENT, count, fixed
+from orchestration.text import ABSENT, count, exact, fixed, series
+from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from orchestration.analysis.stats import Estimate
+    from orchestration.engines.registry import Engine
     from orchestration.runs.records import CellKey, Manifest, Run, TrialRow
     from orchestration.spec.scenario import Scenario
 
@@ -23,41 +26,51 @@ if TYPE_CHECKING:
 
 ACK_MEANINGS: Mapping[str, str] = {
     **{str(ack): meaning for ack, meaning in KV.acks.items()},
-    "memory and fsync": "the follower has the write in memory, or on disk; both were measured",
-    "mixed": "some nodes have the write on disk (fsync), others in memory",
-    "unknown": "not known, since the cluster did not start",
+    "memory and fsync": "the follower has the write in memory or on disk (both were measured)",
+    "mixed": "some nodes have the write on disk (fsync), and others only in memory",
+    "unknown": "unknown, because the cluster did not start",
 }
+
+
+def engine_of(manifest: Manifest) -> Engine:
+    """Return the engine whose terms a report uses; the built-in store for an unknown one."""
+    return known(manifest.engine) or KV
+
+
+def store_name(kind: str) -> str:
+    """Return what a manifest's ``engine`` stands for: "the built-in store", or "postgres"."""
+    return "the built-in store" if known(kind) is KV else kind
 
 
 def ack_meaning(ack: str, engine: str = KV.name) -> str:
     """Return what an acknowledgment guarantees about a follower, as a clause."""
-    of = known(engine)
-    if of is KV or of is None:
-        return ACK_MEANINGS.get(ack, f"as the engine defines it ({ack})")
-    meanings = {str(name): meaning for name, meaning in of.acks.items()}
-    texts = [meanings.get(one, ACK_MEANINGS.get(one, one)) for one in ack.split(" and ")]
-    return texts[0] if len(texts) == 1 else f"one of these, all measured: {'; or '.join(texts)}"
+    store = known(engine)
+    if store is KV or store is None:
+        return ACK_MEANINGS.get(ack, f"the engine's own definition of {ack} applies")
+    meanings = {str(name): meaning for name, meaning in store.acks.items()}
+    texts = [meanings.get(mode, ACK_MEANINGS.get(mode, mode)) for mode in ack.split(" and ")]
+    return texts[0] if len(texts) == 1 else f"{'; or '.join(texts)} (each was measured)"
 
 
 def load(row: TrialRow) -> str:
-    """Return how the load was offered: "100 operations/s, open loop"."""
+    """Return how the load was offered: "100 requests/s (open loop)"."""
     if row.rate is not None:
-        return f"{row.rate:g} operations/s, open loop"
+        return f"{exact(row.rate)} requests/s (open loop)"
     if row.users is not None:
-        return f"{count(row.users, 'client')} back to back, closed loop"
+        return f"{count(row.users, 'client')} (closed loop)"
     return "closed loop"
 
 
 def delays(of: TrialRow | Scenario) -> str:
-    """Return the links' delays: "link delays 0 to 100 ms, uniform, independent"."""
+    """Return the link delays: "link delays of 0 to 100 ms (uniform, independent)"."""
     if of.delay_ms is None:
-        return "link delays as the cluster has them"
-    low, high = of.delay_ms
-    if high == 0:
+        return "the cluster's own link delays"
+    low, high = (exact(round(end, 3)) for end in of.delay_ms)
+    if not of.delay_ms[1]:
         return "no link delays"
-    model = f", {of.delay_model}" if of.delay_model else ""
-    kind = "one for each follower" if len({*of.links}) > 1 else "as measured"
-    return f"link delays {low:g} to {high:g} ms, {kind if of.links else 'uniform'}{model}"
+    kind = "different per link" if len({*of.links}) > 1 else "the same on all links"
+    details = ", ".join(filter(None, [kind if of.links else "uniform", of.delay_model]))
+    return f"link delays of {low if low == high else f'{low} to {high}'} ms ({details})"
 
 
 def network(run: Run) -> str:
@@ -72,8 +85,8 @@ def network(run: Run) -> str:
     injector = "The leader" if known(manifest.engine) is KV else "A TCP relay"
     ends = "containers" if manifest.engine == "compose" else "processes on one machine"
     return (
-        f"{injector} injected the link delays between {ends}. The results show the effect of the "
-        "quorum, not of a real network, where delays are correlated and have long tails."
+        f"{injector} injected the link delays between {ends}. On a real network, delays are "
+        "correlated and have long tails, which these results do not show."
     )
 
 
@@ -86,15 +99,20 @@ def cores(manifest: Manifest) -> str:
     if manifest.scenario.get("is_pinned"):
         if manifest.machine.get("physical_cores") == 1:
             return (
-                "Nodes and load generator ran on separate threads of one core: each may have "
-                "slowed the other."
+                "The nodes and the load generator ran on separate threads of one core, so they "
+                "may have slowed each other down."
             )
-        return "Nodes and load generator ran on separate cores of one machine."
+        return "The nodes and the load generator ran on separate cores of one machine."
     if is_attached(manifest):
-        return "The load generator ran on this machine; where the nodes ran is not known."
+        if is_on_this_machine(manifest.leader_url):
+            return (
+                "The cluster's address is on the machine of the load generator, so they may have "
+                "slowed each other down."
+            )
+        return "The load generator ran on this machine. The cluster's hardware is not known."
     return (
-        "Nodes and load generator shared the cores of one machine: each may have slowed the other. "
-        "--pin gives local nodes separate cores."
+        "The nodes and the load generator shared the cores of one machine, so they may have slowed "
+        "each other down. Pass --pin to give local nodes their own cores."
     )
 
 
@@ -103,24 +121,28 @@ def trials(rows: Sequence[TrialRow]) -> str:
     per_cell = Counter(row.key for row in rows).values()
     fewest, most = min(per_cell), max(per_cell)
     number = count(most, "trial") if fewest == most else f"{fewest} to {most} trials"
-    length = f" of {duration_s:g} s" if (duration_s := rows[0].duration_s) else ""
+    length = f" of {exact(duration_s)} s" if (duration_s := rows[0].duration_s) else ""
     return f"{number}{length} per k"
 
 
 def measured_again(run: Run) -> list[str]:
-    """Return a sentence on trials that were repeated after the generator or machine spoilt them."""
-    disturbed = {(row.key, row.block): row for row in run.set_aside if row.attempt != BURN_IN}
-    if not disturbed:
+    """Return a note on trials that were repeated because they were distorted."""
+    repeated = {(row.key, row.block): row for row in run.set_aside if row.attempt != BURN_IN}
+    if not repeated:
         return []
-    keys = list(dict.fromkeys(row.key for row in [*run.rows, *disturbed.values()]))
+    keys = list(dict.fromkeys(row.key for row in [*run.rows, *repeated.values()]))
     names = dict(zip(keys, labels(keys), strict=True))
-    found = merge_similar(
-        (f"{row.stamp}, {row.reason}", names[key]) for (key, _), row in disturbed.items()
-    )
-    cells = "; ".join(f"{', '.join(dict.fromkeys(of))} ({why})" for why, of in found.items())
-    were = "was" if len(disturbed) == 1 else "were"
-    again = f"{count(len(disturbed), 'trial')} {were} measured again"
-    return [f"{again}, disturbed by the load generator or the machine: {cells}."]
+    # A reason that also rejected the last attempt has its own note.
+    explained = {row.cause.identity for row in run.rows if row.stamp != "ok"}
+    reasons = merge_reasons((row.cause, names[row.key]) for row in repeated.values())
+    details = [
+        f"At {series(dict.fromkeys(where))}, {reason.describe(run.manifest.engine)}."
+        for reason, where in reasons
+        if reason.identity not in explained
+    ]
+    were = "was" if len(repeated) == 1 else "were"
+    total = f"{count(len(repeated), 'distorted trial')} {were} discarded and repeated."
+    return [" ".join([total, *details])]
 
 
 def machine_line(known: Mapping[str, Any]) -> str:
@@ -130,7 +152,7 @@ def machine_line(known: Mapping[str, Any]) -> str:
     parts = [
         str(known.get("cpu") or ""),
         count(int(cores), "core") if cores else "",
-        f"of which {quota:g} may be used" if (quota := known.get("cpu_quota")) else "",
+        f"CPU limit {exact(quota)}" if (quota := known.get("cpu_quota")) else "",
         f"{memory:.0f} GiB" if memory else "",
         str(known.get("kernel") or ""),
     ]
@@ -138,31 +160,41 @@ def machine_line(known: Mapping[str, Any]) -> str:
 
 
 def missing(run: Run, lacking: str) -> str | None:
-    """Return a sentence on trials that are missing, with the clause `lacking`; None if none is."""
+    """Return sentences on missing trials, with the clause `lacking`; None if none is missing."""
     planned, done, status = run.manifest.planned_trials, len(run.rows), run.manifest.status
     if status == "complete" and not run.lost_line and (planned is None or done >= planned):
         return None
-    finished = count(done, "trial") if planned is None else f"{done} of {planned} trials"
-    lost = "and a last line that was cut off is left out" if run.lost_line else ""
-    return ", ".join(filter(None, [f"Run {status}: {finished} finished", lacking, lost])) + "."
+    lost = " The last line of trials.jsonl is incomplete and was ignored." if run.lost_line else ""
+    return f"{', '.join(filter(None, [_progress(run), lacking]))}.{lost}"
+
+
+def _progress(run: Run) -> str:
+    """Return "The run was interrupted after 8 of 18 trials"."""
+    planned, done = run.manifest.planned_trials, len(run.rows)
+    finished = count(done, "trial") if planned is None else f"{done} of {count(planned, 'trial')}"
+    endings = {
+        "interrupted": "was interrupted after",
+        "failed": "failed after",
+        "running": "is still running or was killed after",
+    }
+    return f"The run {endings.get(run.manifest.status, 'has results for')} {finished}"
 
 
 def footnote(run: Run, how: str = "") -> str:
     """Return the conditions for below a chart; ``how`` replaces the words on load and trials."""
     manifest = run.manifest
-    done = []
-    if manifest.status != "complete":
-        planned = f" of {manifest.planned_trials}" if manifest.planned_trials else ""
-        done.append(f"Run {manifest.status}: {len(run.rows)}{planned} trials.")
+    sentences = [] if manifest.status == "complete" else [f"{_progress(run)}."]
     if run.rows:
         first = run.rows[0]
-        done.append(
-            f"{count(first.followers, 'follower')} ({manifest.engine}), {delays(first)}. "
-            f"{how or f'{load(first)}, {trials(run.rows)}'}."
+        sizes = sorted({row.followers for row in run.rows})
+        followers = count(sizes[-1], engine_of(manifest).follower_noun)
+        sentences.append(
+            f"Measured on {store_name(manifest.engine)} with {'up to ' * (len(sizes) > 1)}"
+            f"{followers} and {delays(first)}. {how or f'{load(first)}, {trials(run.rows)}'}."
         )
     where = " · ".join(filter(None, [machine_line(manifest.machine), manifest.run]))
-    ack = f"An ack means: {ack_meaning(manifest.ack, manifest.engine)}."
-    return "\n".join(line for line in (" ".join(done), ack, where) if line)
+    ack = f"Acknowledgment: {ack_meaning(manifest.ack, manifest.engine)}."
+    return "\n".join(line for line in (" ".join(sentences), ack, where) if line)
 
 
 def differing(
@@ -194,7 +226,7 @@ def labels(cells: Sequence[CellKey]) -> list[str]:
         [f"k={cell.k}" for cell in cells],
         [cell.scenario for cell in cells],
         [cell.ack for cell in cells],
-        ["" if cell.rate is None else f"{cell.rate:,g}/s" for cell in cells],
+        ["" if cell.rate is None else f"{exact(cell.rate)}/s" for cell in cells],
         ["" if cell.users is None else count(cell.users, "client") for cell in cells],
     ]
     distinct = [texts for index, texts in enumerate(parts) if not index or len(set(texts)) > 1]

@@ -221,12 +221,22 @@ def _publish_file(target: Path, source: Path) -> str:
             return _refusal(target, source)
         replace_file(target, source.read_bytes())
     except OSError as problem:
-        return f"{target} could not be replaced ({problem.strerror}); this run's is {source}."
+        return _failure(target, source, problem)
     return ""
 
 
 def _refusal(target: Path, source: Path) -> str:
-    return f"{target} was not made by quorumeter, and stays as it is; this run's is {source}."
+    return (
+        f"{target} was left unchanged because quorumeter did not create it. The result of this "
+        f"run is at {source}."
+    )
+
+
+def _failure(target: Path, source: Path, problem: OSError) -> str:
+    return (
+        f"{target} could not be replaced ({problem.strerror}). The result of this run is at "
+        f"{source}."
+    )
 
 
 def point_latest(root: Path, run_dir: Path) -> str:
@@ -241,7 +251,7 @@ def point_latest(root: Path, run_dir: Path) -> str:
     try:
         _replace_latest(latest, run_dir)
     except OSError as problem:
-        return f"{latest} could not be replaced ({problem.strerror}); this run's is {run_dir}."
+        return _failure(latest, run_dir, problem)
     return ""
 
 

@@ -17,7 +17,10 @@ from orchestration.engines.cluster import Parity
 from orchestration.errors import UsageError
 from orchestration.load.contract import renamed
 from orchestration.load.contract.results import decode_histogram
+from orchestration.runs import old_reasons
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE
+from orchestration.runs.reasons import Code, Reason, Value
+from orchestration.text import exact
 
 # From best to worst: a cell has the stamp of its worst trial.
 Stamp = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
@@ -93,6 +96,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         rate: None for a closed loop of `users`.
         delay_ms: None for an existing cluster that kept its own delays.
         measured_s: None in runs of versions that did not record it.
+        reason: Why the trial is not ok, for people. Programs use `cause`.
         engine_settings: From the manifest, such as "synchronous_standbys=FIRST".
         is_of_first_version: Whether the first version measured it, which needed fewer samples.
     """
@@ -143,24 +147,34 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     parity: Parity = Parity("error")
     stamp: Stamp = "ok"
     reason: str = ""
+    reason_code: str = ""
+    reason_values: dict[str, Value] = {}
     engine_settings: tuple[str, ...] = ()
     is_of_first_version: bool = False
 
     def __post_init__(self) -> None:
         """Raise ValueError for impossible values, so that a damaged file is noticed."""
         if not 0 <= self.k <= self.followers:
-            msg = f"k={self.k} is not within 0..{self.followers} followers"
+            msg = f"k={self.k} is not between 0 and the number of followers ({self.followers})"
             raise ValueError(msg)
         if self.operation not in OPERATIONS:
-            msg = f"there is no operation {self.operation!r}"
+            msg = f"the operation {self.operation!r} is unknown"
             raise ValueError(msg)
         if self.delay_ms is not None and not 0 <= self.delay_ms[0] <= self.delay_ms[1]:
-            msg = f"{self.delay_ms[0]:g} to {self.delay_ms[1]:g} ms is no range of delays"
+            low, high = map(exact, self.delay_ms)
+            msg = f"{low} to {high} ms is not a valid range of link delays"
             raise ValueError(msg)
 
     @property
     def key(self) -> CellKey:
         return CellKey(self.scenario, self.ack, self.rate, self.users, self.k)
+
+    @property
+    def cause(self) -> Reason:
+        """Why the trial is not ok."""
+        if self.reason_code:
+            return Reason(self.reason_code, self.reason_values)
+        return Reason(Code.OTHER, {"text": self.reason}) if self.reason else Reason(Code.UNRECORDED)
 
     @property
     def headline_ok(self) -> int:
@@ -185,6 +199,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     run: str
     schema: int = SCHEMA
+    label: str = ""
     command: list[str] = []
     scenario: dict[str, Any] = {}
     seed: int | None = None
@@ -238,7 +253,8 @@ def response_histogram(part: OperationRow) -> HdrHistogram:
         return decode_histogram(part.histograms["response"])
     except (KeyError, ValueError) as error:
         raise UnreadableRunError(
-            f"the histogram of a trial is damaged ({error}): remove its line to report the rest"
+            f"The histogram of a trial is damaged ({error}). Remove that trial's line from "
+            "trials.jsonl to report the other trials."
         ) from error
 
 
@@ -253,8 +269,8 @@ def read_run(run_dir: Path) -> Run:
         manifest = msgspec.convert(read_manifest(run_dir), Manifest)
     except FileNotFoundError as error:
         raise UnreadableRunError(
-            f"{run_dir} has no manifest.json: name the folder of a run, "
-            "such as reports/<scenario>/<timestamp>"
+            f"{run_dir} has no manifest.json. Specify the folder of a run, "
+            "such as reports/<scenario>/<timestamp>."
         ) from error
     except OSError as error:
         raise _unreadable(run_dir / "manifest.json", error) from error
@@ -262,7 +278,8 @@ def read_run(run_dir: Path) -> Run:
         raise UnreadableRunError(f"{run_dir / 'manifest.json'} is damaged: {error}") from error
     if manifest.schema > SCHEMA:
         raise UnreadableRunError(
-            f"{run_dir} has schema {manifest.schema}, this version reads {SCHEMA}: use a newer one"
+            f"{run_dir} has schema {manifest.schema}, but this version of quorumeter reads only "
+            f"schemas up to {SCHEMA}. Upgrade quorumeter to open the run."
         )
     rows, lost_line = _read_rows(renamed.rows_path(run_dir))
     set_aside, _ = _read_rows(run_dir / SET_ASIDE_FILE)
@@ -292,16 +309,32 @@ def _read_rows(path: Path) -> tuple[list[TrialRow], bool]:
     rows: list[TrialRow] = []
     for number, line in numbered:
         try:
-            rows.append(msgspec.convert(renamed.row(msgspec.json.decode(line)), TrialRow))
+            row = msgspec.convert(renamed.row(msgspec.json.decode(line)), TrialRow)
+            rows.append(_with_current_reason(row))
         except msgspec.ValidationError as error:
-            raise UnreadableRunError(f"{path}, line {number} is no trial: {error}") from error
+            raise UnreadableRunError(
+                f"{path}, line {number} is not a valid trial: {error}"
+            ) from error
         except msgspec.DecodeError as error:
             if number == numbered[-1][0]:
                 return rows, True
             raise UnreadableRunError(
-                f"{path}, line {number} is damaged ({error}): remove it to report the rest"
+                f"{path}, line {number} is damaged ({error}). Remove that line to report the "
+                "other trials."
             ) from error
     return rows, False
+
+
+def _with_current_reason(row: TrialRow) -> TrialRow:
+    """Return the row with a reason code that this version knows, and this version's wording."""
+    if not row.reason and not row.reason_code:
+        return row
+    cause = row.cause if row.reason_code else old_reasons.translate(row.reason)
+    try:
+        text = cause.describe(row.engine)
+    except KeyError:  # a newer version wrote a code or values that this one does not know
+        return replace(row, reason_code="", reason_values={})
+    return replace(row, reason=text, reason_code=cause.code, reason_values=dict(cause.values))
 
 
 def _read_lines(path: Path) -> list[bytes]:
@@ -315,5 +348,5 @@ def _read_lines(path: Path) -> list[bytes]:
 
 def _unreadable(path: Path, error: OSError) -> UnreadableRunError:
     return UnreadableRunError(
-        f"{path} cannot be read ({error.strerror}): name the folder of a run that you may read"
+        f"{path} cannot be read ({error.strerror}). Check the path and its permissions."
     )

@@ -1,7 +1,7 @@
-"""Decides whether the figures of a trial are valid, as its stamp says. Pure.
+"""Decides the status of a trial, which says whether its results are valid. Pure.
 
-A stall or a few errors of the store are a result: the trial is ``ok``. The other stamps mean that
-the load generator, the machine, the schedule or the data were not as planned.
+A stall or a few errors of the store are a result, so the trial is ``ok``. Any other status means
+that the load generator, the machine, the schedule or the data were not as planned.
 """
 
 import math
@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
 from orchestration.engines.cluster import ParityStatus
+from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import MachineUse, Stamp, TrialLatency
 
 # At most this share of a reported latency may be due to the load generator or to a busy machine.
@@ -26,7 +27,11 @@ LEAST_BACKLOG: Final = 10
 # Percentiles cover only the requests that succeeded. With more than 1% of errors, the requests that
 # failed are the ones that a p99 is about.
 ERROR_SHARE: Final = 0.01
-# Reasons that begin with these words tell nothing about the store.
+# A load generator that sends 1% of its requests this late has not offered the planned load: it has
+# sent bursts. That distorts the latency even if the lag itself is a small part of it.
+LONGEST_SEND_LAG_MS: Final = 50.0
+# With fewer samples, the p99 of the send delay is that of a single request.
+SEND_LAG_SAMPLES: Final = 100
 ENDED_EARLY: Final = "the load ended before its plan was done"
 MISCOUNTED: Final = "the store counted"
 
@@ -88,14 +93,15 @@ class Evidence:
     has_ended_early: bool
     parity: ParityStatus
     unconfirmed: int = 0
+    send_delay_ms: TrialLatency = TrialLatency()  # noqa: RUF009 - it is frozen
 
 
-def audit(evidence: Evidence) -> tuple[Stamp, str]:
-    """The stamp of a trial and its reason, a clause; ``ok`` has none.
+def audit(evidence: Evidence) -> tuple[Stamp, Reason | None]:
+    """Return the status of a trial, and the reason unless it is ``ok``.
 
-    The first rule that applies decides. A late generator comes before errors and a missed rate,
-    because it can cause both. A busy machine comes last: then latencies are invalid, while a missed
-    rate is still a result.
+    The first rule that applies decides. A lagging load generator comes before errors and a missed
+    rate, because it can cause both. CPU contention and bursts come last: they make latencies
+    invalid, but a missed rate is still a result.
     """
     return (
         _find_invalid(evidence)
@@ -104,7 +110,8 @@ def audit(evidence: Evidence) -> tuple[Stamp, str]:
         or _find_errors(evidence)
         or _find_rate(evidence)
         or _find_machine(evidence)
-        or ("ok", "")
+        or _find_bursts(evidence)
+        or ("ok", None)
     )
 
 
@@ -190,87 +197,97 @@ def has_many_errors(failed: int, samples: int) -> bool:
     return least_share(failed, failed + samples) > ERROR_SHARE
 
 
-def _find_invalid(evidence: Evidence) -> tuple[Stamp, str] | None:
+def excessive_send_lag(
+    send_delay_ms: TrialLatency, samples: int, link_wait_ms: float
+) -> Reason | None:
+    """Return a reason if requests were sent too late. Slow links raise the limit."""
+    lag_ms = send_delay_ms.p99 or 0.0
+    limit_ms = max(LONGEST_SEND_LAG_MS, FOREIGN_SHARE * link_wait_ms)
+    if samples < SEND_LAG_SAMPLES or lag_ms <= limit_ms:
+        return None
+    return Reason(Code.SEND_LAG, {"lag_ms": lag_ms, "limit_ms": limit_ms})
+
+
+def _find_invalid(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     if evidence.has_ended_early:
-        return "invalid", ENDED_EARLY
+        return "invalid", Reason(Code.ENDED_EARLY)
     if evidence.samples == 0:
-        return "invalid", "no request succeeded"
+        return "invalid", Reason(Code.NO_SUCCESS)
     if evidence.parity == "mismatch":
-        return "invalid", "replicas differ from the leader"
+        return "invalid", Reason(Code.REPLICAS_DIFFER)
     if evidence.parity == "error":
-        return "invalid", "not all replicas could be compared"
+        return "invalid", Reason(Code.REPLICAS_UNCHECKED)
     if evidence.unconfirmed:
-        waited = "the leader had stopped waiting for followers"
-        return "invalid", f"{evidence.unconfirmed:,} writes were answered as done, but {waited}"
+        return "invalid", Reason(Code.QUORUM_BYPASSED, {"writes": evidence.unconfirmed})
     return None
 
 
-def _find_miscount(evidence: Evidence) -> tuple[Stamp, str] | None:
-    stored = evidence.stored
+def _find_miscount(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+    stored, written, sent = evidence.stored, evidence.written, evidence.sent
     if stored is None:
         return None
-    counted = f"{MISCOUNTED} {stored:,} writes"
-    if stored < evidence.written:
-        return "invalid", f"{counted}, but {evidence.written:,} were answered as done"
-    if evidence.sent is not None and stored > evidence.sent:
-        return "invalid", f"{counted}, but {evidence.sent:,} were sent: another client wrote, too"
+    if stored < written:
+        return "invalid", Reason(Code.WRITES_MISSING, {"stored": stored, "written": written})
+    if sent is not None and stored > sent:
+        return "invalid", Reason(Code.OTHER_WRITER, {"stored": stored, "sent": sent})
     return None
 
 
-def _find_generator(evidence: Evidence) -> tuple[Stamp, str] | None:
-    if evidence.generator_cpu_share > BUSY_CPU_SHARE:
-        return "generator-bound", f"the generator used {evidence.generator_cpu_share:.0%} of a core"
+def _find_generator(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+    if (share := evidence.generator_cpu_share) > BUSY_CPU_SHARE:
+        return "generator-bound", Reason(Code.GENERATOR_CPU, {"share": share})
     pause_ms, mean_ms = evidence.pause_ms or 0.0, evidence.response_ms.mean or 0.0
     if pause_ms > FOREIGN_SHARE * (pause_ms + mean_ms):
         share = pause_ms / (pause_ms + mean_ms)
-        paused = f"clients took {pause_ms:.2g} ms from an answer to their next request"
-        return "generator-bound", f"{paused}, {share:.0%} of their time"
+        return "generator-bound", Reason(Code.CLIENT_PAUSES, {"pause_ms": pause_ms, "share": share})
     shares = [
         generator_share([evidence], name)
         for name, needed in SAMPLES_NEEDED.items()
         if evidence.headline_ok >= needed
     ]
     if shares and min(shares) > FOREIGN_SHARE:
-        least = f"at least {min(shares):.0%} of every response time"
-        return "generator-bound", f"the generator was late, which is {least}"
+        return "generator-bound", Reason(Code.LAG_SHARE, {"share": min(shares)})
     return None
 
 
-def _find_errors(evidence: Evidence) -> tuple[Stamp, str] | None:
+def _find_errors(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     failed = evidence.completed - evidence.samples
-    if has_many_errors(failed, evidence.samples):
-        share = f"{failed} of {evidence.completed} requests failed, more than {ERROR_SHARE:.0%}"
-        return "invalid", f"{share}: the latencies of the others would look too good"
-    return None
+    if not has_many_errors(failed, evidence.samples):
+        return None
+    values = {"failed": failed, "completed": evidence.completed, "limit": ERROR_SHARE}
+    return "invalid", Reason(Code.MANY_ERRORS, values)
 
 
-def _find_rate(evidence: Evidence) -> tuple[Stamp, str] | None:
+def _find_rate(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+    offered, completed = evidence.offered, evidence.completed
     if evidence.dropped:
-        dropped = f"{evidence.dropped} of {evidence.offered} arrivals were dropped"
-        return "saturated", f"{dropped}, too many requests were in flight"
-    if evidence.completed < ACCOUNTED_SHARE * evidence.offered:
-        return "saturated", f"{evidence.completed} of {evidence.offered} requests finished"
+        return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})
+    if completed < ACCOUNTED_SHARE * offered:
+        return "saturated", Reason(Code.UNFINISHED, {"completed": completed, "offered": offered})
     growth = evidence.open_at_end - evidence.open_at_start
     is_growing = evidence.open_at_end > BACKLOG_RATIO * evidence.usually_open + LEAST_BACKLOG
-    if is_growing and growth > (1 - ACCOUNTED_SHARE) * evidence.offered:
-        opened = f"{evidence.open_at_end} requests were open at the end"
-        return "saturated", f"{opened}, {growth} more than at the start"
+    if is_growing and growth > (1 - ACCOUNTED_SHARE) * offered:
+        return "saturated", Reason(Code.BACKLOG, {"open": evidence.open_at_end, "growth": growth})
     return None
 
 
-def _find_machine(evidence: Evidence) -> tuple[Stamp, str] | None:
+def _find_machine(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     share = core_wait_share(evidence)
     if share is None or share <= FOREIGN_SHARE:
         return None
-    waited = f"nodes waited for a core, about {share:.0%} of the mean service time"
-    return "machine-bound", f"{waited}: {_remedy(evidence.machine)}"
+    return "machine-bound", Reason(_contention_code(evidence.machine), {"share": share})
 
 
-def _remedy(machine: MachineUse) -> str:
-    """What the user can do, depending on what kept nodes from running."""
+def _contention_code(machine: MachineUse) -> Code:
+    """Return what mainly kept the nodes from running."""
     waited = max(machine.leader_wait or 0.0, machine.followers_wait or 0.0)
     if 2 * (machine.throttled or 0.0) > waited:
-        return "a limit on processor time held them back, raise it"
+        return Code.CPU_THROTTLED
     if 2 * (machine.stolen or 0.0) > waited:
-        return "the host gave its cores to others, take another machine"
-    return "try fewer clients or a lower rate, --pin, or a machine with more cores"
+        return Code.CPU_STOLEN
+    return Code.CPU_CONTENTION
+
+
+def _find_bursts(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+    reason = excessive_send_lag(evidence.send_delay_ms, evidence.headline_ok, evidence.link_wait_ms)
+    return None if reason is None else ("generator-bound", reason)

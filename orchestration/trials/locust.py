@@ -142,7 +142,7 @@ class LoadgenError(QuorumeterError):
     def __init__(self, reason: str, log_path: Path | None = None) -> None:
         tail = "."
         if log_path is not None:
-            tail = f"; see {log_path}. Its last lines:\n{processes.tail(log_path)}"
+            tail = f". The log {log_path} ends with:\n{processes.tail(log_path)}"
         super().__init__(f"{reason}{tail}")
         self.reason = reason
 
@@ -227,7 +227,9 @@ def run_locust(
         while not _has_ended(locust):
             problem = _why_lost(locust_run, running)
             if time.monotonic() > deadline_s:
-                problem = f"Locust was ended: it took longer than {locust_run.longest_s:g} s"
+                problem = (
+                    f"Locust did not finish within {locust_run.longest_s:,.0f} s and was stopped"
+                )
             if problem:
                 running.end()  # first, so that the log is complete
                 raise LoadgenError(problem, log_path)
@@ -269,8 +271,8 @@ def _why_lost(locust_run: LocustRun, running: "_LocustProcesses") -> str:
     if len(ended) <= len(list(locust_run.folder.glob(RESULT_PATTERN))):
         return ""
     return (
-        "A load process left no result: it may have been killed because memory was short. "
-        f"Processes that have ended: {', '.join(map(str, ended))}"
+        "Locust lost a load process, which left no result and may have run out of memory "
+        f"(exited processes: {', '.join(map(str, ended))})"
     )
 
 
@@ -280,7 +282,7 @@ def locustfile_path(scenario: str) -> Path:
     path = folder / f"{scenario}.py"
     if not path.is_file():
         known = ", ".join(sorted(file.stem for file in folder.glob("*.py")))
-        msg = f"There is no scenario {scenario!r}; choose one of: {known}"
+        msg = f"There is no scenario {scenario!r}. The scenarios are: {known}"
         raise LoadgenError(msg)
     return path
 

@@ -16,10 +16,12 @@ import numpy as np
 import psutil
 
 from orchestration.engines.cluster import Cluster, Parity, Written
+from orchestration.engines.registry import Engine
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TrialResult
 from orchestration.runs.records import MachineUse
 from orchestration.system.machine import control_files
+from orchestration.trials.local_target import server_pids
 
 T = TypeVar("T")
 
@@ -48,10 +50,15 @@ class Observations(NamedTuple):
 
 
 class TrialWatch:
-    """Watches the trials on a cluster, one after the other; call `begin` before each."""
+    """Watches the trials on a cluster, one after the other; call `begin` before each.
 
-    def __init__(self, cluster: Cluster) -> None:
+    Args:
+        attached: the engine of an existing cluster, whose servers may run on this machine.
+    """
+
+    def __init__(self, cluster: Cluster, attached: Engine | None = None) -> None:
         self._cluster = cluster
+        self._attached = attached
         self._machine: MachineWatch
         self._before: Written | None = None
         self._chunks: Sequence[int] | None = None
@@ -59,7 +66,10 @@ class TrialWatch:
         self._late = 0
 
     def begin(self) -> None:
-        self._machine = MachineWatch.of(self._cluster)
+        if self._attached is None:
+            self._machine = MachineWatch.of(self._cluster)
+        else:
+            self._machine = MachineWatch.of_attached(self._cluster, self._attached)
         self._before = _known_by(self._cluster.written)
         self._chunks = _known_by(self._cluster.chunks)
         self._unconfirmed = _unconfirmed(self._cluster)
@@ -172,6 +182,19 @@ class MachineWatch:
         leader = pids.pop(cluster.leader_url, None)
         has_one_thread = all(node.has_one_thread for node in cluster.nodes)
         return cls(leader, pids.values(), has_one_thread=has_one_thread)
+
+    @classmethod
+    def of_attached(cls, cluster: Cluster, engine: Engine) -> Self:
+        """Watch the servers of an existing cluster that can be found on this machine."""
+        followers = list(cluster.follower_urls.values())
+        pids = server_pids([cluster.leader_url, *followers], engine)
+        # The contention of some followers says nothing about the others.
+        are_all_found = all(url in pids for url in followers)
+        return cls(
+            pids.get(cluster.leader_url),
+            [pids[url] for url in followers] if are_all_found else [],
+            has_one_thread=engine.has_one_thread,
+        )
 
     def sample(self, load_processes: Iterable[int]) -> None:
         """Take a sample, in a fraction of a millisecond."""

@@ -23,6 +23,7 @@ from orchestration.load.contract.results import (
     new_histogram,
 )
 from orchestration.load.contract.workload import YCSB
+from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, TrialLatency
 from orchestration.spec.scenario import PlannedTrial, Scenario
 from orchestration.trials.audit import Evidence, audit, usually_open
@@ -95,7 +96,18 @@ def trial_row(
         "machine": msgspec.to_builtins(observed.machine),
         "parity": msgspec.to_builtins(observed.parity),
         "stamp": stamp,
-        "reason": reason,
+        **reason_fields(reason, scenario.cluster_kind),
+    }
+
+
+def reason_fields(reason: Reason | None, engine: str) -> dict[str, Any]:
+    """Return the fields of a row that say why its trial is not ok."""
+    if reason is None:
+        return {"reason": "", "reason_code": "", "reason_values": {}}
+    return {
+        "reason": reason.describe(engine),
+        "reason_code": str(reason.code),
+        "reason_values": dict(reason.values),
     }
 
 
@@ -104,7 +116,7 @@ def _in_zones(found: Sequence[Link], given: Sequence[Link]) -> Sequence[Link]:
     if not any(link.zone for link in given):
         return found
     pairs = zip(found or given, given, strict=True)
-    return [replace(link, zone=wanted.zone) for link, wanted in pairs]
+    return [replace(wanted, delay_ms=link.delay_ms, ack_ms=link.ack_ms) for link, wanted in pairs]
 
 
 def _load(scenario: Scenario, trial: PlannedTrial) -> dict[str, Any]:
@@ -232,6 +244,7 @@ def _evidence(
         has_ended_early=result.ended_early,
         parity=observed.parity.status,
         unconfirmed=observed.unconfirmed,
+        send_delay_ms=latencies["send_delay_ms"],
     )
 
 

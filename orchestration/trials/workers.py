@@ -20,6 +20,7 @@ from orchestration.spec.request import Address, WorkerOrder
 from orchestration.system import processes
 from orchestration.system.machine import versions
 from orchestration.system.network import HOST, free_ports
+from orchestration.text import count
 
 Start = Callable[[Sequence[str], Mapping[str, str], Path, Sequence[int]], "Locust"]
 """Starts a command with its environment, log file and cores, as `processes.spawn` does."""
@@ -111,7 +112,7 @@ class Workers:
             if address.host == ANY_HOST:
                 address = address._replace(host=socket.gethostname())
             self._say(
-                f"Waiting for {missing} of {self._count} workers: start each one with "
+                f"Waiting for {missing} of {count(self._count, 'worker')}. Start each with "
                 f"`quorumeter worker {address}`."
             )
         deadline_s = time.monotonic() + (START_TIMEOUT_S if self._are_local else ARRIVAL_TIMEOUT_S)
@@ -120,13 +121,13 @@ class Workers:
             for child in self._children[-missing:]:
                 if child.process.poll() is not None:
                     raise MissingWorkersError(
-                        "A worker ended before it had joined the sweep. Its last lines:\n"
+                        "A worker exited before it joined the sweep. Its log ends with:\n"
                         f"{processes.tail(child.log_path)}"
                     )
             if time.monotonic() > deadline_s:
                 raise MissingWorkersError(
-                    f"Only {len(self._present)} of {self._count} workers have joined the sweep: a "
-                    "trial needs all."
+                    f"Only {len(self._present)} of {count(self._count, 'worker')} joined the sweep "
+                    "in time. Start all workers, and check that they can reach this machine."
                 )
 
     def begin(self, scenario: str) -> None:
@@ -174,8 +175,8 @@ class Workers:
                 return
             if isinstance(hello, Hello):
                 reason = (
-                    f"The worker {hello.name} has quorumeter {hello.version} and the sweep "
-                    f"{self._version}: install the same version on both."
+                    f"The worker {hello.name} runs quorumeter {hello.version}, but the sweep runs "
+                    f"{self._version}. Install the same version on both machines."
                 )
                 wire.send(Refusal(reason))
                 self._say(reason)
@@ -225,11 +226,10 @@ class _Worker:
         """A sentence if the worker is lost or its Locust has failed, else ""."""
         if not self.is_there():
             return (
-                f"The worker {self._name} was lost: its process was ended, or its machine is off "
-                "the network"
+                f"Worker {self._name} was lost: its process exited, or its machine is unreachable"
             )
         if self._exit_code:
-            return f"The worker {self._name} was lost: {how_ended(self.pid or 0, self._exit_code)}"
+            return f"Worker {self._name} was lost: {how_ended(self.pid or 0, self._exit_code)}"
         return ""
 
     def _send(self, message: "Begin | End") -> None:
@@ -266,8 +266,8 @@ def _listen(address: Address) -> socket.socket:
     except OSError as error:
         why = os.strerror(error.errno or 0)  # Python's message would repeat the address
         raise UsageError(
-            f"Workers cannot connect to {address} ({why}): give --master-bind an address of this "
-            "machine, with a port that is free and whose next port is free, too."
+            f"Cannot listen for workers at {address} ({why}). Pass --master-bind an address of "
+            "this machine. Both its port and the next higher port must be free."
         ) from error
 
 
@@ -425,12 +425,12 @@ def forking(folder: Path) -> Iterator[Start]:
 def how_ended(pid: int, exit_code: int) -> str:
     """A clause about Locust's end; an exit code of -9 stands for signal 9."""
     if exit_code >= 0:
-        return f"Locust ended with exit code {exit_code}"
+        return f"Locust exited with code {exit_code}"
     with suppress(ValueError):
-        killed = f"Locust (process {pid}) was ended by {signal.Signals(-exit_code).name}"
+        killed = f"Locust (process {pid}) was killed by {signal.Signals(-exit_code).name}"
         is_kill = -exit_code == getattr(signal, "SIGKILL", None)
-        return f"{killed}, as a system does that is short of memory" if is_kill else killed
-    return f"Locust (process {pid}) was ended by signal {-exit_code}"
+        return f"{killed}, which can mean that the machine ran out of memory" if is_kill else killed
+    return f"Locust (process {pid}) was killed by signal {-exit_code}"
 
 
 class _Forked:

@@ -12,13 +12,16 @@ from rich import box
 from rich.table import Table
 
 from orchestration.analysis.links import Link, same_links
+from orchestration.engines.registry import find
 from orchestration.errors import UsageError
 from orchestration.experiments.kind import kind_of
-from orchestration.experiments.measuring import Session, in_plan_order
+from orchestration.experiments.measuring import Session, expected_measuring_s, in_plan_order
+from orchestration.experiments.progress import announcement
 from orchestration.experiments.session import (
     OutputOptions,
     begin,
     check_machine,
+    check_same_environment,
     in_gib,
     resolve,
     run_session,
@@ -33,6 +36,7 @@ from orchestration.spec.limits import format_duration
 from orchestration.spec.request import Address, SweepRequest
 from orchestration.spec.scenario import (
     BURN_IN,
+    REPORT_S,
     Scenario,
     expected_duration_s,
     expected_loading_s,
@@ -42,8 +46,8 @@ from orchestration.spec.scenario import (
 )
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
-from orchestration.system.machine import machine, versions
 from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import count, exact
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -53,7 +57,7 @@ if TYPE_CHECKING:
     from orchestration.spec.scenario import PlannedTrial
 
 
-# A sweep that takes longer says so when it starts.
+# A sweep that takes longer warns of it even with --quiet.
 LONG_S = 3_600.0
 
 
@@ -69,8 +73,19 @@ def start(request: SweepRequest, *, fresh_seed: int) -> Session:
     for sentence in foreseen(scenario):
         tell(sentence)
     if (expected_s := expected_duration_s(scenario)) > LONG_S:
-        tell(f"This takes {format_duration(expected_s)}. A time without a unit is in seconds.")
-    return begin(request, scenario, planned_trials=len(plan(scenario)))
+        tell(
+            f"This sweep is long: it will take about {format_duration(expected_s)}. If you did not "
+            "intend that, check --duration and --warmup. A time without a unit is in seconds."
+        )
+    return _announced(begin(request, scenario, planned_trials=len(plan(scenario))))
+
+
+def _announced(session: Session) -> Session:
+    """Return the session with the sentence that says how long its missing trials will take."""
+    scenario = session.scenario
+    trials = count(len(plan(scenario)) - len(session.done), "trial")
+    expected_s = scenario.start_s + expected_measuring_s(scenario, session.done) + REPORT_S
+    return replace(session, announcement=announcement(trials, expected_s))
 
 
 def sweep_all(
@@ -128,14 +143,16 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
 def _print_plan(scenario: Scenario) -> None:
     stdout = make_console()
     load = (
-        f"{scenario.rate_per_s:g} requests/s"
+        f"{exact(scenario.rate_per_s)} requests/s (open loop)"
         if scenario.rate_per_s is not None
-        else f"{scenario.users} clients back to back"
+        else f"{count(scenario.users or 1, 'client')} (closed loop)"
     )
+    followers = count(scenario.followers, find(scenario.engine).follower_noun)
     stdout.print(
-        f"{scenario.name} on {scenario.cluster_kind}, {scenario.followers} followers, "
-        f"{wording.delays(scenario)}, {load}, seed {scenario.seed}",
+        f"Plan for {scenario.name} on {wording.store_name(scenario.cluster_kind)}: {followers}, "
+        f"{wording.delays(scenario)}, {load}, seed {scenario.seed}.",
         soft_wrap=True,
+        markup=False,
     )
     table = Table("block", "order of k", box=box.SIMPLE_HEAD)
     for block in range(scenario.trials):
@@ -148,15 +165,12 @@ def _print_plan(scenario: Scenario) -> None:
     stdout.print(table)
     if records_bytes(scenario):
         stdout.print(
-            f"Before the first trial {records_of(scenario)[0]:,} records are written: about "
-            f"{expected_loading_s(scenario):.0f} s, and {in_gib(records_bytes(scenario))} "
-            "of memory in all nodes.",
+            f"Before the first trial, the run loads {count(records_of(scenario)[0], 'record')}. "
+            f"That takes about {format_duration(expected_loading_s(scenario))}, and "
+            f"{in_gib(records_bytes(scenario))} of memory across all nodes.",
             soft_wrap=True,
         )
-    stdout.print(
-        f"{len(plan(scenario))} trials, about {format_duration(expected_duration_s(scenario))} "
-        "in all"
-    )
+    stdout.print(announcement(count(len(plan(scenario)), "trial"), expected_duration_s(scenario)))
     for sentence in foreseen(scenario):
         stdout.print(sentence, soft_wrap=True, markup=False)
 
@@ -167,7 +181,7 @@ def _print_plan(scenario: Scenario) -> None:
 
 def resume(run_dir: Path, output: OutputOptions) -> int:
     """Measure the missing trials of a run; the exit code is that of `sweep`."""
-    session = open_run(run_dir)
+    session = _announced(open_run(run_dir))
     with SignalGuard(watch_parent=True) as guard:
         return run_session(session, in_plan_order, guard, output)
 
@@ -192,7 +206,8 @@ def open_run(path: Path) -> Session:
     run = RunFolder(path=folder, root=folder.parents[1])
     if run.node_data.exists() and not run.owns_node_data:
         raise UsageError(
-            f"{run.node_data} was not made by quorumeter, and the nodes' data go there: move it."
+            f"The run cannot be resumed because it needs {run.node_data} for the nodes' data, and "
+            "quorumeter did not create that folder. Move the folder elsewhere."
         )
     cores = check_machine(scenario, forks=request.worker_order is None)
     rows = found.rows[:-1] if _is_last_spoilt(found) else found.rows
@@ -244,18 +259,11 @@ def _check_same(path: Path, manifest: dict[str, Any]) -> None:
     """Refuse a run of another machine, or of other versions of the software."""
     if "machine_id" not in manifest["machine"]:  # which all but the first version have noted
         raise UsageError(
-            f"{path} was begun with the first version, whose load generator adds more to each "
-            "response time: begin a new sweep. quorumeter report shows the trials of this one."
+            f"{path} cannot be resumed. It was measured by the first version of quorumeter, whose "
+            "load generator added more latency, so old and new trials cannot be combined. Use "
+            "quorumeter report to see its trials, or begin a new sweep."
         )
-    now = {**machine(), **versions()}
-    noted = {**manifest["machine"], **manifest["versions"]}
-    # What an old manifest lacks is unknown, not different.
-    known = sorted((now.keys() & noted.keys()) - {"quorumeter"})
-    if changed := [name for name in known if noted[name] != now[name]]:
-        raise UsageError(
-            f"{path} was measured on another machine or by other versions ({', '.join(changed)} "
-            "differ): such trials do not belong in one run."
-        )
+    check_same_environment(path, {**manifest["machine"], **manifest["versions"]})
 
 
 def request_of(manifest: dict[str, Any]) -> SweepRequest:

@@ -1,0 +1,158 @@
+"""The notes on a configuration: why results are missing or doubtful, and which replicas differ."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
+from orchestration.findings.validity import model_of, refusal, samples_needed, worst_stamp
+from orchestration.runs.reasons import Code, Reason, merge_reasons
+from orchestration.spec.thresholds import OPERATIONS
+from orchestration.text import count, series
+from orchestration.trials.audit import excessive_send_lag
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from orchestration.engines.cluster import ReplicaParity
+    from orchestration.runs.records import TrialRow
+
+T = TypeVar("T")
+KEYS_NAMED: Final = 10
+
+
+class Note(msgspec.Struct, frozen=True):
+    """A remark on one configuration.
+
+    Attributes:
+        engine: whose terms the text uses.
+        missing: the statistics that are not reported for this reason.
+    """
+
+    reason: Reason
+    engine: str
+    missing: tuple[str, ...] = ()
+
+    @property
+    def clause(self) -> str:
+        return self.reason.describe(self.engine)
+
+    @property
+    def text(self) -> str:
+        """The note without its remedy. It begins in lower case, to follow "k=1: "."""
+        clause = self.clause.removesuffix(".")
+        if not self.missing:
+            return f"{clause}."
+        subject = self.missing[0] if len(self.missing) == 1 else "latency"
+        return f"{subject} is not reported because {clause}."
+
+
+def notes_on(trials: Sequence[TrialRow]) -> list[Note]:
+    """Return the notes on the trials of one configuration."""
+    doubts = [
+        *_few_samples(trials),
+        *_send_lag(trials),
+        *_unknown_contention(trials),
+        *_replica_problems(trials),
+    ]
+    if isinstance(why := model_of(trials[0]), str):
+        doubts.append(Reason(Code.NO_MODEL, {"text": why}))
+    return [*_missing(trials), *(Note(reason, trials[0].engine) for reason in doubts)]
+
+
+def why_missing(notes: Iterable[Note], statistic: str) -> str:
+    """Return why a statistic is not reported, as a clause."""
+    clauses = [note.clause for note in notes if statistic in note.missing]
+    return "; ".join(clauses) or Reason(Code.NO_VALUE).describe()
+
+
+def merge_notes(notes: Iterable[tuple[Note, T]]) -> dict[str, list[T]]:
+    """Return the text of each distinct note with its subjects. Each remedy appears only once.
+
+    Notes that differ only in their numbers become one note with the range of each number.
+    """
+    groups: dict[tuple[str, ...], list[tuple[Note, T]]] = {}
+    for note, subject in notes:
+        groups.setdefault(note.missing, []).append((note, subject))
+    merged: dict[str, list[T]] = {}
+    remedies = {""}
+    for group in groups.values():
+        for reason, members in merge_reasons((pair[0].reason, pair) for pair in group):
+            text = replace(members[0][0], reason=reason).text
+            if reason.remedy not in remedies:
+                remedies.add(reason.remedy)
+                text = f"{text} {reason.remedy}"
+            merged.setdefault(text, []).extend(subject for _, subject in members)
+    return merged
+
+
+def _missing(trials: Sequence[TrialRow]) -> list[Note]:
+    refusals = {name: found for name in STATISTICS if (found := refusal(trials, name))}
+    mean, engine = refusals.get("mean"), trials[0].engine
+    if mean is not None and mean.because not in {"generator", "absent"}:
+        return [Note(reason, engine, tuple(FIGURES)) for reason in mean.reasons(trials)]
+    return [
+        Note(reason, engine, (name,))
+        for name, refused in refusals.items()
+        for reason in refused.reasons(trials)
+    ]
+
+
+def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
+    """Yield a doubt about results of the first version, which needed fewer samples."""
+    fewest, needed_then = min(row.headline_ok for row in trials), samples_needed(trials)
+    doubtful = [
+        name
+        for name, needed in SAMPLES_NEEDED.items()
+        if needed_then[name] <= fewest < needed and refusal(trials, name) is None
+    ]
+    if doubtful:
+        yield Reason(
+            Code.FEW_SAMPLES_THEN,
+            {
+                "statistics": series(doubtful),
+                "statistic": doubtful[-1],
+                "needed": SAMPLES_NEEDED[doubtful[-1]],
+                "operations": OPERATIONS[trials[0].operation].many,
+                "fewest": fewest,
+            },
+        )
+
+
+def _send_lag(trials: Sequence[TrialRow]) -> list[Reason]:
+    """Return a doubt about trials that an earlier version called ok in spite of a long lag."""
+    if worst_stamp(trials) != "ok":
+        return []
+    model = model_of(trials[0])
+    wait_ms = 0.0 if isinstance(model, str) else model.mean_ms
+    lags = (excessive_send_lag(row.send_delay_ms, row.headline_ok, wait_ms) for row in trials)
+    return [reason for reason, _ in merge_reasons((lag, None) for lag in lags if lag)]
+
+
+def _unknown_contention(trials: Sequence[TrialRow]) -> Iterator[Reason]:
+    is_known = all(
+        row.machine.leader_wait is not None
+        and (row.k == 0 or row.machine.followers_wait is not None)
+        for row in trials
+    )
+    if not is_known and worst_stamp(trials) == "ok":
+        yield Reason(Code.CONTENTION_UNKNOWN)
+
+
+def _replica_problems(trials: Sequence[TrialRow]) -> list[Reason]:
+    replicas = (replica for row in trials for replica in row.parity.replicas)
+    problems = (_replica_problem(replica) for replica in replicas if replica.status != "match")
+    return [reason for reason, _ in merge_reasons((problem, None) for problem in problems)]
+
+
+def _replica_problem(replica: ReplicaParity) -> Reason:
+    if keys := [*(replica.mismatch_keys or []), *(replica.extra_keys or [])]:
+        named = ", ".join(keys[:KEYS_NAMED])
+        if len(keys) > KEYS_NAMED:
+            named += f" and {count(len(keys) - KEYS_NAMED, 'other')}"
+        return Reason(Code.KEYS_DIFFER, {"url": replica.url, "keys": named})
+    code = Code.REPLICA_DIFFERS if replica.status == "mismatch" else Code.REPLICA_UNCHECKED
+    return Reason(code, {"url": replica.url, "detail": replica.detail or "no detail was recorded"})

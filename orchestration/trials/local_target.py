@@ -1,0 +1,62 @@
+"""Finds the processes of an existing cluster that runs on this machine."""
+
+import ipaddress
+from collections.abc import Iterable
+from contextlib import suppress
+from urllib.parse import unquote, urlsplit
+
+import psutil
+
+from orchestration.engines.registry import Engine
+
+
+def is_on_this_machine(url: str) -> bool:
+    """Whether the URL names a loopback address or a Unix socket. No name is looked up."""
+    try:
+        parts = urlsplit(url)
+        host = unquote(parts.hostname or "").rstrip(".")
+        if not host:
+            return bool(parts.scheme) and "host=" not in parts.query.replace("host=/", "")
+        if host.startswith("/") or host.rpartition(".")[2] == "localhost":
+            return True
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return address.is_loopback or address.is_unspecified
+
+
+def server_pids(urls: Iterable[str], engine: Engine) -> dict[str, int]:
+    """Return the pid of the engine's server for each local URL whose server can be identified.
+
+    A tunnel or a proxy does not count, since its CPU contention says nothing about the server
+    behind it. The sockets of another user's processes are visible only to root.
+    """
+    ports = {url: port for url in urls if is_on_this_machine(url) and (port := _port(url))}
+    if not ports:
+        return {}
+    try:
+        sockets = psutil.net_connections("tcp")
+    except (psutil.Error, OSError):
+        return {}
+    listening = [sock for sock in sockets if sock.status == psutil.CONN_LISTEN and sock.laddr]
+    pids = {}
+    for url, port in ports.items():
+        owners = {sock.pid for sock in listening if sock.laddr and sock.laddr.port == port}
+        if len(owners) == 1 and (pid := owners.pop()) and _is_server(pid, engine):
+            pids[url] = pid
+    return pids
+
+
+def _port(url: str) -> int | None:
+    with suppress(ValueError):
+        return urlsplit(url).port
+    return None
+
+
+def _is_server(pid: int, engine: Engine) -> bool:
+    with suppress(psutil.Error):
+        process = psutil.Process(pid)
+        if engine.is_own:
+            return any("kv_app" in word for word in process.cmdline())
+        return bool(engine.program.name) and process.name().startswith(engine.program.name)
+    return False
