@@ -1,7 +1,7 @@
-"""Every job of the project, each with its own set-up: ``nox -l`` lists them.
+"""Quorumeter's tasks. Each session installs what it needs; ``nox -l`` lists the sessions.
 
-Sessions run on nox's own interpreter. Each lock in ``requirements/`` has one environment for all of
-its sessions, which is built again when the lock changes.
+Sessions use the Python that runs nox. Sessions with the same lock file in ``requirements/`` share
+one environment, which is rebuilt when the lock file changes.
 """
 
 from __future__ import annotations
@@ -113,7 +113,9 @@ def install(session: nox.Session, extra: str) -> None:
     )
     if stamp.is_file() and stamp.read_text() == wanted:
         return
-    session.log(f"Builds {folder.relative_to(ROOT)} from {lock.name}, once: a minute or two.")
+    session.log(
+        f"Building {folder.relative_to(ROOT)} from {lock.name}. This takes a minute or two."
+    )
     stamp.unlink(missing_ok=True)
     # If uv is installed, it builds an environment in seconds instead of half a minute.
     if uv := shutil.which("uv"):
@@ -185,21 +187,21 @@ def run(session: nox.Session, *command: str, success_codes: tuple[int, ...] = (0
 
 @nox.session
 def sweep(session: nox.Session) -> None:
-    """Measure every write quorum on a local cluster and write reports/."""
+    """Measure write latency at each write quorum, and write a report to reports/."""
     install(session, "bench")
     run(session, "quorumeter", "sweep", *session.posargs)
 
 
 @nox.session
 def saturate(session: nox.Session) -> None:
-    """Find the highest rate that each write quorum sustains and write reports/."""
+    """Find the maximum throughput at each write quorum, and write a report to reports/."""
     install(session, "bench")
     run(session, "quorumeter", "saturate", *session.posargs)
 
 
 @nox.session
 def engines(session: nox.Session) -> None:
-    """Measure what each k costs on every engine that can start here, on one page (9 minutes)."""
+    """Compare the latency of each write quorum across all available databases (9 minutes)."""
     install(session, "dev")
     install_servers(session)
     run(session, "quorumeter", "compare-engines", *session.posargs)
@@ -207,7 +209,7 @@ def engines(session: nox.Session) -> None:
 
 @nox.session
 def gallery(session: nox.Session) -> None:
-    """Show known failures of eight stores, each on a small cluster (4 minutes)."""
+    """Reproduce known failures of eight databases on small local clusters (4 minutes)."""
     install(session, "dev")
     install_servers(session)
     run(session, "quorumeter", "reproduce", *(session.posargs or ("--all", "--quiet")))
@@ -215,21 +217,21 @@ def gallery(session: nox.Session) -> None:
 
 @nox.session
 def chaos(session: nox.Session) -> None:
-    """Lose leaders under load and count the acknowledged writes that are gone."""
+    """Measure data loss and downtime during failovers."""
     install(session, "bench")
     run(session, "quorumeter", "chaos", *session.posargs)
 
 
 @nox.session
 def web(session: nox.Session) -> None:
-    """Show a local cluster under load in Locust's web UI."""
+    """Watch a local cluster under load in the browser."""
     install(session, "bench")
     run(session, "quorumeter", "web", *session.posargs)
 
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """Run the default test suite, which needs only Python; or the tests given as arguments."""
+    """Run the default test suite, which needs only Python, or the tests passed as arguments."""
     install(session, "tests")
     if not session.posargs:
         run(session, "pytest", "--suite=default", *IN_PARALLEL)
@@ -265,7 +267,7 @@ def tests_full(session: nox.Session) -> None:
     run(session, "python", "-m", "tests.check_servers")
     # Arguments may select tests of only one of the two groups, but not of neither.
     if session.posargs and collect(session, *session.posargs).returncode == NO_TESTS_COLLECTED:
-        session.error("The arguments select no test.")
+        session.error("No test matches the arguments.")
     for group in ((*IN_PARALLEL, "-m", "not alone"), ("-m", "alone")):
         arguments = ("--hypothesis-profile=thorough", *group, *session.posargs)
         run(session, "pytest", *arguments, success_codes=(0, NO_TESTS_COLLECTED))
@@ -273,38 +275,38 @@ def tests_full(session: nox.Session) -> None:
 
 @nox.session
 def bench(session: nox.Session) -> None:
-    """Measure the speed of store, disk and load generator, or compare it --against a revision."""
+    """Benchmark the built-in store, disk and load generator (--against compares a revision)."""
     install(session, "dev")
     run(session, "python", "-m", "tests.bench", *session.posargs)
 
 
 @nox.session
 def example(session: nox.Session) -> None:
-    """Measure reports/example anew and write its figures into the README (30 minutes; --draw)."""
+    """Measure reports/example again and update the README (30 minutes; --draw only redraws)."""
     install(session, "dev")
     run(session, "python", "-m", "tests.docs.example", *session.posargs)
 
 
 @nox.session
 def truth(session: nox.Session) -> None:
-    """Check the tool on a store whose response times are known (40 minutes; --short)."""
+    """Verify measurements against a store with known latencies (40 minutes, or --short)."""
     install(session, "dev")
     run(session, "python", "-m", "tests.truth", *session.posargs)
 
 
 CAMPAIGNS = {
-    "simulate": "Run whole clusters on a simulated clock, network and disk (20,000 runs; --short).",
-    "kills": "Kill nodes at random under load and account for every write (20 minutes; --short).",
-    "power": "Cut the power of nodes and start them on what was synced (25 minutes; --short).",
-    "failovers": "Take leaders away under load, in four ways (an hour; --short).",
-    "catchup": "Wipe a follower's disk under load and watch the leader (15 minutes; --short).",
-    "soak": "Write for long and watch memory, disk and errors (60 minutes; --short).",
-    "fuzz": "Send nonsense over HTTP and the replication channel (15 minutes; --short).",
-    "verdicts": "Break the store and see `quorumeter chaos` notice (15 minutes; --short).",
-    "mutants": "Break the store in a scratch copy and see the tests go red (--short).",
-    "random_mutants": "Break random lines and see which the tests notice (40 minutes; --short).",
-    "forecasts": "Hold `quorumeter predict` against runs (90 minutes; --short).",
-    "comparisons": "Compare real runs whose truth is known: equal or not (45 minutes; --short).",
+    "simulate": "Test clusters on a simulated clock, network and disk (20,000 runs, or --short).",
+    "kills": "Kill random nodes under load and check every write (20 minutes, or --short).",
+    "power": "Simulate power failures and check that nodes recover (25 minutes, or --short).",
+    "failovers": "Test failovers under load with four fault types (60 minutes, or --short).",
+    "catchup": "Wipe a follower's disk under load and monitor the leader (15 minutes, or --short).",
+    "soak": "Monitor memory, disk and errors under sustained load (60 minutes, or --short).",
+    "fuzz": "Fuzz the HTTP API and the replication channel (15 minutes, or --short).",
+    "verdicts": "Check that `quorumeter chaos` detects planted bugs (15 minutes, or --short).",
+    "mutants": "Check that the tests detect bugs planted in a copy of the store (accepts --short).",
+    "random_mutants": "Mutate random lines and see which the tests catch (40 minutes, or --short).",
+    "forecasts": "Compare `quorumeter predict` with measurements (90 minutes, or --short).",
+    "comparisons": "Test `quorumeter compare` on known differences (45 minutes, or --short).",
 }
 
 
@@ -325,21 +327,22 @@ for each, what in CAMPAIGNS.items():
 
 @nox.session
 def browser(session: nox.Session) -> None:
-    """Use our pages in a real browser, and open hostile ones (needs chromium)."""
+    """Test the reports, the live page and cross-site protection in a browser (needs Chromium)."""
     install(session, "dev")
+    install_servers(session)  # one test of the live page needs PostgreSQL, or is skipped
     run(session, "pytest", "--numprocesses=2", "--dist=loadfile", "tests/browser", *session.posargs)
 
 
 @nox.session
 def compose(session: nox.Session) -> None:
-    """Test the container image and the compose file (needs a Docker engine)."""
+    """Test the container image and the Compose file (needs Docker)."""
     install(session, "dev")
     run(session, "pytest", "tests/compose", *session.posargs)
 
 
 @nox.session(venv_backend="virtualenv")
 def wine(session: nox.Session) -> None:
-    """Run the main job and tests with Python for Windows (4 minutes; needs root on Debian)."""
+    """Run a sweep and tests on Windows Python under Wine (4 minutes; needs root on Debian)."""
     session.install("uv")  # to resolve a lock for Windows on Linux
     session.run("bash", ".ci/windows-python.sh", str(environment("windows")), external=True)
     install(session, "dev")
@@ -348,7 +351,7 @@ def wine(session: nox.Session) -> None:
 
 @nox.session
 def lint(session: nox.Session) -> None:
-    """Check style, formatting, and which folder imports which."""
+    """Check code style, formatting and import layers."""
     install(session, "dev")
     run(session, "ruff", "check", *session.posargs)
     run(session, "ruff", "format", "--check")
@@ -357,14 +360,14 @@ def lint(session: nox.Session) -> None:
 
 @nox.session
 def types(session: nox.Session) -> None:
-    """Check types."""
+    """Check type annotations with mypy."""
     install(session, "dev")
     run(session, "mypy", *session.posargs)
 
 
 @nox.session
 def coverage(session: nox.Session) -> None:
-    """Measure the branch coverage of code that runs in the tests' own process."""
+    """Measure the branch coverage of the unit tests, excluding subprocesses."""
     install(session, "dev")
     unit = ("tests/kv_app", "tests/orchestration")
     pytest = ("pytest", "--hypothesis-profile=thorough")
@@ -376,7 +379,7 @@ def coverage(session: nox.Session) -> None:
 
 @nox.session(venv_backend="virtualenv")
 def lock(session: nox.Session) -> None:
-    """Resolve requirements/*.txt anew from pyproject.toml."""
+    """Regenerate the lock files in requirements/ from pyproject.toml."""
     session.install("uv")
     locks = {"node": (), "bench": ("bench", "engines"), "tests": ("tests",), "dev": ("dev",)}
     for name, extras in locks.items():

@@ -5,6 +5,7 @@ import sys
 from importlib.util import find_spec
 
 from orchestration.errors import ExitCode
+from orchestration.installation import command_to_add_extra
 
 # One module of each package of the [bench] extra that the node does without.
 _BENCH_MODULES = (
@@ -20,16 +21,17 @@ _BENCH_MODULES = (
 
 
 def main() -> None:
-    """Run the command line and exit with its code; without its extra, say how to get it."""
+    """Run the command line and exit with its code; if the extra is missing, say so."""
     missing = [name for name in _BENCH_MODULES if find_spec(name) is None]
     if missing:
         sys.stderr.write(
-            f"quorumeter lacks {', '.join(missing)}: this installation is a node only; "
-            "pip install '.[bench]' in the project's folder adds the tool.\n"
+            "quorumeter: This installation can only run a node of the built-in store. The command "
+            f"line needs the bench extra (missing: {', '.join(missing)}). To install it, run: "
+            f"{command_to_add_extra('bench')}\n"
         )
         sys.exit(ExitCode.USAGE)
     try:
-        # Only now: it needs what was just looked for.
+        # Imported late, because it needs the modules that were just checked.
         from orchestration.cli.ending import end  # noqa: PLC0415
     except KeyboardInterrupt:
         sys.stderr.write("quorumeter: stopped by SIGINT\n")
@@ -39,7 +41,7 @@ def main() -> None:
 
 
 def _run() -> int:
-    from orchestration.cli.main import run  # noqa: PLC0415 - an import that fails has a sentence, too
+    from orchestration.cli.main import run  # noqa: PLC0415 - `end` also reports a failed import
 
     return run(sys.argv[1:])
 

@@ -23,13 +23,15 @@ class ExitCode(IntEnum):
 
 
 MEANINGS: Final[Mapping[ExitCode, str]] = {
-    ExitCode.OK: "success",
-    ExitCode.VIOLATED: "replicas differ, a history is violated, or a known failure did not occur",
-    ExitCode.UNKNOWN: "result unknown, or not possible now",
-    ExitCode.USAGE: "wrong usage",
-    ExitCode.INTERNAL: "an error in the tool itself",
-    ExitCode.IO: "a file could not be read or written",
-    ExitCode.BREACHED: "a threshold is breached, no k meets the demands, or a run got worse",
+    ExitCode.OK: "Success.",
+    ExitCode.VIOLATED: "Acknowledged writes were lost, replicas differ, a history violates its "
+    "consistency model, or a known failure was not reproduced.",
+    ExitCode.UNKNOWN: "The result is inconclusive, or the command cannot run at the moment.",
+    ExitCode.USAGE: "The command line or an input file is invalid.",
+    ExitCode.INTERNAL: "Quorumeter had an internal error.",
+    ExitCode.IO: "A file could not be read or written.",
+    ExitCode.BREACHED: "A threshold was breached, no k meets the requirements, or a comparison "
+    "found a regression.",
 }
 OF_VERDICT: Final[Mapping[str, ExitCode]] = {
     "valid": ExitCode.OK,
@@ -62,7 +64,7 @@ def of_signal(signum: int) -> int:
 
 
 class QuorumeterError(Exception):
-    """An error that the user sees as one sentence: what happened, and what to do."""
+    """An error whose message tells the user what failed, why, and what to do."""
 
     exit_code: ClassVar[ExitCode] = ExitCode.UNKNOWN
 
@@ -74,7 +76,7 @@ class UsageError(QuorumeterError):
 
 
 class ClusterError(QuorumeterError):
-    """A cluster did not start, is not there, or does not answer."""
+    """A cluster failed to start, does not exist, or is unreachable."""
 
 
 class RefusedError(ClusterError):
@@ -94,6 +96,6 @@ class PortTakenError(ClusterError):
 
 
 def bad_value(name: str, given: object, allowed: str) -> UsageError:
-    """The error for a bad value: the option or variable, the value, and what is allowed."""
-    shown = "a text with a password" if has_password(str(given)) else repr(str(given))
+    """Return the error for an invalid value of an option or variable."""
+    shown = "a value with a password" if has_password(str(given)) else repr(str(given))
     return UsageError(f"{name} was given {shown}, but it must be {allowed}.")

@@ -1,14 +1,14 @@
-"""The commands on a running cluster: `up`, `status`, `failover`, `down` and more."""
+"""The commands that run or inspect a cluster: `up`, `status`, `failover`, `web` and more."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
-from pathlib import Path
 from typing import Any
 
 import click
 
 from orchestration.analysis.links import Link, each_of, same_links
 from orchestration.cli import options
-from orchestration.cli.options import URL, Command, Parsed
+from orchestration.cli.command import Option, command
+from orchestration.cli.options import URL, Choice, Parsed
 from orchestration.engines import registry
 from orchestration.errors import UsageError
 from orchestration.spec import limits
@@ -16,70 +16,106 @@ from orchestration.spec.links import followers_of
 from orchestration.spec.request import SweepRequest
 from orchestration.spec.target import engine_of, parse_target
 
+_BACKGROUND_ENGINES = [name for name in registry.choices() if registry.find(name).is_kept]
 
-@click.command(cls=Command, example="quorumeter up --followers 2 --delay 0:100")
-@click.option(
-    "--engine",
-    type=click.Choice(registry.choices()),  # other engines are refused with advice
-    metavar=f"[{'|'.join(name for name in registry.choices() if registry.find(name).is_kept)}]",
-    help="Store to run (kv). local and compose are short for kv with --in.",
+
+@command(
+    examples={
+        "quorumeter up --followers 2 --delay 0": "Start three nodes without link delays.",
+        "quorumeter up --k 2 --port 8000 --data-dir data": (
+            "Start a cluster on fixed ports that stores its data on disk."
+        ),
+    },
+    groups={
+        "Options": (
+            Option(
+                "--k",
+                "-k",
+                "quorum",
+                type=Parsed("K", limits.FOLLOWERS.parse),
+                help="Initial write quorum: the number of followers that must acknowledge a write. "
+                "Default: 1 (3 in Docker Compose).",
+            ),
+            *options.layout(delay="0:100"),
+            Option(
+                "--port",
+                type=Parsed("PORT", limits.PORT.parse),
+                help="Port of the leader. The followers use the ports after it. Default: any free "
+                "ports.",
+            ),
+            Option(
+                "--data-dir",
+                type=options.FOLDER,
+                metavar="DIR",
+                help="Store the data in DIR, in one subfolder per node. By default, data is kept "
+                "only in memory.",
+            ),
+            options.delay_model("independent"),
+            options.place,
+            Option(
+                "--engine",
+                # Other engines get past the parser, so that `up` can say what to use instead.
+                type=Choice(_BACKGROUND_ENGINES, hidden=registry.ENGINES),
+                help="Only kv, the built-in store, can run in the background. local and compose "
+                "are short for --in local and --in compose.",
+            ),
+            options.json,
+        )
+    },
 )
-@options.place
-@options.followers
-@options.delay
-@options.delay_model
-@click.option(
-    "--k",
-    "quorum",
-    type=Parsed("K", limits.FOLLOWERS.parse),
-    help="Write quorum at the start (1, with Compose 3).",
-)
-@click.option(
-    "--port",
-    type=Parsed("PORT", limits.PORT.parse),
-    help="Port of the leader; followers take the next ones (any free ports).",
-)
-@click.option(
-    "--data-dir",
-    type=click.Path(file_okay=False, path_type=Path),
-    help="Folder for the nodes' data, one subfolder per node (none: data is only in memory).",
-)
-@options.json
 def up(**chosen: Any) -> int:
-    """Start a cluster and keep it running until `quorumeter down`."""
+    """Start a cluster of the built-in store in the background.
+
+    The command prints the URLs of the nodes. The cluster runs until you stop it with `quorumeter
+    down`.
+    """
     from orchestration.cli import cluster_view
 
     return cluster_view.up(**chosen)
 
 
-@click.command(cls=Command, example="quorumeter down")
+@command(examples={"quorumeter down": "Stop the cluster."})
 def down() -> int:
-    """Stop the cluster that `quorumeter up` started, and nothing else."""
+    """Stop the background cluster.
+
+    The command stops only the nodes that `quorumeter up` started.
+    """
     from orchestration.cli import cluster_view
 
     return cluster_view.down()
 
 
-@click.command(cls=Command, example="quorumeter status --attach http://127.0.0.1:8000")
-@options.attach
-@options.json
+@command(
+    examples={
+        "quorumeter status": "Show the background cluster.",
+        "quorumeter status --attach http://127.0.0.1:8000": "Show an existing cluster.",
+    },
+    groups={"Options": (options.attach, options.json)},
+)
 def status(attach_url: str | None, *, is_json: bool) -> int:
-    """Show the nodes of a cluster: roles, epochs, positions, write quorum, delays.
+    """Show the role and replication state of each node.
 
-    The exit code is 2 if a node does not answer, or if a link of the leader is down.
+    The output includes the epochs, log positions, link delays and write quorum of a cluster of the
+    built-in store. The command exits with code 2 if a node is unreachable, or if the link from the
+    leader to a follower is down.
     """
     from orchestration.cli import cluster_view
 
     return cluster_view.status(attach_url, is_json=is_json)
 
 
-@click.command(cls=Command, example="quorumeter parity --attach http://127.0.0.1:8000")
-@options.attach
-@options.json
+@command(
+    examples={
+        "quorumeter parity": "Check the background cluster.",
+        "quorumeter parity --attach http://127.0.0.1:8000": "Check an existing cluster.",
+    },
+    groups={"Options": (options.attach, options.json)},
+)
 def parity(attach_url: str | None, *, is_json: bool) -> int:
-    """Compare the data of all replicas of a cluster with the leader's.
+    """Check that every follower has the leader's data.
 
-    The exit code is 1 if a replica differs, and 2 if one could not be compared.
+    The command runs the replica check on a cluster of the built-in store. It exits with code 1 if a
+    follower's data differs, and with code 2 if a follower could not be checked.
     """
     from orchestration.cli import cluster_view
 
@@ -89,66 +125,96 @@ def parity(attach_url: str | None, *, is_json: bool) -> int:
 def _primary_url(text: str, name: str) -> str:
     if engine_of(text) is not registry.POSTGRES:  # not repeated: it may hold a password
         raise UsageError(
-            f"{name.upper()} must be a PostgreSQL primary's: postgresql://app@db1.example/shop."
+            f"{name} must point to a PostgreSQL primary, such as "
+            "postgresql://app@db1.example/shop. `estimate` supports only PostgreSQL."
         )
     return parse_target(text, name)
 
 
-@click.command(cls=Command, example="quorumeter estimate postgresql://app@db1.example/shop")
+@command(
+    examples={
+        "quorumeter estimate postgresql://app@db1.example/shop": (
+            "Observe a production primary for one minute."
+        )
+    },
+    groups={
+        "Options": (
+            Option(
+                "--duration",
+                "duration_s",
+                type=Parsed("TIME", limits.WATCHED.parse),
+                default="1m",
+                help="How long to observe commits, such as 30s or 5m. Default: 1m.",
+            ),
+            Option(
+                "--ack",
+                type=Choice(registry.POSTGRES.acks),
+                metavar="LEVEL",
+                help="The synchronous_commit level to estimate: remote_write (or memory), on (or "
+                "fsync), or remote_apply (or apply). Default: the server's level.",
+            ),
+            options.password,
+            options.json,
+        )
+    },
+)
 @click.argument("url", type=Parsed("URL", _primary_url))
-@click.option(
-    "--duration",
-    "duration_s",
-    type=Parsed("TIME", limits.WATCHED.parse),
-    default="1m",
-    help="How long to watch the commits of other clients (1m).",
-)
-@click.option(
-    "--ack",
-    type=click.Choice([*registry.POSTGRES.acks]),
-    help="The synchronous_commit level to estimate: memory is remote_write, fsync is on, and apply "
-    "is remote_apply (default: the server's level).",
-)
-@options.password
-@options.json
 def estimate(url: str, **chosen: Any) -> int:
-    """Say what each write quorum would cost on the PostgreSQL cluster at URL, by reading alone.
+    """Estimate the cost of each k on a live PostgreSQL cluster.
 
-    The command sends no load and changes nothing. It shows the replication settings in force, then
-    times how long the standbys take to receive the commits of other clients. Its user needs
-    pg_monitor. The exit code is 2 if commits are blocked, or if there is too little to measure.
+    The command only reads: it sends no load and changes nothing. It shows the replication settings
+    of the primary at URL, and measures how long the standbys take to receive your application's
+    commits. From that it estimates the latency that each write quorum would add. The database user
+    needs the pg_monitor role.
+
+    The command exits with code 2 if commits are blocked, or if there were too few to measure.
     """
-    from orchestration.experiments.estimate import command
+    from orchestration.experiments.estimate import command as estimate_command
 
-    return command.run(url, **chosen)
+    return estimate_command.run(url, **chosen)
 
 
-@click.command(cls=Command, example="quorumeter predict --delay a=0.3:0.6,b=1:2,c=70:90")
-@options.scenario
-@options.followers
-@options.quorums
-@options.delay
-@options.delay_model
-@click.option(
-    "--writes-per-s",
-    type=Parsed("PER_S", limits.RATE.parse),
-    default="1000",
-    help="Your own rate, to which lost writes are scaled (1,000).",
+@command(
+    examples={
+        "quorumeter predict --followers 2 --delay 1:2": (
+            "Two followers, each with a round-trip time of 1 to 2 ms."
+        ),
+        "quorumeter predict --delay a=0.3:0.6,b=1:2,c=70:90": (
+            "A leader in zone a, and one follower in each of zones a, b and c."
+        ),
+    },
+    groups={
+        "Cluster": (
+            *options.layout(delay="0:100"),
+            options.quorums("all"),
+            options.scenario,
+            options.delay_model("independent"),
+        ),
+        "Assumptions": (
+            Option(
+                "--writes-per-s",
+                type=options.RATE,
+                default="1000",
+                help="Write rate of your application, used to calculate the number of lost writes. "
+                "Default: 1000.",
+            ),
+            Option(
+                "--outages",
+                type=Parsed("N", limits.FAILURES.parse),
+                default="12",
+                help="How many times per year each follower fails or restarts. Default: 12.",
+            ),
+            Option(
+                "--outage",
+                "outage_s",
+                type=Parsed("TIME", limits.DURATION.parse),
+                default="5m",
+                help="How long a follower is down each time. Default: 5m.",
+            ),
+        ),
+        "Output": (options.json,),
+    },
 )
-@click.option(
-    "--outages",
-    type=Parsed("N", limits.FAILURES.parse),
-    default="12",
-    help="How often a follower is down or restarts, a year (12).",
-)
-@click.option(
-    "--outage",
-    "outage_s",
-    type=Parsed("TIME", limits.DURATION.parse),
-    default="5m",
-    help="How long a follower is then down (5m).",
-)
-@options.json
 def predict(
     scenario_name: str | None,
     followers: int | None,
@@ -157,11 +223,13 @@ def predict(
     delay_model: str | None,
     **chosen: Any,
 ) -> int:
-    """Say what each write quorum will cost and lose, from the links alone; nothing is started.
+    """Predict latency and data loss from round-trip times.
 
-    If each node has a zone to itself, name no zones: a lost zone is then a lost leader.
+    The command calculates its results from a model, and needs no cluster. If every node is in a
+    zone of its own, do not name zones: losing the leader's zone is then the same as losing the
+    leader.
     """
-    from orchestration.experiments import predict as command
+    from orchestration.experiments import predict as predict_command
     from orchestration.spec.scenario_file import read_scenario
 
     if scenario_name is not None:
@@ -170,99 +238,158 @@ def predict(
     links = links or same_links(1, registry.KV.delay_ms or (0.0, 0.0))
     number = followers_of(links, followers, registry.DEFAULT_FOLLOWERS)
     ks = limits.parse_quorums(quorums or "all", "--k", number)
-    return command.run(
+    return predict_command.run(
         each_of(links, number), ks, delay_model=delay_model or "independent", **chosen
     )
 
 
-node_option = click.option(
+node_option = Option(
     "--node",
     "urls",
     type=URL,
     multiple=True,
-    metavar="URL",
-    help="URL of a node, from which the others are found; repeatable (the cluster that `up` "
-    "started).",
+    help="URL of any node of the cluster. The other nodes are discovered from it. Can be repeated. "
+    "Default: the background cluster that `quorumeter up` started.",
 )
 
 
-@click.command(cls=Command, example="quorumeter failover --dry-run")
-@node_option
-@click.option(
-    "--to", metavar="NODE", help="New leader, by NODE_ID or URL (the node with the most data)."
+@command(
+    examples={
+        "quorumeter failover --dry-run": "Show which node would be promoted.",
+        "quorumeter failover --to follower2": "Make follower2 the leader.",
+    },
+    groups={
+        "Options": (
+            Option(
+                "--to",
+                metavar="NODE",
+                help="Name or URL of the node to promote. Required to replace a working leader. "
+                "Default: the node with the most data.",
+            ),
+            Option(
+                "--dry-run",
+                "is_dry_run",
+                is_flag=True,
+                help="Print the plan without changing anything.",
+            ),
+            Option(
+                "--yes", "is_agreed", is_flag=True, help="Promote without asking for confirmation."
+            ),
+            Option(
+                "--force",
+                is_flag=True,
+                help="Promote even if too few nodes are reachable. Use this only if the other "
+                "nodes are permanently lost. Writes that exist only on those nodes are lost.",
+            ),
+            Option(
+                "--k",
+                "-k",
+                "quorum",
+                type=Parsed("K", limits.FOLLOWERS.parse),
+                help="Write quorum under the new leader. Default: unchanged.",
+            ),
+            node_option,
+            options.json,
+        )
+    },
 )
-@click.option(
-    "--k",
-    "quorum",
-    type=Parsed("K", limits.FOLLOWERS.parse),
-    help="Write quorum under the new leader (unchanged).",
-)
-@click.option(
-    "--force",
-    is_flag=True,
-    help="Promote with too few nodes, when the others are gone for good. Writes that only those "
-    "had are lost.",
-)
-@click.option("--yes", "is_agreed", is_flag=True, help="Promote without asking for confirmation.")
-@click.option(
-    "--dry-run", "is_dry_run", is_flag=True, help="Print what would be done; change nothing."
-)
-@options.json
 def failover(**chosen: Any) -> int:
-    """Make another node the leader.
+    """Promote a follower to leader.
 
-    The command asks all nodes for their status, explains what it will do, and asks you. Then it
-    promotes the node, and tests with one write that the cluster takes writes again.
+    The command checks all nodes of a cluster of the built-in store, prints its plan, and asks for
+    confirmation. After the promotion it sends one write to verify that the cluster accepts
+    writes.
     """
     from orchestration.cli import cluster_view
 
     return cluster_view.failover(**chosen)
 
 
-@click.command(cls=Command, example="quorumeter watch --once")
-@node_option
-@click.option(
-    "--after",
-    "after_s",
-    type=Parsed("TIME", limits.WATCH_AFTER.parse),
-    default="3s",
-    show_default=True,
-    help="Time without a leader after which another node is promoted.",
+@command(
+    examples={
+        "quorumeter watch --after 5s": "Fail over whenever there has been no leader for 5 s."
+    },
+    groups={
+        "Options": (
+            Option(
+                "--after",
+                "after_s",
+                type=Parsed("TIME", limits.WATCH_AFTER.parse),
+                default="3s",
+                help="How long the cluster must be without a leader before a follower is promoted. "
+                "Default: 3s.",
+            ),
+            Option("--once", "is_once", is_flag=True, help="Exit after the first promotion."),
+            node_option,
+        )
+    },
 )
-@click.option("--once", "is_once", is_flag=True, help="Stop after the first promotion.")
 def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
-    """Promote another node whenever the leader has been gone for a while, until Ctrl-C.
+    """Fail over automatically whenever the leader is down.
 
-    Several watchers may run for one cluster. Each epoch belongs to one attempt to lead it, so two
-    promotions at once never make two leaders that acknowledge writes.
+    The command monitors a cluster of the built-in store until you press Ctrl-C. It is safe to run
+    several watchers for one cluster: simultaneous promotions never result in two leaders that both
+    acknowledge writes.
     """
     from orchestration.cli import cluster_view
 
     return cluster_view.watch(urls, after_s, is_once=is_once)
 
 
-@click.command(cls=Command, example="quorumeter web --followers 3 --delay 0:100")
-@click.option("--engine", type=click.Choice([*registry.ENGINES]), help="Store to run (kv).")
-@options.followers
-@click.option("--size", "sizes", metavar="N", help="Number of members, for etcd and NATS (5).")
-@options.delay
-@options.delay_model
-@options.deployment
-@click.option(
-    "--web-host",
-    metavar="ADDRESS",
-    help="Address at which others can watch, such as 0.0.0.0; acting then takes the secret in the "
-    "printed address (127.0.0.1, without a secret).",
+@command(
+    examples={
+        "quorumeter web --followers 3": "Explore the built-in store.",
+        "quorumeter web --engine postgres --followers 2 --delay 1:20": (
+            "Explore a local PostgreSQL cluster with two standbys."
+        ),
+    },
+    groups={
+        "Cluster": (
+            options.engine(),
+            Option(
+                "--k",
+                "-k",
+                "quorum",
+                type=Parsed("K", limits.FOLLOWERS.parse),
+                help="Initial write quorum: the number of followers that must acknowledge a write. "
+                "You can change it on the page.",
+            ),
+            *options.layout(),
+            Option(
+                "--size",
+                "sizes",
+                metavar="N",
+                help=f"Number of members. Replaces --followers for {options.SIZED_ENGINES}. "
+                "Default: 5.",
+            ),
+            options.delay_model(),
+        ),
+        "Existing cluster": options.EXISTING_CLUSTER,
+        "Web server": (
+            Option(
+                "--web-port",
+                type=Parsed("PORT", limits.PORT.parse),
+                help="Port to listen on. Default: any free port.",
+            ),
+            Option(
+                "--web-host",
+                metavar="ADDRESS",
+                help="Address to listen on, such as 0.0.0.0, so that other people can watch. The "
+                "controls then require the secret in the printed URL. Default: 127.0.0.1, without "
+                "a secret.",
+            ),
+        ),
+    },
 )
-@click.option(
-    "--web-port", type=Parsed("PORT", limits.PORT.parse), help="Port of the web UI (any free port)."
-)
-def web(web_host: str | None, web_port: int | None, **chosen: Any) -> int:
-    """Show a cluster under load in the browser, to change its k and break it, until Ctrl-C.
+def web(web_host: str | None, web_port: int | None, quorum: int | None, **chosen: Any) -> int:
+    """Watch a cluster under load in the browser.
 
-    The page is part of Locust's web UI. A cluster that `quorumeter up` keeps is used, unless you
-    give options for another.
+    The command serves a live page on which you can change k, inject faults and promote followers.
+    The page is part of Locust's web UI, and is available until you press Ctrl-C.
+
+    If `quorumeter up` has started a background cluster, the page uses it, unless your options
+    describe a different cluster.
     """
     from orchestration.experiments.web.command import serve
 
-    return serve(SweepRequest(**chosen), web_host, web_port)
+    return serve(options.drop_unused(SweepRequest(**chosen)), web_host, web_port, quorum=quorum)

@@ -1,7 +1,7 @@
-"""Turns any exception of a command into one sentence on stderr and an exit code.
+"""Turns any exception of a command into a message on stderr and an exit code.
 
-Python exits with 1 on an unhandled exception. But here 1 means that a store broke its promise, so a
-crash needs another code.
+Python exits with code 1 on an unhandled exception. Here 1 means that a store violated a guarantee,
+so a crash needs another code.
 """
 
 import os
@@ -38,9 +38,11 @@ def _code_of(problem: BaseException, *, is_debug: bool) -> int:
         traceback.print_exception(problem)
     if isinstance(problem, MemoryError):
         _free(problem)
-        problem = QuorumeterError("Out of memory: end other programs, or give a smaller input.")
+        problem = QuorumeterError("Out of memory. Close other programs, or use a smaller input.")
     if isinstance(problem, click.ClickException):
-        tell(problem.format_message())
+        context = problem.ctx if isinstance(problem, click.UsageError) else None
+        hint = f" Run `{context.command_path} --help` for usage." if context else ""
+        tell(f"{problem.format_message()}{hint}")
         return ExitCode.USAGE
     if isinstance(problem, (QuorumeterError, Interrupted)):
         tell(str(problem))
@@ -54,7 +56,7 @@ def _code_of(problem: BaseException, *, is_debug: bool) -> int:
         return _code_of_os_error(problem)
     where = "" if is_debug else f" {_keep_traceback(problem)}"
     what = "".join(traceback.format_exception_only(problem)).strip()
-    tell(f"this is an error in the tool itself: {what}.{where}")
+    tell(f"Internal error: {what}. This is a bug in Quorumeter.{where}")
     return ExitCode.INTERNAL
 
 
@@ -89,7 +91,7 @@ def _keep_traceback(problem: BaseException) -> str:
     except OSError:
         click.echo(text, err=True)
         return ""
-    return f"Its traceback is in {path}."
+    return f"The traceback is in {path}."
 
 
 def _close_stdout(code: int) -> int:

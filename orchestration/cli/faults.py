@@ -4,117 +4,163 @@
 from __future__ import annotations
 
 import secrets
-from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from orchestration.cli import options
-from orchestration.cli.options import TARGET, Command, Parsed
-from orchestration.engines.registry import ENGINES
+from orchestration.cli.command import Option, command
+from orchestration.cli.options import TARGET, Choice, Parsed
+from orchestration.engines.registry import ENGINES, OWN_RULE
 from orchestration.errors import UsageError
 from orchestration.spec import limits
 from orchestration.spec.request import DEFAULT_OUT
+from orchestration.text import series
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+_FAULTS = {
+    "crash": "Kill the leader's process.",
+    "isolate": "Partition the leader from the other nodes. Clients can still reach it.",
+    "long-isolate": "Like isolate, but clients keep writing to the old leader for 12 s.",
+    "pause": "Freeze the leader's process, and resume it later.",
+    "zone": "Partition and kill the leader and the followers in its zone.",
+    "silent-follower": "Freeze one follower. This causes no failover.",
+    "wipe": "Kill the leader and delete its data (kv with --ack fsync).",
+    "full-disk": "Simulate a full disk on the leader (kv with --ack fsync, on Linux).",
+    "crash-server": "Kill the leader's database server, but not the Patroni that manages it.",
+}
+_RULES = {
+    "quorum": "Like most-received, but only if enough nodes are reachable to guarantee that one "
+    "of them has every acknowledged write.",
+    "most-received": "Promote the reachable follower that has received the most data.",
+    "most-applied": "Promote the reachable follower that has applied the most data (not for kv).",
+    "first": "Promote the first reachable follower (valkey and redis).",
+}
+_ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engine.promotes)
 
 
-@click.command(cls=Command, example="quorumeter chaos --k 1,3 --kills 30")
-@click.option(
-    "--engine",
-    type=click.Choice([name for name, engine in ENGINES.items() if engine.promotes]),
-    help="Store to run (kv).",
+@command(
+    examples={
+        "quorumeter chaos --k 1,3 --kills 30": (
+            "Run 30 failovers of the built-in store at k=1, and 30 at k=3."
+        ),
+        "quorumeter chaos --engine postgres --followers 2 --faults crash": (
+            "Crash the primary of a local PostgreSQL cluster with two standbys."
+        ),
+    },
+    groups={
+        "Cluster": (
+            options.engine(name for name, engine in ENGINES.items() if engine.promotes),
+            options.quorums("0-3, as far as the engine supports them"),
+            *options.layout(
+                followers=f"5 (4 for {options.SIZED_ENGINES})",
+                delay="0:100 for kv, 0:5 for other engines",
+            ),
+            Option(
+                "--ack",
+                # The plan checks the level, because it knows the engine.
+                type=Parsed("LEVEL", lambda text, _: limits.canonical(text)),
+                help=f"{options.ACK_HELP} {options.ACK_DEFAULT}",
+            ),
+            options.settings,
+        ),
+        "Faults": (
+            Option(
+                "--kills",
+                type=Parsed("N", limits.KILLS.parse),
+                help="Number of faults to inject at each k. Default: 10.",
+            ),
+            Option(
+                "--faults",
+                metavar="LIST",
+                help="Fault types to inject in turn; see the list below. Default: crash,isolate.",
+            ),
+            Option(
+                "--follower-failures",
+                "further",
+                old_names=["--further"],
+                type=options.FOLLOWERS,
+                help="Number of followers that crash together with the leader. Acknowledged writes "
+                "can be lost unless k is greater than N. Default: 0.",
+            ),
+            Option(
+                "--lagging",
+                type=options.FOLLOWERS,
+                help="Number of followers to partition before each fault, so that they are missing "
+                "the latest writes. Default: 0.",
+            ),
+            Option(
+                "--after-ack",
+                "is_aimed",
+                old_names=["--aimed"],
+                is_flag=True,
+                default=None,
+                help="Inject each fault right after a write is acknowledged, when data loss is "
+                "most likely.",
+            ),
+        ),
+        "Failover": (
+            Option(
+                "--rule",
+                metavar="NAME",
+                help="How to choose the new leader; see the list below. Does not apply to "
+                f"{_ELECTING}, which choose their own. Default: quorum.",
+            ),
+            Option(
+                "--promoter",
+                type=Choice(name for name, engine in ENGINES.items() if engine.agent_of),
+                help="Let this program detect leader failures and promote a follower. By default, "
+                "Quorumeter promotes one.",
+            ),
+        ),
+        "Run": (
+            Option(
+                "--rate",
+                "rate_per_s",
+                type=options.RATE,
+                help="Operations per second, summed over all clients. Default: 1000.",
+            ),
+            Option(
+                "--resume",
+                "folder",
+                type=options.FOLDER,
+                metavar="DIR",
+                help="Add --kills more faults at each k to the finished or interrupted run in DIR. "
+                "The machine and the software versions must be the same as in that run.",
+            ),
+            options.seed,
+        ),
+        "Existing cluster (built-in store only)": (
+            Option(
+                "--attach",
+                "attach_url",
+                type=TARGET,
+                help="URL of any node of an existing cluster. Its leaders are partitioned, never "
+                "killed. The cluster keeps its k unless you pass --k.",
+            ),
+            Option(
+                "--allow-faults",
+                "allowed",
+                metavar="LIST",
+                help="Names of the nodes that may be partitioned. List all nodes, because any of "
+                "them can become the leader.",
+            ),
+            options.confirmed,
+            Option(
+                "--follower",
+                "reached_urls",
+                multiple=True,
+                type=TARGET,
+                help="URL of a follower, if this machine cannot reach it at the URL that the "
+                "leader uses. Can be repeated.",
+            ),
+        ),
+        "Output": (options.dry_run, options.out, options.label, options.json, options.quiet),
+    },
+    terms={"Fault types": _FAULTS, "Promotion rules": _RULES},
 )
-@click.option(
-    "--promoter",
-    type=click.Choice([name for name, engine in ENGINES.items() if engine.agent_of]),
-    help="Program that notices a lost leader and promotes another node; without one, chaos does.",
-)
-@options.settings
-@options.followers
-@click.option(
-    "--k",
-    "quorums",
-    metavar="LIST",
-    help="Write quorums, one after the other, such as 0-3 or 1,3 (0-3).",
-)
-@click.option(
-    "--kills",
-    type=Parsed("N", limits.KILLS.parse),
-    help="Number of leaders to lose at each k (10).",
-)
-@click.option(
-    "--faults",
-    metavar="LIST",
-    help="Faults to inject, in turn: crash, isolate, long-isolate, pause, wipe, full-disk, zone, "
-    "crash-server, silent-follower (crash,isolate).",
-)
-@click.option(
-    "--further",
-    type=Parsed("N", limits.FOLLOWERS.parse),
-    help="Number of followers that crash with each leader (0); a k up to it loses writes.",
-)
-@click.option(
-    "--lagging",
-    type=Parsed("N", limits.FOLLOWERS.parse),
-    help="Number of followers to cut off before each fault, so that they lack the latest writes "
-    "(0).",
-)
-@click.option(
-    "--aimed",
-    "is_aimed",
-    is_flag=True,
-    default=None,
-    help="Strike just after an acknowledgment, the worst moment.",
-)
-@click.option(
-    "--rule",
-    help="Which node leads next. quorum (default): the one that has received most, if enough nodes "
-    "answer; most-received: the same without that condition; most-applied: the one that has "
-    "applied most; first: the first that answers. Some engines elect their leader themselves.",
-)
-@click.option(
-    "--ack",
-    help="When nodes acknowledge, such as memory or fsync (the engine's first).",
-)
-@options.delay
-@click.option(
-    "--rate",
-    "rate_per_s",
-    type=Parsed("PER_S", limits.RATE.parse),
-    help="Operations per second of all clients (1,000).",
-)
-@click.option(
-    "--attach",
-    "attach_url",
-    type=TARGET,
-    help="URL of a node of a running cluster (kv), whose leaders are then cut off, not killed.",
-)
-@click.option(
-    "--allow-faults",
-    "allowed",
-    metavar="LIST",
-    help="With --attach: names of all nodes of that cluster, since any may lead after a fault.",
-)
-@click.option(
-    "--follower",
-    "reached_urls",
-    multiple=True,
-    type=TARGET,
-    help="With --attach: URL of a follower that works from here, if the leader's URL for it does "
-    "not. Repeatable.",
-)
-@options.confirmed
-@click.option("--seed", type=Parsed("N", limits.SEED.parse), help="Random seed (drawn).")
-@click.option(
-    "--resume",
-    "folder",
-    type=click.Path(file_okay=False, path_type=Path),
-    help="Folder of a finished or stopped run: add further faults to it, and report on all.",
-)
-@options.out
-@options.label
-@options.dry_run
-@options.quiet
-@options.json
 def chaos(
     kills: int | None,
     folder: Path | None,
@@ -127,19 +173,23 @@ def chaos(
     is_json: bool,
     **chosen: Any,
 ) -> int:
-    """Lose the leader under load, again and again, and count the acknowledged writes that are gone.
+    """Measure data loss and downtime during failovers.
 
-    For each write quorum it starts a cluster, takes the leader away, promotes another node, and
-    reads all acknowledged writes again. With --attach it uses a running cluster with its k. Reads
-    are judged too. The exit code is 0 if nothing was lost, 1 if something was, and 2 if there were
-    too few faults to tell. Values in parentheses are the defaults.
+    For each k, the command starts a cluster and repeatedly makes its leader fail under load. After
+    each failover it checks whether acknowledged writes were lost. It also checks that reads were
+    consistent.
+
+    The command exits with code 0 if nothing was lost, 1 if acknowledged writes were lost, and 2 if
+    there were too few faults to tell.
     """
     from orchestration.experiments.chaos import command as chaos_command
     from orchestration.experiments.chaos.plan import ChaosRequest
 
     if folder is not None:
         if out or label or any(value not in {None, ()} for value in chosen.values()):
-            raise UsageError("--resume keeps the run's own settings: give only --kills.")
+            raise UsageError(
+                "--resume uses the settings of the original run. Only --kills can be changed."
+            )
         return chaos_command.resume(
             folder,
             kills=kills,
@@ -162,24 +212,32 @@ def chaos(
     )
 
 
-_ACTIONS = (
-    *("freeze", "thaw"),
-    *("kill", "start"),
-    *("isolate", "reconnect"),
-    *("slow-disk", "mend-disk"),
+_ACTIONS = {
+    "freeze": "Suspend the node. Its connections stay open, but it does not respond.",
+    "thaw": "Resume a frozen node.",
+    "kill": "Kill the node. It loses all data that is only in memory.",
+    "start": "Start a killed node again.",
+    "isolate": "Partition the node from the other nodes. Clients can still reach it.",
+    "reconnect": "End the network partition.",
+    "slow-disk": "Add 100 ms to each disk sync. Requires a cluster with --data-dir.",
+    "restore-disk": "Return the disk to its normal speed.",
+}
+
+
+@command(
+    examples={
+        "quorumeter node freeze follower1": "Make a follower unresponsive.",
+        "quorumeter node thaw follower1": "Let it continue.",
+    },
+    terms={"Actions": _ACTIONS},
 )
-
-
-@click.command(cls=Command, example="quorumeter node freeze follower1")
-@click.argument("action", type=click.Choice(_ACTIONS))
+@click.argument("action", metavar="ACTION", type=Choice(_ACTIONS, hidden=["mend-disk"]))
 @click.argument("name")
 def node(action: str, name: str) -> int:
-    """Inject a fault into a node of the cluster that `quorumeter up` started, or end the fault.
+    """Inject a fault into a node, or undo the fault.
 
-    NAME is the node's NODE_ID, as `quorumeter status` shows it. freeze: the node does not answer
-    until thaw, but its connections stay open. kill: it loses what is only in memory; start starts
-    it again. isolate: clients reach the node, but no other node does until reconnect. slow-disk:
-    each sync takes 100 ms longer until mend-disk; the cluster needs a --data-dir.
+    The command acts on the background cluster that `quorumeter up` started. NAME is the name of a
+    node, as `quorumeter status` shows it.
     """
     from orchestration.engines.kv import kept
     from orchestration.system.terminal import make_console
@@ -188,19 +246,31 @@ def node(action: str, name: str) -> int:
     return 0
 
 
-@click.command(cls=Command, example="quorumeter reproduce wait-in-multi")
+@command(
+    examples={
+        "quorumeter reproduce": "List the known failures.",
+        "quorumeter reproduce wait-in-multi": "Reproduce one of them.",
+    },
+    groups={
+        "Options": (
+            Option("--all", "is_all", is_flag=True, help="Reproduce all known failures in turn."),
+            options.out,
+            options.json,
+            options.quiet,
+        )
+    },
+)
 @click.argument("names", nargs=-1)
-@click.option("--all", "is_all", is_flag=True, help="Show all failures, one after the other.")
-@options.out
-@options.quiet
-@options.json
 def reproduce(
     names: tuple[str, ...], out: Path | None, *, is_all: bool, is_quiet: bool, is_json: bool
 ) -> int:
-    """Show known failures of replicated stores, each on a small cluster of its own.
+    """Reproduce known failures of replicated databases.
 
-    Without NAMES it lists the failures; docs/choosing.md has their sources. The exit code is 0 if
-    all occur, 1 if one does not, and 2 if one cannot be tried, such as without its engine.
+    Each failure in NAMES runs on its own small local cluster. Without NAMES, the command lists the
+    failures. docs/choosing.md cites their sources.
+
+    The command exits with code 0 if every failure occurred, 1 if one did not occur, and 2 if one
+    could not be tested, for example because its database is not installed.
     """
     from orchestration.experiments import gallery
 

@@ -1,10 +1,10 @@
 """The command line: all commands, and the options before a command's name.
 
-Results go to stdout, progress and logs to stderr, so that output can be piped. A command that ends
-with another exit code than 0 says why in a sentence on stderr. `errors` lists the codes.
+Results go to stdout, and progress and logs go to stderr, so that output can be piped. A command
+that exits with a code other than 0 explains why on stderr. `errors` lists the codes.
 
-Commands import httpx, scipy, matplotlib and others only when they run: else --help would take a
-second longer.
+Commands import httpx, scipy, matplotlib and others only when they run. Otherwise --help would take
+a second longer.
 """
 
 from collections.abc import Sequence
@@ -14,21 +14,50 @@ from pathlib import Path
 import click
 
 from orchestration.cli import cluster, faults, runs, sweep
+from orchestration.cli.command import Program
 from orchestration.cli.ending import end
-from orchestration.cli.options import EXIT_CODES, Command
 from orchestration.spec.target import refuse_passwords
 
 INTRODUCTION = """\
-Quorumeter measures what a write quorum costs and what it buys, on its own replicated store.
+Quorumeter helps you choose a write quorum k: the number of followers that must
+acknowledge a write. It measures latency, throughput and data loss in failovers
+on PostgreSQL, MySQL, MariaDB, MongoDB, Redis, Valkey, etcd and NATS.
 
-Try first:
-  quorumeter sweep           start a cluster, measure every write quorum, write a report
-  quorumeter up              start a cluster and keep it; quorumeter down stops it
-  quorumeter failover        make another node of that cluster its leader
-  quorumeter sweep --help    list the options of a sweep
+Start with the built-in store, which needs no database:
+  quorumeter sweep     Measure write latency at each k.
+  quorumeter chaos     Measure data loss and downtime during failovers.
+  quorumeter advise    Recommend a k based on those two runs.
+  quorumeter web       Watch a cluster under load in the browser.
 
-Pages that a help text names, such as docs/reports.md, are in {manual}.
+Then measure a real database:
+  quorumeter engines                    See which databases are installed.
+  quorumeter sweep --engine postgres    Start and measure a local cluster.
+
+Run `quorumeter --help` to list all commands.
+The manual is in {manual}
 """
+SECTIONS = {
+    "Measure": (
+        sweep.sweep,
+        faults.chaos,
+        sweep.saturate,
+        cluster.estimate,
+        cluster.web,
+        runs.engines,
+    ),
+    "Decide": (runs.advise, cluster.predict, runs.compare_engines),
+    "Reports": (runs.list_runs, runs.report, runs.compare),
+    "Built-in store": (
+        cluster.up,
+        cluster.status,
+        faults.node,
+        cluster.failover,
+        cluster.watch,
+        cluster.parity,
+        cluster.down,
+    ),
+    "Advanced": (faults.reproduce, runs.check, runs.calibrate, sweep.worker),
+}
 
 
 @dataclass(slots=True)
@@ -39,22 +68,29 @@ class GlobalOptions:
 
 
 @click.group(
+    cls=Program,
+    sections=SECTIONS,
     invoke_without_command=True,
     context_settings={"help_option_names": ["-h", "--help"]},
-    epilog=EXIT_CODES,
+    epilog="Run `quorumeter COMMAND --help` for the options and examples of a command.",
 )
 @click.version_option(package_name="quorumeter", prog_name="quorumeter")
 @click.option("--debug", "is_debug", is_flag=True, help="Show the traceback of an error.")
 @click.pass_context
 def cli(ctx: click.Context, *, is_debug: bool) -> None:
-    """Measure what a write quorum costs and what it buys."""
+    """Measure what a write quorum costs and what it buys.
+
+    The write quorum k is the number of followers that must acknowledge a write. Quorumeter measures
+    latency, throughput and data loss at each k on PostgreSQL, MySQL, MariaDB, MongoDB, Redis,
+    Valkey, etcd, NATS and its built-in store. To choose a k, run sweep, chaos and then advise.
+    """
     ctx.ensure_object(GlobalOptions).is_debug = is_debug
     if ctx.invoked_subcommand is None:
-        click.echo(INTRODUCTION.format(manual=_manual()), nl=False)
+        click.echo(INTRODUCTION.format(manual=_manual() / "docs"), nl=False)
 
 
 def _manual() -> Path:
-    """The folder with docs/: this repository, or where an installed package has it."""
+    """Return the folder that contains docs/: the repository, or the installed package's data."""
     from importlib.metadata import files  # noqa: PLC0415 - only here, and it takes a while
 
     for path in files("quorumeter") or ():
@@ -63,14 +99,8 @@ def _manual() -> Path:
     return Path(__file__).parents[2]
 
 
-for module in (cluster, faults, runs, sweep):
-    for command in vars(module).values():
-        if isinstance(command, Command):
-            cli.add_command(command)
-
-
 def run(arguments: Sequence[str]) -> int:
-    """Run the command line and return its exit code; an error is one sentence on stderr."""
+    """Run the command line and return its exit code; errors are printed on stderr."""
     chosen = GlobalOptions()
 
     def invoke() -> object:

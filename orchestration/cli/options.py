@@ -1,78 +1,42 @@
-"""Options that several commands share, and the types that parse their values."""
+"""Options that several commands share, and the types that parse their values.
 
-from collections import Counter
-from collections.abc import Callable, Mapping
-from dataclasses import fields
+A command lists its options under headings in ``groups``. To add an option, put it into one of those
+lists. An option that belongs wherever --delay is accepted goes into `layout`.
+
+Most defaults depend on the engine or the scenario, and are filled in after parsing. Click does not
+know them, so the help texts state them.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import Field, fields
 from pathlib import Path
 from typing import Any
 
 import click
 
+from orchestration.cli.command import Option, warn
 from orchestration.engines import registry
-from orchestration.errors import MEANINGS, bad_value
-from orchestration.load.contract import renamed
+from orchestration.errors import bad_value
 from orchestration.load.contract.plan import LoadSettings
-from orchestration.spec import limits
+from orchestration.spec import limits, request
 from orchestration.spec.links import parse_links
 from orchestration.spec.target import parse_target
 from orchestration.system import network
+from orchestration.text import exact, series
 
-EXIT_CODES = (
-    f"Exit codes: {'; '.join(f'{code:d} {meaning}' for code, meaning in MEANINGS.items())}; "
-    "130 and 143 stopped by a signal. docs/reports.md explains them."
-)
-
-OLD_WORDS = f"{__name__}.old_words"
+# --------------------------------------------------------------------------------------------------
+# Types
 
 
-class Command(click.Command):
-    """A command whose help ends with an example, and which accepts old names of options.
-
-    If an option is given twice, the last value counts, and the user is told: so a script can append
-    a user's options to its own.
-    """
-
-    def __init__(self, name: str | None, *, example: str, **options: Any) -> None:
-        super().__init__(name, **options)
-        self.example = example
-        # A backspace keeps click from filling the lines that follow.
-        self.epilog = f"\b\nExample:\n  {example}\n\n{EXIT_CODES}"
-
-    def invoke(self, ctx: click.Context) -> Any:
-        """Undo faults that a killed command left behind, then run this one."""
-        from orchestration.engines import faults  # noqa: PLC0415 - not for --help
-
-        for sentence in faults.mend_leftovers():
-            click.echo(f"quorumeter: {sentence}", err=True)
-        return super().invoke(ctx)
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parse; say on stderr which value counts of an option that was given twice."""
-        known = {name for param in self.params for name in param.opts}
-        args = renamed.arguments(args, known, ctx.meta.setdefault(OLD_WORDS, {}))
-        values, _, order = self.make_parser(ctx).parse_args(list(args))
-        for param, times in Counter(order).items():
-            has_one = isinstance(param, click.Option) and not (param.multiple or param.is_flag)
-            if has_one and times > 1:
-                last = f"{param.opts[0]} {values[param.name or '']}"
-                click.echo(f"quorumeter: of {times} values the last one counts: {last}", err=True)
-        return super().parse_args(ctx, args)
-
-
-def old_words() -> dict[str, str]:
-    """The old names and values in the current command line, each with its new one."""
-    found: dict[str, str] = click.get_current_context().meta[OLD_WORDS]
-    return found
-
-
-def tell_old_words(found: Mapping[str, str]) -> None:
-    """Warn on stderr of old names, with the new ones."""
-    if found:
-        click.echo(f"quorumeter: {renamed.warning(found)}", err=True)
+def _name_of(param: click.Parameter | None) -> str:
+    """Return the name that the help shows for an option or an argument."""
+    if param is None:
+        return "The value"
+    return param.opts[0] if isinstance(param, click.Option) else param.human_readable_name
 
 
 class Parsed(click.ParamType[Any]):
-    """A type for click: a parser of `limits`, which names the option in errors."""
+    """A type that calls a parser with the text and the name to use in errors."""
 
     def __init__(self, metavar: str, parse: Callable[[str, str], Any]) -> None:
         self.name = metavar
@@ -80,171 +44,253 @@ class Parsed(click.ParamType[Any]):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         del ctx
-        option = param.opts[0] if param is not None else self.name
-        return self._parse(value, option) if isinstance(value, str) else value
+        return self._parse(value, _name_of(param)) if isinstance(value, str) else value
 
 
-DELAY = Parsed("MS:MS", parse_links)
+class Choice(click.Choice[str]):
+    """One of ``words``, in any spelling that `limits.canonical` knows.
+
+    The ``hidden`` words are accepted too, but neither the help nor an error offers them.
+    """
+
+    def __init__(self, words: Iterable[str], hidden: Iterable[str] = ()) -> None:
+        self._offered = limits.Choice(tuple(words))
+        super().__init__([*self._offered.words, *hidden])
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        del ctx
+        word = limits.canonical(value)
+        return word if word in self.choices else self._offered.parse(value, _name_of(param))
+
+    def get_metavar(self, param: click.Parameter, ctx: click.Context) -> str:
+        del param, ctx
+        return f"[{'|'.join(self._offered.words)}]"
+
+    def get_missing_message(self, param: click.Parameter, ctx: click.Context | None) -> str:
+        del param, ctx
+        return f"Choose {series(self._offered.words, 'or')}."
+
+
 URL = Parsed("URL", network.parse_url)
 TARGET = Parsed("URL", parse_target)
 FOLLOWERS = Parsed("N", limits.FOLLOWERS.parse)
-settings = click.option(
+RATE = Parsed("PER_S", limits.RATE.parse)
+FILE = click.Path(path_type=Path, dir_okay=False)
+FOLDER = click.Path(path_type=Path, file_okay=False)
+
+# --------------------------------------------------------------------------------------------------
+# The cluster
+
+
+def engine(names: Iterable[str] = registry.ENGINES, hidden: Iterable[str] = ()) -> Option:
+    others = [name for name in names if name != registry.KV.name]
+    return Option(
+        "--engine",
+        type=Choice([registry.KV.name, *others], hidden),
+        metavar="NAME",
+        help=f"Database to start: kv (the built-in store), {series(others, 'or')}. `quorumeter "
+        "engines` shows which are installed. Default: kv.",
+    )
+
+
+def quorums(default: str = "every k that the engine supports") -> Option:
+    return Option(
+        "--k",
+        "-k",
+        "quorums",
+        metavar="LIST",
+        help="Write quorums, such as 2, 0-3 or 0-2,5. k is the number of followers that must "
+        f"acknowledge a write. Default: {default}.",
+    )
+
+
+def layout(
+    *,
+    followers: str = str(registry.DEFAULT_FOLLOWERS),
+    delay: str = "0:100 for kv, 0 for other engines",
+) -> tuple[Option, ...]:
+    """Return the options that describe the followers and their links, with these defaults."""
+    return (
+        Option("--followers", type=FOLLOWERS, help=f"Number of followers. Default: {followers}."),
+        Option(
+            "--delay",
+            "links",
+            type=Parsed("MS:MS", parse_links),
+            help="Round-trip time from the leader to the followers in ms: a range such as 1:2, or "
+            "a file with the output of ping. Pass one value for all followers, or a list with one "
+            "per follower, such as 1:2,30:40. A value can name its zone, as in a=0.3:0.6,b=1:2. "
+            f"The leader is in the first zone that you name. Default: {delay}.",
+        ),
+    )
+
+
+def delay_model(default: str = "independent for kv; other engines support only fifo") -> Option:
+    return Option(
+        "--delay-model",
+        type=Choice(registry.DELAY_MODELS),
+        help="With independent, each write has its own link delay and can overtake others. With "
+        f"fifo, writes arrive in order, as in a WAL or binlog stream. Default: {default}.",
+    )
+
+
+ACK_HELP = (
+    "When followers acknowledge a write: memory (on receipt) or fsync (once it is on disk). "
+    "postgres also has apply, valkey has waitaof, and mongodb has majority. PostgreSQL's names "
+    "work too: remote_write (memory), on (fsync) and remote_apply (apply). Pass fsync to measure "
+    "PostgreSQL's default setting."
+)
+ACK_DEFAULT = "Default: memory (fsync for etcd)."
+SIZED_ENGINES = series(name for name, engine in registry.ENGINES.items() if engine.axis == "size")
+
+place = Option(
+    "--in",
+    "place",
+    type=Choice(["local", "compose"]),
+    help="Run the nodes as local processes or, for kv only, in Docker Compose. Default: local.",
+)
+settings = Option(
     "--set",
     "settings",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Setting of the engine, such as synchronous_standbys=FIRST for postgres; docs/engines.md "
-    "lists them. Repeatable.",
+    help="Engine setting, such as synchronous_standbys=FIRST for postgres. docs/engines.md lists "
+    "the settings. Can be repeated.",
 )
-followers = click.option("--followers", type=FOLLOWERS, help="Number of followers (5).")
-quorums = click.option(
-    "--k", "quorums", metavar="LIST", help="Write quorums: 0-5, 1,3 or 0-2,5 (0-n)."
-)
-scenario = click.option(
+scenario = Option(
     "--scenario",
     "scenario_name",
     metavar="FILE",
-    help="Scenario: a TOML file, or one of zones, wan, disks, sessions. Options override it.",
+    help="Read settings from a TOML file, or from a bundled scenario: zones, wan, disks or "
+    "sessions. Options override the scenario.",
 )
-trials = click.option(
-    "--trials", type=Parsed("N", limits.TRIALS.parse), help="Number of trials per k (5)."
-)
-processes = click.option(
-    "--processes", type=Parsed("N", limits.PROCESSES.parse), help="Load processes (1)."
-)
-seed = click.option(
-    "--seed",
-    type=Parsed("N", limits.SEED.parse),
-    help="Random seed for the order of trials, arrivals, keys and delays (drawn).",
-)
-dry_run = click.option("--dry-run", "is_dry_run", is_flag=True, help="Print the plan; run nothing.")
-quiet = click.option("--quiet", "is_quiet", is_flag=True, help="Print no progress on stderr.")
-delay = click.option(
-    "--delay",
-    "links",
-    type=DELAY,
-    help="Round trips to the followers in ms (0:100): a range, or a file with what ping printed; "
-    "one for all, or one for each. Name zones if a follower shares the leader's, which comes "
-    "first: a=0.3:0.6,b=1:2.",
-)
-delay_model = click.option(
-    "--delay-model",
-    type=click.Choice(registry.DELAY_MODELS),
-    help="Order of entries on a link. independent (default): an entry may overtake others; fifo: "
-    "entries arrive in order, as in the stream of a WAL or a binlog.",
-)
-attach = click.option(
+
+# --------------------------------------------------------------------------------------------------
+# An existing cluster
+
+attach = Option(
     "--attach",
     "attach_url",
     type=URL,
-    help="URL of the cluster's leader (the cluster that `up` started).",
+    help="URL of the leader of an existing cluster. Default: the background cluster that "
+    "`quorumeter up` started.",
 )
-locust_html = click.option(
-    "--locust-html/--no-locust-html",
-    "has_locust_html",
-    default=True,  # as in the first version, whose users may look for the file
-    help="Keep Locust's own report of each trial: locust.html, about 1 MB (kept).",
-)
-json = click.option("--json", "is_json", is_flag=True, help="Print the result as JSON.")
-engine = click.option(
-    "--engine",
-    type=click.Choice(registry.choices()),
-    help="Store to run (kv); `quorumeter engines` describes each, and says whether it can start "
-    "here. local and compose are short for kv with --in.",
-)
-place = click.option(
-    "--in",
-    "place",
-    type=click.Choice(["local", "compose"]),
-    help="Where the nodes run: as local processes, or in Docker Compose (local).",
-)
-warmup = click.option(
-    "--warmup",
-    "warmup_s",
-    type=Parsed("TIME", limits.WARMUP.parse),
-    help="Warm-up per trial, not measured (1s).",
-)
-duration = click.option(
-    "--duration",
-    "duration_s",
-    type=Parsed("TIME", limits.DURATION.parse),
-    help="Measured time per trial, after the warm-up (4s).",
-)
-rate = click.option(
-    "--rate",
-    "rate_per_s",
-    type=Parsed("PER_S", limits.RATE.parse),
-    help="Requests per second of an open loop (260).",
-)
-users = click.option(
-    "--users", type=Parsed("N", limits.USERS.parse), help="Number of clients of a closed loop."
-)
-pin = click.option(
-    "--pin", "is_pinned", is_flag=True, help="Run nodes and load generator on separate cores."
-)
-confirmed = click.option(
+confirmed = Option(
     "--yes",
     "is_confirmed",
     is_flag=True,
-    help="With --attach: change that cluster without asking for confirmation.",
+    help="Change the existing cluster without asking for confirmation.",
 )
-password = click.option(
+password = Option(
     "--password-file",
-    type=click.Path(path_type=Path, dir_okay=False),
-    help="File with the password of an existing deployment (the variable QUORUMETER_PASSWORD).",
+    type=FILE,
+    help="File that contains the database password. Default: the password in the environment "
+    "variable QUORUMETER_PASSWORD.",
 )
-_DEPLOYMENT = (
-    click.option(
+EXISTING_CLUSTER = (
+    Option(
         "--attach",
         "attach_url",
         type=TARGET,
-        help="URL of the leader of a running cluster to measure, such as "
-        "postgresql://user@host/db; its settings are restored afterwards.",
+        help="Use an existing cluster instead of starting one. Pass the URL of its leader, such "
+        "as postgresql://user@host/db. The command sends writes to the cluster and may change "
+        "its write quorum. It restores the settings afterward.",
     ),
-    click.option(
+    password,
+    confirmed,
+    Option(
         "--follower",
         "reached_urls",
         multiple=True,
         type=TARGET,
-        help="With --attach: URL of a follower whose data are to be compared. Repeatable.",
+        help="URL of a follower, so that the replica check can compare its data with the "
+        "leader's. Can be repeated.",
     ),
-    click.option(
+    Option(
         "--replica",
         "replica_names",
         multiple=True,
         metavar="NAME",
-        help="With --attach: a replica that counts toward k, by the name that the confirmation "
-        "shows. Repeatable. By default all count, except delayed and non-promotable ones.",
+        help="Count only the named replicas toward k. The confirmation prompt shows their names. "
+        "Can be repeated. Default: all replicas except delayed and non-promotable ones.",
     ),
-    password,
-    confirmed,
 )
 
 
-def deployment(command: Callable[..., int]) -> Callable[..., int]:
-    """Add the options for attaching to an existing cluster."""
-    for option in reversed(_DEPLOYMENT):
-        command = option(command)
-    return command
+def drop_unused(sweep: request.SweepRequest) -> request.SweepRequest:
+    """Return the request without the options that have no effect, and warn about each."""
+    sweep, warnings = sweep.without_unused()
+    for warning in warnings:
+        warn(warning)
+    return sweep
 
 
-def load(command: Callable[..., int]) -> Callable[..., int]:
-    """Add an option for each of `LoadSettings`."""
-    for setting in reversed(fields(LoadSettings)):
-        limit, option = limits.LOAD[setting.name], setting.metadata["option"]
-        command = click.option(
-            option,
-            type=click.Choice(limit.words)
-            if isinstance(limit, limits.Choice)
-            else Parsed(option.rpartition("-")[2].upper(), limit.parse),
-            help=f"{setting.metadata['help']} ({setting.metadata.get('usual', setting.default)}).",
-        )(command)
-    return command
+# --------------------------------------------------------------------------------------------------
+# The load and the trials
 
-
-out = click.option(
-    "--out", type=click.Path(file_okay=False, path_type=Path), help="Folder for all runs (reports)."
+rate = Option(
+    "--rate",
+    "rate_per_s",
+    type=RATE,
+    help="Requests per second, sent on schedule whether or not earlier requests have completed "
+    f"(open loop). Default: {exact(request.DEFAULT_RATE_PER_S)}.",
 )
+users = Option(
+    "--users",
+    type=Parsed("N", limits.USERS.parse),
+    help="Instead of a fixed rate, run N clients that each wait for a response before sending the "
+    "next request (closed loop).",
+)
+trials = Option(
+    "--trials",
+    type=Parsed("N", limits.TRIALS.parse),
+    help=f"Number of trials per k. Default: {request.DEFAULT_TRIALS}.",
+)
+duration = Option(
+    "--duration",
+    "duration_s",
+    type=Parsed("TIME", limits.DURATION.parse),
+    help="Measured time per trial, such as 10s or 2m. "
+    f"Default: {exact(request.DEFAULT_DURATION_S)}s.",
+)
+warmup = Option(
+    "--warmup",
+    "warmup_s",
+    type=Parsed("TIME", limits.WARMUP.parse),
+    help="Unmeasured time at the start of each trial. Default: 1s.",
+)
+seed = Option(
+    "--seed",
+    type=Parsed("N", limits.SEED.parse),
+    help="Seed for all random choices, such as keys and link delays. Default: random.",
+)
+processes = Option(
+    "--processes",
+    type=Parsed("N", limits.PROCESSES.parse),
+    help="Number of load generator processes. Default: 1.",
+)
+pin = Option(
+    "--pin",
+    "is_pinned",
+    is_flag=True,
+    help="Run the nodes and the load generator on separate CPU cores.",
+)
+
+
+def _load_option(setting: Field[Any]) -> Option:
+    limit, about = limits.LOAD[setting.name], setting.metadata
+    return Option(
+        about["option"],
+        type=Choice(limit.words)
+        if isinstance(limit, limits.Choice)
+        else Parsed(about["option"].rpartition("-")[2].upper(), limit.parse),
+        help=f"{about['help']}. Default: {about.get('usual', setting.default)}.",
+    )
+
+
+LOAD_SETTINGS = tuple(map(_load_option, fields(LoadSettings)))
+
+# --------------------------------------------------------------------------------------------------
+# Output
 
 MAX_LABEL = 200
 
@@ -255,9 +301,30 @@ def _parse_label(text: str, name: str) -> str:
     return text
 
 
-label = click.option(
+dry_run = Option(
+    "--dry-run",
+    "is_dry_run",
+    is_flag=True,
+    help="Print the plan and its expected duration without running it.",
+)
+out = Option(
+    "--out",
+    type=FOLDER,
+    metavar="DIR",
+    help=f"Folder that holds the runs and their reports. Default: {request.DEFAULT_OUT}.",
+)
+label = Option(
     "--label",
     type=Parsed("TEXT", _parse_label),
     default="",
-    help="Your name or note for this run, which `quorumeter runs` shows.",
+    help="Name or note for this run. `quorumeter runs` shows it.",
+)
+json = Option("--json", "is_json", is_flag=True, help="Print the result as JSON.")
+quiet = Option("--quiet", "is_quiet", is_flag=True, help="Do not print progress.")
+locust_html = Option(
+    "--locust-html/--no-locust-html",
+    "has_locust_html",
+    default=True,  # as in the first release, whose users may look for the file
+    help="Keep or discard Locust's own report of each trial (locust.html, about 1 MB). "
+    "Default: keep.",
 )

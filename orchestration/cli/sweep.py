@@ -12,115 +12,147 @@ import click
 from click.core import ParameterSource
 
 from orchestration.cli import options
-from orchestration.cli.options import Command, Parsed, old_words, tell_old_words
+from orchestration.cli.command import Option, command, old_words, warn_of_old_words
+from orchestration.cli.options import Choice, Parsed
 from orchestration.engines import registry
 from orchestration.errors import UsageError
 from orchestration.spec import limits
 from orchestration.spec.request import (
     Address,
     SweepRequest,
+    known_acks,
     parse_acks,
     parse_address,
     with_environment,
 )
 from orchestration.spec.scenario import WORKLOADS
+from orchestration.text import series
 
 if TYPE_CHECKING:
     from orchestration.engines.registry import Ack
 
-# The options that --resume allows beside itself change only what is printed and kept. All others
-# would change what is measured, but the trials of one run must be alike.
+# These options only change the output, so --resume allows them. All others would change what is
+# measured, and the trials of one run must be comparable.
 BESIDE_RESUME = {"resume_dir", "is_strict", "is_quiet", "is_json", "has_locust_html"}
+OUTPUT = (
+    options.dry_run,
+    options.out,
+    options.label,
+    options.json,
+    options.quiet,
+    options.locust_html,
+)
 
 
-@click.command(cls=Command, example="quorumeter sweep --k 0,3 --threshold 'p99 < 150ms at k=3'")
-@options.scenario
-@click.option(
-    "--resume",
-    "resume_dir",
-    type=click.Path(path_type=Path),
-    metavar="DIR",
-    help="Folder of a run that was stopped: measure its missing trials, with its own settings.",
+@command(
+    examples={
+        "quorumeter sweep --engine postgres --ack fsync --delay 1:2,30:40": (
+            "Measure a local PostgreSQL cluster with a near and a distant standby."
+        ),
+        "quorumeter sweep --k 0,3 --threshold 'p99 < 150ms at k=3'": (
+            "Measure the built-in store, and fail a CI job if k=3 is too slow."
+        ),
+    },
+    groups={
+        "Cluster": (
+            options.engine(hidden=registry.ALIASES),
+            options.quorums(),
+            *options.layout(),
+            Option(
+                "--ack",
+                "acks",
+                type=Parsed("LIST", parse_acks),
+                help=f"{options.ACK_HELP} Pass a list to compare levels. {options.ACK_DEFAULT}",
+            ),
+            options.scenario,
+            Option(
+                "--size",
+                "sizes",
+                metavar="LIST",
+                help=f"Cluster sizes to measure. Replaces --k and --followers for "
+                f"{options.SIZED_ENGINES}, whose quorum is always a majority. Default: 1,3,5.",
+            ),
+            options.settings,
+            options.delay_model(),
+            Option("--durable", is_flag=True, help="Short for --ack memory,fsync."),
+            options.place,
+        ),
+        "Trials": (
+            Option(
+                "--quick",
+                "is_quick",
+                is_flag=True,
+                help="Finish in about 20 s (kv only). Runs one trial at k=0, and derives the "
+                "latency at every k from the times of the followers' acknowledgments.",
+            ),
+            options.trials,
+            options.duration,
+            options.warmup,
+            options.seed,
+            Option(
+                "--resume",
+                "resume_dir",
+                type=click.Path(path_type=Path),
+                metavar="DIR",
+                help="Measure the missing trials of the interrupted run in DIR, with that run's "
+                "settings.",
+            ),
+        ),
+        "Workload": (
+            options.rate,
+            options.users,
+            Option(
+                "--workload",
+                type=Choice(WORKLOADS),
+                metavar="NAME",
+                help="writes, mixed (reads and writes), ycsb-a to ycsb-f, or seed. The seed "
+                "workload sends 100 writes to 10 keys from 10 clients, and has its own defaults "
+                "for k, trials and link delays. Default: writes.",
+            ),
+            *options.LOAD_SETTINGS,
+        ),
+        "Existing cluster": options.EXISTING_CLUSTER,
+        "Pass or fail": (
+            Option(
+                "--threshold",
+                "thresholds",
+                multiple=True,
+                metavar="TEXT",
+                help="SLO such as 'p99 < 50ms at k=3'. The command exits with code 99 if it is "
+                "breached. Can be repeated.",
+            ),
+            Option(
+                "--strict",
+                "is_strict",
+                is_flag=True,
+                help="Exit with code 2 if any configuration has a status other than ok.",
+            ),
+        ),
+        "Load generator": (
+            options.processes,
+            options.pin,
+            Option(
+                "--workers",
+                type=Parsed("N", limits.PROCESSES.parse),
+                help="Start N Locust workers on this machine to generate the load.",
+            ),
+            Option(
+                "--expect-workers",
+                "expected_workers",
+                type=Parsed("N", limits.PROCESSES.parse),
+                help="Wait for N workers that you start with `quorumeter worker`, on this machine "
+                "or on others.",
+            ),
+            Option(
+                "--master-bind",
+                type=Parsed("ADDRESS", parse_address),
+                help="Address at which to listen for workers. Ports 5557 and 5558 are opened there "
+                "without authentication. Default: 127.0.0.1.",
+            ),
+        ),
+        "Output": OUTPUT,
+    },
 )
-@click.option(
-    "--workload",
-    type=click.Choice(WORKLOADS),
-    help="Kind of load (writes). seed: 100 writes to 10 keys, 10 at a time.",
-)
-@options.quorums
-@click.option(
-    "--size",
-    "sizes",
-    metavar="LIST",
-    hidden=all(engine.axis == "k" for engine in registry.ENGINES.values()),
-    help="Cluster sizes to measure, for a store whose quorum is always a majority (1,3,5).",
-)
-@click.option(
-    "--quick",
-    "is_quick",
-    is_flag=True,
-    help="Measure every k with one run at k=0, in 20 s: the leader sees how long each would wait.",
-)
-@options.trials
-@options.warmup
-@options.duration
-@options.rate
-@options.users
-@options.load
-@options.followers
-@options.delay
-@options.delay_model
-@options.engine
-@options.place
-@click.option(
-    "--ack",
-    "acks",
-    type=Parsed("LIST", parse_acks),
-    help="When nodes acknowledge: with the write in memory, after an fsync, or a list of both to "
-    "compare; some engines have more kinds (the engine's first).",
-)
-@click.option(
-    "--durable",
-    is_flag=True,
-    help="Measure what the disk costs: short for --ack memory,fsync.",
-)
-@options.settings
-@options.processes
-@click.option(
-    "--workers",
-    type=Parsed("N", limits.PROCESSES.parse),
-    help="Number of load processes to start here as separate workers (none).",
-)
-@click.option(
-    "--expect-workers",
-    "expected_workers",
-    type=Parsed("N", limits.PROCESSES.parse),
-    help="Number of workers that you start with `quorumeter worker HOST`, here or on other "
-    "machines (none).",
-)
-@click.option(
-    "--master-bind",
-    type=Parsed("ADDRESS", parse_address),
-    help="Address at which workers on other machines reach this one (127.0.0.1: none do). Ports "
-    "5557 and 5558 there ask for no password.",
-)
-@options.pin
-@click.option(
-    "--threshold",
-    "thresholds",
-    multiple=True,
-    metavar="TEXT",
-    help="Objective such as 'p99 < 50ms at k=3'; exit code 99 if it is breached. Repeatable.",
-)
-@options.deployment
-@options.out
-@options.label
-@options.seed
-@click.option("--strict", "is_strict", is_flag=True, help="Exit with 2 if any cell is not ok.")
-@options.dry_run
-@options.locust_html
-@options.quiet
-@options.json
 def sweep(
     scenario_name: str | None,
     resume_dir: Path | None,
@@ -132,9 +164,11 @@ def sweep(
     is_json: bool,
     **chosen: Any,
 ) -> int:
-    """Measure the response time at every write quorum, and write a report.
+    """Measure write latency at each write quorum.
 
-    Values in parentheses are the defaults.
+    The command starts a local cluster, runs several trials at each k, and writes an HTML report. By
+    default it measures the built-in store, which needs no database. Use --engine to start a real
+    database instead, or --attach to measure an existing cluster.
     """
     from orchestration.experiments.session import OutputOptions
     from orchestration.experiments.sweep import command as sweep_command
@@ -165,14 +199,14 @@ def _refuse_beside_resume() -> None:
         and context.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
     ]
     if chosen:
-        raise UsageError(f"--resume keeps the run's own settings: leave out {', '.join(chosen)}.")
+        raise UsageError(f"--resume uses the settings of the original run. Omit {series(chosen)}.")
 
 
 def _request(scenario_name: str | None, chosen: dict[str, Any]) -> SweepRequest:
     """Combine options, scenario file and environment, in this order of precedence."""
     if chosen.pop("durable"):
         if chosen["acks"] is not None:
-            raise UsageError("--durable stands for --ack memory,fsync: give one of the two.")
+            raise UsageError("--durable is short for --ack memory,fsync. Pass only one of them.")
         chosen["acks"] = ("memory", "fsync")
     chosen["is_pinned"] = chosen["is_pinned"] or None
     request, noted = SweepRequest.from_options(chosen), old_words()
@@ -180,11 +214,8 @@ def _request(scenario_name: str | None, chosen: dict[str, Any]) -> SweepRequest:
         from orchestration.spec.scenario_file import read_scenario
 
         request = request.over(read_scenario(scenario_name, noted))
-    tell_old_words(noted)
-    request, unused = with_environment(request, os.environ).without_unused()
-    for sentence in unused:
-        click.echo(f"quorumeter: {sentence}", err=True)
-    return request
+    warn_of_old_words(noted)
+    return options.drop_unused(with_environment(request, os.environ))
 
 
 PRECISION_PERCENT = limits.real(1.0, 50.0, "%")
@@ -196,64 +227,74 @@ def parse_precision(text: str, name: str) -> float:
     return PRECISION_PERCENT.parse(text.strip().removesuffix("%"), name) / 100
 
 
-@click.command(cls=Command, example="quorumeter saturate --k 0,3 --slo 'p99 < 200ms'")
-@click.option(
-    "--slo",
-    "objective",
-    default="p99 < 200ms",
-    show_default=True,
-    metavar="TEXT",
-    help="Objective that a rate has to meet: an upper bound for mean, p50, p95, p99 or max.",
+@command(
+    examples={
+        "quorumeter saturate --k 0,3 --slo 'p99 < 200ms'": (
+            "Compare the throughput of the built-in store at k=0 and k=3."
+        ),
+        "quorumeter saturate --engine postgres --followers 2 --slo 'p99 < 20ms'": (
+            "Measure a local PostgreSQL cluster with two standbys."
+        ),
+    },
+    groups={
+        "Search": (
+            Option(
+                "--slo",
+                "objective",
+                default="p99 < 200ms",
+                metavar="TEXT",
+                help="Latency limit that a rate must meet: an upper bound on mean, p50, p95, p99 "
+                "or max. Default: 'p99 < 200ms'.",
+            ),
+            Option(
+                "--start",
+                "rate_per_s",
+                type=options.RATE,
+                help="First rate to try, in requests per second. Default: 1000.",
+            ),
+            Option(
+                "--precision",
+                type=Parsed("PERCENT", parse_precision),
+                default="10%",
+                help="Precision with which to find the maximum rate. Default: 10%.",
+            ),
+            Option(
+                "--confirm",
+                type=Parsed("N", CONFIRM.parse),
+                default="3",
+                help="Number of extra trials at the maximum rate. A majority of them must meet the "
+                "SLO. Default: 3.",
+            ),
+        ),
+        "Cluster": (
+            options.engine(hidden=registry.ALIASES),
+            options.quorums(),
+            *options.layout(),
+            Option(
+                "--ack",
+                type=Choice(known_acks()),
+                metavar="LEVEL",
+                help=f"{options.ACK_HELP} {options.ACK_DEFAULT}",
+            ),
+            options.delay_model(),
+            options.place,
+        ),
+        "Trials": (
+            Option(
+                "--workload",
+                type=Choice(name for name in WORKLOADS if name != "seed"),
+                metavar="NAME",
+                help="writes, mixed (reads and writes), or ycsb-a to ycsb-f. Default: writes.",
+            ),
+            options.duration,
+            options.warmup,
+            options.seed,
+        ),
+        "Existing cluster": options.EXISTING_CLUSTER,
+        "Load generator": (options.processes, options.pin),
+        "Output": OUTPUT,
+    },
 )
-@options.quorums
-@click.option(
-    "--precision",
-    type=Parsed("PERCENT", parse_precision),
-    default="10%",
-    show_default=True,
-    help="Precision of the found rate.",
-)
-@click.option(
-    "--confirm",
-    type=Parsed("N", CONFIRM.parse),
-    default="3",
-    show_default=True,
-    help="Number of further trials at the rate that was found; most must meet the objective.",
-)
-@click.option(
-    "--start",
-    "rate_per_s",
-    type=Parsed("PER_S", limits.RATE.parse),
-    help="First rate to try, in requests per second; the search climbs from there (1000).",
-)
-@options.warmup
-@options.duration
-@click.option(
-    "--workload",
-    type=click.Choice([name for name in WORKLOADS if name != "seed"]),
-    help="Kind of load (writes).",
-)
-@options.followers
-@options.delay
-@options.delay_model
-@options.engine
-@options.place
-@click.option(
-    "--ack",
-    type=click.Choice(list(dict.fromkeys(a for e in registry.ENGINES.values() for a in e.acks))),
-    help="When nodes acknowledge, such as with the write in memory or after an fsync (the "
-    "engine's first).",
-)
-@options.processes
-@options.pin
-@options.deployment
-@options.out
-@options.label
-@options.seed
-@options.dry_run
-@options.locust_html
-@options.quiet
-@options.json
 def saturate(
     objective: str,
     precision: float,
@@ -267,22 +308,24 @@ def saturate(
     is_json: bool,
     **chosen: Any,
 ) -> int:
-    """Find the highest request rate at which each write quorum meets an objective.
+    """Find the maximum throughput at each write quorum.
 
-    Values in parentheses are the defaults.
+    For each k, the command searches for the highest request rate at which latency still meets an
+    SLO, and then confirms that rate with further trials.
     """
     from orchestration.experiments.saturate import command as saturate_command
     from orchestration.experiments.session import OutputOptions
 
-    tell_old_words(old_words())
+    warn_of_old_words(old_words())
+    shared = SweepRequest(
+        name="saturate",
+        trials=1,  # not used: the search decides how many trials it needs
+        acks=(ack,) if ack else None,
+        is_pinned=is_pinned or None,
+        **chosen,
+    )
     request = saturate_command.SaturateRequest(
-        sweep=SweepRequest(
-            name="saturate",
-            trials=1,  # not used: the search decides how many trials it needs
-            acks=(ack,) if ack else None,
-            is_pinned=is_pinned or None,
-            **chosen,
-        ),
+        sweep=options.drop_unused(shared),
         objective=objective,
         precision=precision,
         confirm=confirm,
@@ -294,13 +337,15 @@ def saturate(
     return saturate_command.saturate(request, output, fresh_seed=fresh_seed)
 
 
-@click.command(cls=Command, example="quorumeter worker 10.0.0.5")
+@command(examples={"quorumeter worker 10.0.0.5": "Join the sweep that runs on 10.0.0.5."})
 @click.argument("sweep", metavar="MASTER_HOST", type=Parsed("MASTER_HOST", parse_address))
 def worker(sweep: Address) -> int:
-    """Carry a share of the load of a sweep on MASTER_HOST, until the sweep ends.
+    """Generate load for a sweep on another machine.
 
-    The sweep needs --expect-workers. It decides which store this machine loads, and how: work only
-    for a machine that you trust. If the store needs a token, set CLUSTER_TOKEN here, too.
+    Start the sweep on MASTER_HOST with --expect-workers and --master-bind. The worker runs until
+    the sweep ends. The sweep decides which requests this machine sends and where they go, so
+    connect only to a machine that you trust. If the cluster requires a token, set CLUSTER_TOKEN on
+    this machine too.
     """
     from orchestration.experiments.worker import work
 

@@ -13,10 +13,10 @@ from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED
 from orchestration.errors import UsageError
 from orchestration.spec import limits
 from orchestration.spec.thresholds import (
-    OPERATIONS,
     Threshold,
     parse_threshold,
 )
+from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,7 +52,7 @@ class Goal(msgspec.Struct, frozen=True):
 
     @property
     def threshold(self) -> Threshold:
-        return parse_threshold(self.objective, "The run's objective")
+        return parse_threshold(self.objective, "The run's SLO")
 
     def search_duration_s(self, scenario: Scenario, rate_per_s: float) -> float:
         """Measured window of a search trial at a rate; confirming trials last the full duration.
@@ -101,12 +101,16 @@ def make_goal(
     start_per_s = start_per_s or max(FIRST_RATE_PER_S, enough_per_s)
     first_per_s = min(max(start_per_s, enough_per_s), limits.RATE.high)
     if start_per_s != first_per_s:
-        what = OPERATIONS[operation].many.removeprefix("acknowledged ")
-        mixed = "" if share == 1 else f", and {share:.3g} of all requests are {what}"
-        why = f"{threshold.quantity} takes {needed} {what} in each trial of {duration_s:g} s{mixed}"
+        samples = count(needed, operation.replace("_", "-"))
+        why = f"{threshold.quantity} requires {samples} per trial of {exact(duration_s)} s"
+        if share < 1:
+            why += f", and only {exact(round(100 * share, 3))}% of the requests are of that type"
         if first_per_s < lowest_per_s:
-            raise UsageError(f"{why}: give a longer --duration.")
-        say(f"--start is {start_per_s:g}/s, but {why}: the search begins at {first_per_s:.1f}/s.")
+            raise UsageError(f"The trials are too short: measuring {why}. Increase --duration.")
+        say(
+            f"--start {exact(start_per_s)}/s is too low, so the search begins at "
+            f"{first_per_s:,.1f}/s. Measuring {why}."
+        )
     order = list(scenario.quorums)
     random.Random(scenario.seed).shuffle(order)  # noqa: S311 - reproducible order, no secret
     search = Search(
@@ -133,17 +137,17 @@ def requests_needed(needed: float, share: float, arrivals: Arrivals = "constant"
 def _check(threshold: Threshold, text: str) -> Threshold:
     if not threshold.is_response_time or threshold.comparison not in {"<", "<="}:
         raise UsageError(
-            f"{OBJECTIVE_NAME} was given {text!r}, but it must bound a response time from above: "
-            "write it like 'p99 < 200ms'."
+            f"{OBJECTIVE_NAME} was given {text!r}, but it must be an upper bound on latency, such "
+            "as 'p99 < 200ms'."
         )
     if threshold.operation or threshold.quantity not in FIGURES:
         raise UsageError(
-            f"{OBJECTIVE_NAME} was given {text!r}, but a search knows only {', '.join(FIGURES)}, "
-            "without 'of': write it like 'p99 < 200ms'."
+            f"{OBJECTIVE_NAME} was given {text!r}, but it supports only {series(FIGURES)}, and no "
+            "'of' clause. Example: 'p99 < 200ms'."
         )
     if threshold.quorums is not None:
         raise UsageError(
-            f"{OBJECTIVE_NAME} was given {text!r}, but an objective is for every k: leave out "
-            "'at', and choose k with --k."
+            f"{OBJECTIVE_NAME} was given {text!r}, but the SLO applies to every k. Remove the 'at' "
+            "clause, and choose the write quorums with --k."
         )
     return threshold

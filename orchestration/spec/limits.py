@@ -4,12 +4,13 @@ An option, its variable and its key in a scenario file share one parser, and so 
 """
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import Field, dataclass, fields
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from orchestration.errors import bad_value
 from orchestration.load.contract import plan
+from orchestration.text import exact, series
 
 _NUMBER = r"(?:\d+(?:\.\d*)?|\.\d+)"
 _DURATION = re.compile(rf"{_NUMBER}|(?:{_NUMBER}\s*(?:ms|s|m|h)\s*)+")
@@ -61,20 +62,25 @@ def whole(low: int, high: int) -> Limit[int, int]:
 
 
 def real(low: float, high: float, unit: str = "") -> Limit[float, float]:
-    allowed = f"a number from {low:,g} to {high:,g} {unit}".rstrip()
-    return Limit(low, high, float, allowed, "{:g}".format)
+    allowed = f"a number from {exact(low)} to {exact(high)} {unit}".rstrip()
+    return Limit(low, high, float, allowed, _plain)
 
 
 def duration(low_s: float, high_s: float) -> Limit[float, float]:
     """Lengths of time in seconds: ``10``, ``500ms``, ``1m30s``."""
-    allowed = f"a duration from {low_s:,g}s to {high_s:,g}s, such as 10, 500ms or 1m30s"
-    return Limit(low_s, high_s, _seconds, allowed, "{:g}s".format)
+    allowed = f"a duration from {exact(low_s)}s to {exact(high_s)}s, such as 10s, 500ms or 1m30s"
+    return Limit(low_s, high_s, _seconds, allowed, lambda seconds: f"{_plain(seconds)}s")
 
 
 def _seconds(text: str) -> float:
     if _DURATION.fullmatch(text.strip()) is None:
         raise ValueError(text)
     return sum(float(part) * _UNIT_S[unit] for part, unit in _DURATION_PART.findall(text))
+
+
+def _plain(number: float) -> str:
+    """Return a number as a user would type it."""
+    return exact(number).replace(",", "")
 
 
 def _span(low: N, high: N, number: Callable[[str], N], allowed: str) -> Limit[N, tuple[N, N]]:
@@ -84,7 +90,28 @@ def _span(low: N, high: N, number: Callable[[str], N], allowed: str) -> Limit[N,
         first, _, last = text.partition(":")
         return number(first), number(last or first)
 
-    return Limit(low, high, read, allowed, lambda value: "{:g}:{:g}".format(*value))
+    return Limit(low, high, read, allowed, lambda ends: ":".join(map(_plain, ends)))
+
+
+SYNONYMS: Final[Mapping[str, str]] = {
+    "postgresql": "postgres",
+    "pg": "postgres",
+    "mongo": "mongodb",
+    "jetstream": "nats",
+    "built-in": "kv",
+    "builtin": "kv",
+    # The levels of PostgreSQL's synchronous_commit.
+    "remote_write": "memory",
+    "on": "fsync",
+    "remote_apply": "apply",
+    "mend-disk": "restore-disk",
+}
+"""Other spellings of a choice, each with the word that is stored in run files."""
+
+
+def canonical(text: str) -> str:
+    """Return the standard spelling of a choice: postgres for PostgreSQL."""
+    return SYNONYMS.get(text.lower(), text.lower())
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,12 +121,13 @@ class Choice:
     words: tuple[str, ...]
 
     def parse(self, text: str, name: str) -> str:
-        if text not in self.words:
-            *more, last = self.words
-            raise bad_value(name, text, f"{', '.join(more)} or {last}")
-        return text
+        """Return the word that ``text`` stands for, in any accepted spelling."""
+        return self.check(canonical(text) if canonical(text) in self.words else text, name)
 
-    check = parse
+    def check(self, word: str, name: str) -> str:
+        if word not in self.words:
+            raise bad_value(name, word, series(self.words, "or"))
+        return word
 
 
 # Every node is a process or a container of this machine.
@@ -109,7 +137,7 @@ WARMUP = duration(0.0, 3_600.0)
 DURATION = duration(0.1, 86_400.0)
 WATCHED = duration(2.0, 900.0)
 WATCH_AFTER = duration(0.5, 3_600.0)
-RATE = real(0.1, 100_000.0, "requests/s")
+RATE = real(0.1, 100_000.0, "requests per second")
 USERS = whole(1, 10_000)
 TOTAL_REQUESTS = whole(1, 1_000_000)
 RECORD_COUNT = whole(1, 1_000_000)
@@ -122,7 +150,7 @@ VALUE_BYTES = _span(
     f"a size in bytes from {plan.MIN_VALUE_BYTES} to {plan.MAX_VALUE_BYTES:,}, or a range such as "
     "64:1024",
 )
-FAILURES = real(0.001, 100_000.0, "a year")
+FAILURES = real(0.001, 100_000.0, "per year")
 KILLS = whole(1, 100_000)
 SEARCH_STEPS = whole(1, 1_000_000_000)
 # Locust's own --seed and numpy's both take 32 bits.
@@ -149,8 +177,9 @@ LOAD["record_count"] = RECORD_COUNT
 
 def parse_quorums(text: str, name: str, followers: int) -> tuple[int, ...]:
     """The write quorums in ``text`` (``0-2,5``, ``all``), ascending, each once."""
-    allowed = f"write quorums from 0 to {followers} (the followers), such as 0-{followers} or 1,3"
-    found: set[int] = set()
+    examples = f", such as 0-{followers} or 0,{followers}" if followers else ""
+    allowed = f"a list of write quorums from 0 to {followers} (the number of followers){examples}"
+    quorums: set[int] = set()
     for part in text.replace(" ", "").replace("all", f"0-{followers}").split(","):
         match = _QUORUM_PART.fullmatch(part)
         if match is None:
@@ -159,16 +188,16 @@ def parse_quorums(text: str, name: str, followers: int) -> tuple[int, ...]:
         high = int(match[2]) if match[2] else low
         if low > high or high > followers:
             raise bad_value(name, text, allowed)
-        found.update(range(low, high + 1))
-    return tuple(sorted(found))
+        quorums.update(range(low, high + 1))
+    return tuple(sorted(quorums))
 
 
 def parse_sizes(text: str, name: str) -> tuple[int, ...]:
     """The numbers of members in ``text`` (``1,3,5``), ascending, each once.
 
-    Odd ones only: an even number takes one more acknowledgment and survives no further loss.
+    Sizes must be odd: an even size needs one more acknowledgment, but tolerates no more failures.
     """
-    allowed = "odd numbers of members, such as 1,3,5"
+    allowed = f"a list of odd cluster sizes up to {FOLLOWERS.high + 1}, such as 1,3,5"
     try:
         found = sorted({int(part) for part in text.split(",")})
     except ValueError:

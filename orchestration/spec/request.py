@@ -17,6 +17,7 @@ from orchestration.spec.links import delays_of
 from orchestration.spec.scenario import Scenario, Workload
 from orchestration.spec.target import engine_of
 from orchestration.system import network
+from orchestration.text import count, series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -56,13 +57,11 @@ class WorkerOrder:
 
 def parse_address(text: str, name: str) -> Address:
     """A host, and a port if it is not Locust's default."""
-    allowed = (
-        "an IPv4 address or a host's name, with a port if it is not 5557: 10.0.0.5 or vm1:6000"
-    )
+    allowed = "an IPv4 address or a host name with an optional port, such as 10.0.0.5 or vm1:6000"
     try:
         parts = urlsplit(f"//{text}")
         host, port = parts.hostname or "", parts.port
-        host.encode("idna")  # as above
+        host.encode("idna")  # raises ValueError for a name that DNS cannot hold
     except ValueError:
         raise bad_value(name, text, allowed) from None
     is_bare = text.isprintable() and parts.netloc == text and not {" ", "@"} & set(text)
@@ -94,7 +93,8 @@ DEFAULT_DURATION_S = 4.0
 DEFAULT_TRIALS = 5
 DEFAULT_OUT = Path("reports")
 DELAY_MODEL_IS_ATTACHED = (
-    "--delay-model cannot be chosen with --attach: set DELAY_MODEL where the nodes are started."
+    "--delay-model cannot be used with --attach, because running nodes cannot change it. Set "
+    "DELAY_MODEL when you start the nodes."
 )
 READS_NOTHING: frozenset[Workload] = frozenset({"writes", "seed"})
 # YCSB's records are 10 fields of 100 bytes.
@@ -161,47 +161,57 @@ class SweepRequest:
         """Refuse options that do not fit where the cluster runs."""
         if self.attach_url is not None and (self.engine in registry.ALIASES or self.place):
             raise UsageError(
-                "--attach uses a running cluster, and --engine starts one: give one of the two."
+                "--attach uses an existing cluster, but --in (or --engine local or compose) "
+                "starts a new one. Pass only one of them."
             )
         if self.attach_url is not None and self.engine is not None:
             meant = engine_of(self.attach_url)
             if meant is not None and urlsplit(self.attach_url).scheme not in self.what.schemes:
                 raise UsageError(
-                    f"--attach names a {meant.name} server, and --engine is {self.engine}: leave "
-                    "--engine out."
+                    f"The URL of --attach is for {meant.name}, but --engine is {self.engine}. Omit "
+                    "--engine."
                 )
         if self.attach_url is not None and self.followers is not None:
-            raise UsageError("--followers cannot be chosen with --attach: the cluster has its own.")
+            raise UsageError(
+                "--followers cannot be used with --attach, because an existing cluster already "
+                "has its followers. Omit --followers."
+            )
         if self.attach_url is not None and self.delay_model is not None:
             raise UsageError(DELAY_MODEL_IS_ATTACHED)
         if self.replica_names and (self.attach_url is None or self.what.is_own):
             raise UsageError(
-                "--replica chooses among the replicas of an existing PostgreSQL, MongoDB, Valkey "
-                "or Redis deployment. Pass its URL with --attach, or omit --replica."
+                "--replica applies only to an existing PostgreSQL, MongoDB, Valkey or Redis "
+                "cluster. Pass its URL with --attach, or omit --replica."
             )
         if self.acks is not None and self.where == "attached" and not self.what.is_own:
             raise UsageError(
-                "--ack cannot be chosen with --attach: the deployment's own settings decide when "
-                "a replica acknowledges a write. Omit --ack, --durable, and ack in a scenario."
+                "--ack cannot be used with --attach, because the cluster's own settings decide "
+                "when a write is acknowledged. Omit --ack and --durable, and remove ack from the "
+                "scenario file if you use one."
             )
         if self.acks is not None and self.where != "local":
             raise UsageError(
-                "--ack, --durable, and ack in a scenario, are for local nodes only: for Compose or "
-                "an attached cluster, set DATA_DIR where its nodes are started."
+                "--ack and --durable (or ack in a scenario file) apply only to local nodes. For "
+                "Docker Compose or an existing cluster, set DATA_DIR when you start the nodes to "
+                "make them acknowledge after an fsync."
             )
         if self.is_pinned and self.where != "local":
             raise UsageError(
-                "--pin, and pin in a scenario, give local nodes separate cores: use --engine local."
+                "--pin (or pin in a scenario file) applies only to local nodes. Omit it, or run "
+                "the nodes as local processes."
             )
 
     def _check_load(self) -> None:
         if self.rate_per_s is not None and self.workload == "seed":
             raise UsageError(
-                "--rate is an open loop, and --workload seed a closed one: give --users instead."
+                "--rate cannot be used with --workload seed, which runs a fixed number of clients "
+                "(closed loop). Pass --users instead."
             )
         if self.rate_per_s is not None and self.users is not None:
             raise UsageError(
-                "--rate is an open loop and --users a closed one: give one of the two."
+                "--rate and --users cannot be combined: --rate sends requests on a schedule (open "
+                "loop), and --users runs clients that wait for each response (closed loop). Pass "
+                "only one of them."
             )
 
     def over(self, base: Self) -> Self:
@@ -239,14 +249,24 @@ class SweepRequest:
         return base
 
     def without_unused(self) -> tuple[Self, list[str]]:
-        """This request without settings that its workload ignores, and a sentence on each."""
+        """Return this request without the settings that have no effect, and a warning for each."""
         ignored = _ignored(self.workload or "writes", is_closed=self.users is not None)
-        sentences = [
-            f"{renamed.option_of(name)} is ignored: {why}."
-            for name, why in ignored.items()
+        warnings = [
+            f"{renamed.option_of(name)} is ignored, because {reason}."
+            for name, reason in ignored.items()
             if name in self.load
         ]
-        return replace(self, load=_without(self.load, ignored)), sentences
+        request = replace(self, load=_without(self.load, ignored))
+        if self.attach_url is not None:
+            return request, warnings
+        for_attach = {"--follower": self.reached_urls, "--password-file": self.password_file}
+        warnings += [
+            f"{option} is ignored, because it applies only to an existing cluster. To use one, "
+            "pass its leader's URL with --attach."
+            for option, value in for_attach.items()
+            if value
+        ]
+        return replace(request, reached_urls=(), password_file=None), warnings
 
     @property
     def where(self) -> Place:
@@ -262,22 +282,25 @@ class SweepRequest:
             "--workers": self.workers,
             "--expect-workers": expected,
         }
-        given = [name for name, count in counts.items() if count is not None]
+        given = [name for name, number in counts.items() if number is not None]
         if len(given) > 1:
             raise UsageError(
-                f"{' and '.join(given)} all set the number of load processes: give one of them."
+                f"{series(given)} each set the number of load generator processes. Pass only one "
+                "of them."
             )
         if self.master_bind is not None and expected is None:
             raise UsageError(
-                "--master-bind is for workers on other machines: give --expect-workers, too."
+                "--master-bind applies only to workers that you start yourself. Pass "
+                "--expect-workers too."
             )
         if expected is None:
             return None if self.workers is None else WorkerOrder(self.workers, None)
         store = LOOPBACK if self.attach_url is None else urlsplit(self.attach_url).hostname or ""
         if is_loopback(store) and not address.is_loopback:
             raise UsageError(
-                "--master-bind: workers on other machines cannot reach a store at 127.0.0.1; give "
-                "--attach with a URL of the leader that works from there."
+                "--master-bind accepts workers from other machines, but they cannot reach a "
+                "cluster at 127.0.0.1. Pass --attach with a leader URL that those machines can "
+                "reach."
             )
         return WorkerOrder(expected, address)
 
@@ -289,30 +312,33 @@ class SweepRequest:
 
 
 def _ignored(workload: Workload, *, is_closed: bool) -> dict[str, str]:
-    """The load settings without effect on a workload, and why."""
-    found = {}
+    """Return the load settings that have no effect on a workload, each with the reason."""
+    reasons = {}
     if workload != "mixed":
-        found["read_share"] = f"{workload} has its own share of reads"
+        reasons["read_share"] = f"it applies only to the mixed workload, not to {workload}"
     if workload in READS_NOTHING:
-        found["read_from"] = f"{workload} reads nothing"
+        reasons["read_from"] = f"the {workload} workload has no reads"
     if is_closed or workload == "seed":
-        found["arrivals"] = "clients of a closed loop send when their last request is answered"
-    return found
+        reasons["arrivals"] = "clients in a closed loop wait for responses, not for a schedule"
+    return reasons
 
 
 def _without(values: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
     return {name: value for name, value in values.items() if name not in names}
 
 
+def known_acks() -> dict[str, Ack]:
+    """Return the acknowledgment levels of all engines, by name."""
+    return {str(ack): ack for engine in registry.ENGINES.values() for ack in engine.acks}
+
+
 def parse_acks(text: str, name: str) -> tuple[Ack, ...]:
-    """A list such as ``memory,fsync``."""
-    known: Mapping[str, Ack] = {
-        str(ack): ack for engine in registry.ENGINES.values() for ack in engine.acks
-    }
-    parts = text.replace(" ", "").split(",")
-    if not set(parts) <= set(known):
-        raise bad_value(name, text, f"a list of {', '.join(known)}")
-    return tuple(dict.fromkeys(known[part] for part in parts))
+    """Parse a list such as ``memory,fsync``. PostgreSQL's names for the levels are accepted too."""
+    known = known_acks()
+    levels = [limits.canonical(part) for part in text.replace(" ", "").split(",")]
+    if not set(levels) <= set(known):
+        raise bad_value(name, text, f"one or more of {series(known)}, separated by commas")
+    return tuple(dict.fromkeys(known[level] for level in levels))
 
 
 def with_environment(request: SweepRequest, environment: Mapping[str, str]) -> SweepRequest:
@@ -357,8 +383,8 @@ def to_scenario(
     engine, where, order = request.what, request.where, request.worker_order
     if request.expected_workers and where == "local" and engine.has_password:
         raise UsageError(
-            "--expect-workers: workers that you start do not know the password of the "
-            f"{engine.name} servers that this command starts; use --workers."
+            f"--expect-workers cannot be used with a local {engine.name} cluster, because workers "
+            "that you start do not know its generated password. Use --workers instead."
         )
     followers, quorums = _axis(request, followers, fixed_quorum)
     if where != "attached":
@@ -418,27 +444,33 @@ def _axis(
     if fixed_quorum is not None:
         if request.sizes or request.quorums not in {None, str(fixed_quorum)}:
             raise UsageError(
-                f"--k: this deployment has k={fixed_quorum}, which a run may not "
-                "change; leave --k out to measure that."
+                f"This cluster has k={fixed_quorum}, and the run cannot change it. Omit --k and "
+                f"--size to measure k={fixed_quorum}."
             )
         return followers, (fixed_quorum,)
     if engine.axis == "size":
         if request.quorums is not None or request.followers is not None:
             raise UsageError(
-                f"--k and --followers: a majority of {engine.name}'s members acknowledges; choose "
-                "the number of members with --size."
+                f"--k and --followers do not apply to {engine.name}, which always waits for a "
+                "majority of its members. Choose the number of members with --size."
             )
         sizes = limits.parse_sizes("1,3,5" if request.sizes is None else request.sizes, "--size")
         if engine.largest_size and sizes[-1] > engine.largest_size:
-            raise UsageError(f"--size: {engine.name} has {engine.largest_size} members at most.")
+            raise UsageError(
+                f"--size is too large: {engine.name} supports at most {engine.largest_size} "
+                "members."
+            )
         if (links := len(request.links or ())) > 1 and tuple(sizes) != (links + 1,):
             raise UsageError(
-                f"--delay names {links} followers, which fits only --size {links + 1}: give that, "
-                "or one delay for all."
+                f"--delay lists {links} followers, which requires a cluster of {links + 1} "
+                f"members. Pass --size {links + 1}, or pass one delay for all followers."
             )
         return sizes[-1] - 1, tuple(size // 2 for size in sizes)
     if request.sizes is not None:
-        raise UsageError(f"--size: the write quorum of {engine.name} can be chosen; give --k.")
+        raise UsageError(
+            f"--size does not apply to {engine.name}, which has a configurable write quorum. Use "
+            "--k and --followers instead."
+        )
     possible = engine.quorums(followers, request.acks or ())
     least = max(min(1, followers) if request.workload == "seed" else 0, possible[0])
     text = f"{least}-{possible[-1]}" if request.quorums in {None, "all"} else request.quorums
@@ -454,9 +486,14 @@ def check_quorums(
     if set(quorums) <= set(possible):
         return
     if possible[0]:
-        raise UsageError(f"{option}: a majority is the leader and k={possible[0]}; leave it out.")
+        followers = count(possible[0], engine.follower_noun)
+        raise UsageError(
+            f"{option} must be {possible[0]} with --ack majority, because a majority is the leader "
+            f"and {followers}. Omit it."
+        )
     raise UsageError(
-        f"{option}: a write of {engine.name} waits for {possible[-1]} follower at most."
+        f"{option} is too large: {engine.name} can wait for at most "
+        f"{count(possible[-1], engine.follower_noun)}. Choose a smaller k."
     )
 
 
@@ -464,17 +501,22 @@ def _check_is_used(request: SweepRequest) -> None:
     """Refuse settings that this engine would ignore."""
     engine = request.what
     if request.where == "attached" and not engine.is_own and request.links:
-        raise UsageError("--delay: the links of a deployment cannot be delayed; leave it out.")
+        raise UsageError(
+            f"--delay cannot be used with an existing {engine.name} cluster, because Quorumeter "
+            "cannot delay its links. Omit --delay."
+        )
     if engine.delay_ms is None and (request.links or request.delay_model):
-        raise UsageError(f"--delay and --delay-model: {engine.name} injects none; leave them out.")
+        raise UsageError(
+            f"{engine.name} does not support link delays. Omit --delay and --delay-model."
+        )
     if request.delay_model not in {None, *engine.delay_models}:
         raise UsageError(
-            f"--delay-model: no entry overtakes another one on a link of {engine.name}; leave it "
-            "out."
+            f"--delay-model {request.delay_model} does not apply to {engine.name}, which always "
+            "replicates writes in order. Omit --delay-model."
         )
     registry.settings_of(engine, request.settings)
-    if request.load.get("read_from", engine.reads[0]) not in engine.reads:
-        raise UsageError(f"--read-from: {engine.name} is read from its {engine.reads[0]} only.")
+    if (nodes := request.load.get("read_from", engine.reads[0])) not in engine.reads:
+        raise UsageError(f"--read-from {nodes} is not supported for {engine.name}. Omit it.")
 
 
 def _attach(request: SweepRequest, found: Mapping[str, str]) -> SweepRequest:
@@ -490,7 +532,8 @@ def _attach(request: SweepRequest, found: Mapping[str, str]) -> SweepRequest:
     return replace(
         request,
         attach_url=network.parse_load_url(leader_url, "LEADER_URL"),
-        reached_urls=tuple(network.parse_url(url, "FOLLOWER_URLS") for url in urls if url),
+        reached_urls=request.reached_urls
+        or tuple(network.parse_url(url, "FOLLOWER_URLS") for url in urls if url),
     )
 
 

@@ -16,6 +16,7 @@ from orchestration.load.contract.plan import LoadPlan, LoadSettings
 from orchestration.load.contract.workload import YCSB
 from orchestration.spec import limits
 from orchestration.spec.thresholds import parse_thresholds
+from orchestration.text import series
 
 Workload = Literal[
     "writes", "mixed", "seed", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-e", "ycsb-f"
@@ -103,7 +104,7 @@ class Scenario(LoadSettings):
         limits.WARMUP.check(self.warmup_s, "--warmup")
         limits.SEED.check(self.seed, "--seed")
         if not self.quorums:
-            raise UsageError("--k names no write quorum: give at least one, such as 1.")
+            raise UsageError("--k is empty. Pass at least one write quorum, such as --k 1.")
         for k in self.quorums:
             limits.whole(0, self.followers).check(k, "--k")
         if self.delay_ms is not None:
@@ -111,9 +112,14 @@ class Scenario(LoadSettings):
         self._check_acks()
         limits.PROCESSES.check(self.processes, "--processes")
         if self.is_pinned and self.place != "local":
-            raise UsageError("--pin gives local nodes separate cores: use --engine local.")
+            raise UsageError(
+                "--pin applies only to local nodes. Omit it, or run the nodes as local processes."
+            )
         if self.read_from == "followers" and not self.followers:
-            raise UsageError("--read-from followers: there are none; read from the leader.")
+            raise UsageError(
+                "--read-from followers requires at least one follower. Add a follower, or read "
+                "from the leader."
+            )
         self._check_thresholds()
         self._check_load()
         self._check_quick()
@@ -123,42 +129,42 @@ class Scenario(LoadSettings):
         allowed = tuple(engine.acks) if self.place == "local" else ("",)
         if set(self.acks) <= set(allowed) and len(set(self.acks)) == len(self.acks) > 0:
             return
-        if self.place == "local" and engine is not registry.KV:
-            raise UsageError(
-                f"--ack: local nodes of {engine.name} acknowledge from {' or '.join(allowed)} only."
-            )
+        if self.place == "local":
+            raise UsageError(f"--ack must be {series(allowed, 'or')} for {engine.name}.")
         raise UsageError(
-            "When nodes acknowledge (memory or fsync) can be chosen for local nodes only: set "
-            "DATA_DIR where yours are started."
+            "--ack applies only to local nodes. For Docker Compose or an existing cluster, set "
+            "DATA_DIR when you start the nodes to make them acknowledge after an fsync."
         )
 
     def _check_thresholds(self) -> None:
         for threshold in parse_thresholds(self.thresholds, "--threshold"):
             if threshold.quorums and not set(threshold.quorums) & set(self.quorums):
                 raise UsageError(
-                    f"The threshold {threshold.text!r} names no k that is measured: --k is "
-                    f"{limits.format_quorums(self.quorums)}."
+                    f"The threshold {threshold.text!r} does not apply to any measured write quorum "
+                    f"(--k is {limits.format_quorums(self.quorums)}). Change the threshold or --k."
                 )
             if threshold.operation and threshold.operation not in self.shares:
                 raise UsageError(
-                    f"The threshold {threshold.text!r} names no operation of the workload: "
-                    f"{self.workload} has {' and '.join(sorted(self.shares))}."
+                    f"The threshold {threshold.text!r} refers to an operation that the "
+                    f"{self.workload} workload does not have. Use "
+                    f"{series(sorted(self.shares), 'or')}, or choose another workload."
                 )
 
     def _check_load(self) -> None:
         if (self.rate_per_s is None) == (self.users is None):
-            raise UsageError("Give either --rate (open loop) or --users (closed loop).")
+            raise UsageError("Pass either --rate (open loop) or --users (closed loop).")
         if self.rate_per_s is not None:
             limits.RATE.check(self.rate_per_s, "--rate")
         if self.users is not None:
             limits.USERS.check(self.users, "--users")
             if self.users < self.processes:
                 raise UsageError(
-                    f"{self.processes} load processes need at least as many clients: --users is "
-                    f"{self.users}."
+                    f"--users is {self.users}, but each of the {self.processes} load generator "
+                    "processes needs at least one client. Increase --users, or use fewer "
+                    "processes."
                 )
         if self.duration_s is None and self.total_requests is None:
-            raise UsageError("A trial needs an end: give --duration.")
+            raise UsageError("The trials have no time limit and no request limit. Pass --duration.")
         if self.duration_s is not None:
             limits.DURATION.check(self.duration_s, "--duration")
         if self.total_requests is not None:
@@ -172,18 +178,18 @@ class Scenario(LoadSettings):
             return
         if self.engine != registry.KV.name:
             raise UsageError(
-                f"--quick needs our own store, whose leader times acknowledgments: {self.engine} "
-                "does not; leave it out."
+                f"--quick works only with the built-in store, because {self.engine} does not "
+                "report when each acknowledgment arrives. Omit --quick."
             )
         if self.rate_per_s is None:
             raise UsageError(
-                "--quick needs an open loop (--rate): clients that wait for answers send less at a "
-                "higher k."
+                "--quick requires a fixed --rate (open loop), because clients that wait for "
+                "responses would send fewer requests at a higher k. Use --rate, or omit --quick."
             )
         if self.place == "attached" and 0 not in self.quorums:
             raise UsageError(
-                "--quick measures at k=0, which may lose writes of your cluster: add 0 to --k to "
-                "allow that, or leave --quick out."
+                "--quick runs your cluster at k=0, where a leader failure can lose acknowledged "
+                "writes. Add 0 to --k to allow that, or omit --quick."
             )
 
     def as_dict(self) -> dict[str, object]:
@@ -218,7 +224,7 @@ class Scenario(LoadSettings):
 
     @property
     def cluster_kind(self) -> str:
-        """One word for the nodes: the engine's name, or for our own store where they run."""
+        """One word for the nodes: the engine's name, or where the built-in store runs."""
         return self.place if self.engine == registry.KV.name else self.engine
 
     def kinds(self) -> tuple["ClusterKind", ...]:

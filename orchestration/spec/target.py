@@ -1,7 +1,7 @@
 """Checks the URL of an existing deployment; pure.
 
 An accepted URL appears in reports, so it must not contain a password. A refused one is never
-repeated in the error, because it may contain a password in a form that is not recognised.
+repeated in the error, because it may contain a password in a form that is not recognized.
 """
 
 import re
@@ -23,8 +23,8 @@ NO_TLS = "TLS is supported only for PostgreSQL and MongoDB"
 FOREIGN_SCHEMES = {
     "rediss": NO_TLS,
     "valkeys": NO_TLS,
-    "redis+sentinel": "Sentinel is not supported; name the primary itself",
-    "mongodb+srv": "DNS seed lists are not supported; name the primary itself",
+    "redis+sentinel": "Sentinel is not supported; use the URL of the primary",
+    "mongodb+srv": "DNS seed lists are not supported; use the URL of the primary",
 }
 
 
@@ -84,17 +84,17 @@ def _check_parameters(query: str, engine: registry.Engine, name: str) -> None:
     """Refuse a parameter that the engine's client would ignore or override."""
     if engine.url_parameters is None:
         return
-    honoured = {key.lower(): values for key, values in engine.url_parameters.items()}
+    supported = {key.lower(): values for key, values in engine.url_parameters.items()}
     # MongoDB also separates options by semicolons.
     separated = query.replace(";", "&") if engine is registry.MONGODB else query
     for key, value in parse_qsl(separated, keep_blank_values=True):
-        values = honoured.get(key.lower())
+        values = supported.get(key.lower())
         if values is not None and (not values or value.lower() in map(str.lower, values)):
             continue
         # A word without a value could be the rest of a secret.
         shown = f"the URL parameter {key}" if value else "a URL parameter without a value"
-        if "ssl" in key.lower() and "sslmode" not in honoured and "tls" not in honoured:
-            raise UsageError(f"{name}: {shown} cannot be honoured, because {NO_TLS}.")
+        if "ssl" in key.lower() and "sslmode" not in supported and "tls" not in supported:
+            raise UsageError(f"{name}: {shown} cannot be used, because {NO_TLS}.")
         if values:
             raise UsageError(
                 f"{name}: {shown} is supported only as {key}={' or '.join(values)}. Change or "

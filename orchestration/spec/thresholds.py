@@ -4,7 +4,7 @@
 and any percentile of the response time, such as ``p99`` or ``p99.9`` (``us``, ``ms``, ``s``), the
 share of failed requests, ``errors`` (``%``), and the achieved ``rate`` (``/s``). Comparisons are
 ``<``, ``<=``, ``>`` and ``>=``. Without ``of``, the operation is the headline of reports: writes,
-if the workload has any. Without ``at``, the threshold is for every cell of a run.
+if the workload has any. Without ``at``, the threshold applies to every k of a run.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from orchestration.errors import UsageError
 from orchestration.spec import limits
+from orchestration.text import series
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -55,7 +56,7 @@ _KINDS: Final[Mapping[str, Kind]] = {
     "rate": Kind("/s", {"/s": 1.0}, limits.RATE.high),
 }
 _QUANTITY = re.compile(r"(?:mean|max|errors|rate|p[1-9]\d?(?:\.\d{1,3})?)\b")
-QUANTITIES: Final = "mean, max, a percentile such as p99 or p99.9, errors, or rate"
+QUANTITIES: Final = "mean, max, errors, rate or a percentile such as p99 or p99.9"
 _OF = re.compile(r"of\b")
 _NUMBER = re.compile(r"\d+(?:\.\d*)?|\.\d+")
 _K_IS = re.compile(r"k\s*=")
@@ -120,7 +121,9 @@ class Threshold:
 def parse_thresholds(texts: Sequence[str], name: str) -> tuple[Threshold, ...]:
     """The thresholds in these texts, each once."""
     if len(texts) > MAX_THRESHOLDS:
-        raise UsageError(f"{name} gives {len(texts)} thresholds; at most {MAX_THRESHOLDS} do.")
+        raise UsageError(
+            f"{name} has {len(texts)} thresholds, but at most {MAX_THRESHOLDS} are allowed."
+        )
     return tuple(dict.fromkeys(parse_threshold(text, name) for text in texts))
 
 
@@ -135,7 +138,7 @@ def parse_threshold(text: str, name: str) -> Threshold:
     operation = ""
     if reader.has(_OF):
         if kind is not TIME:
-            raise reader.error(f"but {quantity} is always that of all requests")
+            raise reader.error(f"{quantity} always covers all requests, so it cannot have an 'of'")
         reader.take(_OF, "of")
         operation = reader.take_word(OPERATIONS)
     comparison, value, unit = reader.take_bound(quantity, kind)
@@ -152,8 +155,8 @@ def _in_one_way(quantity: str) -> str:
 
 
 def _take_quorums(reader: Reader) -> tuple[int, ...]:
-    reader.take(_any_of(["at"]), "'at k=…' or the end")
-    reader.take(_K_IS, "k=")
+    reader.take(_any_of(["at"]), "'at k=LIST' or nothing more")
+    reader.take(_K_IS, "'k='")
     highest = limits.FOLLOWERS.high
     expected = f"write quorums from 0 to {highest}, such as 3 or 0-2,5"
     text = reader.take(_LIST, expected)
@@ -179,7 +182,7 @@ class Reader:
         self._rest_start = 0
         if len(text) > MAX_CHARACTERS:
             self._text = f"{text[:40]}…"
-            raise self.error(f"but a threshold has at most {MAX_CHARACTERS} characters")
+            raise self.error(f"it is longer than {MAX_CHARACTERS} characters")
 
     @property
     def is_at_end(self) -> bool:
@@ -200,30 +203,33 @@ class Reader:
         return match[0]
 
     def take_word(self, words: Iterable[str]) -> str:
-        return self.take(_any_of(words), f"one of {', '.join(words)}")
+        return self.take(_any_of(words), series(words, "or"))
 
     def take_bound(self, quantity: str, kind: Kind) -> tuple[str, float, str]:
         """Comparison, number and unit of a quantity."""
         comparison = self.take(_any_of(COMPARISONS), "<, <=, > or >=")
-        value = float(self.take(_NUMBER, "a number, such as 50"))
-        units = ", ".join(kind.factors)
-        unit = self.take(_any_of(kind.factors), f"a unit of {quantity} ({units})")
+        value = float(self.take(_NUMBER, "a number"))
+        units = series(kind.factors, "or")
+        unit = self.take(_any_of(kind.factors), f"a unit ({units})")
         if value * kind.factors[unit] > kind.largest:
-            raise self.error(f"but {quantity} is at most {kind.largest:,.0f}{kind.unit}")
+            raise self.error(
+                f"the limit for {quantity} cannot exceed {kind.largest:,.0f}{kind.unit}"
+            )
         return comparison, value, unit
 
     def take_end(self) -> None:
-        self.take(_END, "the end")
+        self.take(_END, "nothing more")
 
     def wrong(self, expected: str) -> UsageError:
         """The error for the last token."""
         rest = self._text[self._token_start :].rstrip()
-        place = f"character {self._token_start + 1} ({rest!r})" if rest else "its end"
-        return self.error(f"where {place} should be {expected}")
+        place = f"character {self._token_start + 1} ({rest!r})" if rest else "the end"
+        return self.error(f"at {place}, expected {expected}")
 
     def error(self, problem: str) -> UsageError:
         return UsageError(
-            f"{self._name} was given {self._text!r}, {problem}: write it like {self._example!r}."
+            f"{self._name} was given {self._text!r}, which is invalid: {problem}. "
+            f"Example: {self._example!r}."
         )
 
 

@@ -8,8 +8,10 @@ import random
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal, get_args
 
+from orchestration.text import exact, series
+
 NS_PER_S = 1_000_000_000
-# How long stores let a write wait for its quorum (REQUEST_TIMEOUT of our own store).
+# How long stores let a write wait for its quorum (REQUEST_TIMEOUT of the built-in store).
 STORE_TIMEOUT_S = 5.0
 # Longer than that, so that the client receives the store's answer "outcome unknown".
 CLIENT_TIMEOUT_S = 6.0
@@ -69,30 +71,30 @@ class LoadSettings:
     """
 
     record_count: int = _setting(
-        1000, "--record-count", "Number of keys", low=1, high=1_000_000_000
+        1000, "--record-count", "Number of distinct keys", low=1, high=1_000_000_000
     )
     request_distribution: RequestDistribution = _setting(
         "default",  # the scenario's own
         "--request-distribution",
-        "Distribution of requests over the keys",
+        "How requests are distributed over the keys",
         choices=get_args(RequestDistribution),
-        usual="the workload's own",
+        usual="depends on the workload",
     )
     value_bytes: tuple[int, int] = _setting(
         (64, 64),
         "--value-bytes",
         "Size of each value in bytes, or a range such as 64:1024",
         parse=parse_sizes,
-        noun="bytes, such as 64, or 64:1024",
-        usual="64, for YCSB 1000",
+        noun="a size in bytes such as 64, or a range such as 64:1024",
+        usual="64 (1000 for YCSB workloads)",
     )
     read_share: float = _setting(
         0.5,
         "--read-share",
-        "Share of reads, 0 to 1, in the mixed workload",
+        "Fraction of requests that are reads in the mixed workload, from 0 to 1",
         low=0,
         high=1,
-        unit="(0 none, 1 all)",
+        unit="(the fraction of reads)",
     )
     read_from: ReadFrom = _setting(
         "leader", "--read-from", "Nodes that serve reads", choices=get_args(ReadFrom)
@@ -100,7 +102,7 @@ class LoadSettings:
     arrivals: Arrivals = _setting(
         "constant",
         "--arrivals",
-        "Spacing of requests, if there is a rate",
+        "Whether requests at a fixed rate are evenly spaced (constant) or random (poisson)",
         _SELDOM,
         choices=get_args(Arrivals),
     )
@@ -116,7 +118,7 @@ class LoadPlan(LoadSettings):
     write_quorum: int | None = _setting(
         None,
         "--write-quorum",
-        "Write quorum to set on the leader at the start; empty: unchanged",
+        "Write quorum to set on the leader at the start (leave empty to keep the current one)",
         _TIME,
         parse=_parse_quorum,
         low=0,
@@ -125,32 +127,37 @@ class LoadPlan(LoadSettings):
     rate_per_s: float = _setting(
         100.0,
         "--rate",
-        "Requests per second; 0: closed loop, each of Locust's users waits for its answers",
+        "Requests per second (0 runs a closed loop, in which each user waits for each response)",
         _TIME,
         low=0,
         high=1_000_000.0,
     )
     warmup_s: float = _setting(
-        1.0, "--warmup", "Warm-up in seconds, not measured", _TIME, low=0, high=MAX_SECONDS
+        1.0, "--warmup", "Unmeasured warm-up time in seconds", _TIME, low=0, high=MAX_SECONDS
     )
     duration_s: float = _setting(
         0.0,
         "--duration",
-        "Measured time in seconds; 0: until stopped",
+        "Measured time in seconds (0 runs until stopped)",
         _TIME,
         low=0,
         high=MAX_SECONDS,
     )
     total_requests: int = _setting(
-        0, "--total-requests", "Stop after this many requests; 0: never", _TIME, low=0, high=10**12
+        0,
+        "--total-requests",
+        "Stop after this many requests (0 means no limit)",
+        _TIME,
+        low=0,
+        high=10**12,
     )
     workload: str = _setting(
-        "ycsb-a", "--workload", "Operations of the Ycsb scenario", choices=YCSB_WORKLOADS
+        "ycsb-a", "--workload", "YCSB workload that the Ycsb scenario runs", choices=YCSB_WORKLOADS
     )
     max_in_flight: int = _setting(
         0,
         "--max-in-flight",
-        "Most requests that a process may have open; 0: six seconds of the rate",
+        "Maximum outstanding requests per process (0 allows as many as are sent in six seconds)",
         _SELDOM,
         low=0,
         high=1_000_000,
@@ -158,7 +165,7 @@ class LoadPlan(LoadSettings):
     seed: int = _setting(
         1,
         "--load-seed",
-        "Random seed for arrivals and keys, and with --trial for values",
+        "Random seed for arrival times, keys and (together with --trial) values",
         _SELDOM,
         low=0,
         high=2**63 - 1,
@@ -166,7 +173,7 @@ class LoadPlan(LoadSettings):
     trial: str = _setting(
         "",
         "--trial",
-        "Name of the trial; trials of one seed but different names write different values",
+        "Name of the trial; trials with different names write different values",
         _SELDOM,
         is_in_form=False,
     )
@@ -177,7 +184,8 @@ class LoadPlan(LoadSettings):
             if "low" in about and value is not None:
                 _check_range(about["option"], value, about["low"], about["high"])
             if value not in about.get("choices", (value,)):
-                msg = f"{about['option']} must be {' or '.join(about['choices'])}, not {value!r}"
+                allowed = series(about["choices"], "or")
+                msg = f"{about['option']} must be {allowed}, not {value!r}"
                 raise ValueError(msg)
         smallest, largest = self.value_bytes
         _check_range("--value-bytes", smallest, MIN_VALUE_BYTES, MAX_VALUE_BYTES)
@@ -251,5 +259,10 @@ class Share:
 def _check_range(option: str, value: float, low: float, high: float) -> None:
     # Not `value < low or value > high`, which NaN would pass.
     if not low <= value <= high:
-        msg = f"{option} must be between {low:g} and {high:g}, not {value:g}"
+        msg = f"{option} must be between {_number(low)} and {_number(high)}, not {_number(value)}"
         raise ValueError(msg)
+
+
+def _number(value: float) -> str:
+    # An int can be too large for a float.
+    return f"{value:,}" if isinstance(value, int) else exact(value)

@@ -2,10 +2,7 @@
 
 import errno
 import json
-import re
-import shlex
 import sys
-from pathlib import Path
 from types import ModuleType
 
 import click
@@ -14,55 +11,13 @@ import pytest
 from orchestration import __main__ as entry
 from orchestration.cli import cluster_view
 from orchestration.cli.main import cli, run
-from orchestration.cli.options import Command
-from orchestration.engines.faults import FAULTS
-from orchestration.engines.registry import ENGINES, OWN_RULE, find
-from orchestration.errors import MEANINGS, ExitCode
-from orchestration.spec.request import DEFAULT_DURATION_S, DEFAULT_RATE_PER_S
+from orchestration.installation import command_to_add_extra
 
 
 @pytest.fixture(autouse=True)
 def own_state(tmp_path, monkeypatch):
     """No test sees a cluster that the user keeps."""
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
-
-
-def test_without_arguments_it_says_what_it_is(capsys):
-    """And names four commands to try first, and where the pages are that messages name."""
-    assert run([]) == 0
-    out = capsys.readouterr().out
-    assert "write quorum" in out
-    assert sum(line.startswith("  quorumeter ") for line in out.splitlines()) == 4
-    folder = out.rpartition(" are in ")[2].rstrip(".\n")
-    assert (Path(folder) / "docs" / "reports.md").is_file()
-
-
-@pytest.mark.parametrize("command", sorted(cli.commands))
-def test_every_command_has_help(command, capsys):
-    """--help of each says what it does."""
-    assert run([command, "--help"]) == 0
-    assert f"Usage: quorumeter {command}" in capsys.readouterr().out
-
-
-@pytest.mark.parametrize("command", sorted(cli.commands))
-def test_every_command_shows_an_example_that_it_takes(command, capsys):
-    """Its options are there, and their values are allowed."""
-    shown = cli.commands[command]
-    assert isinstance(shown, Command)
-    assert run([command, "--help"]) == 0
-    assert f"  {shown.example}\n" in capsys.readouterr().out
-    program, name, *arguments = shlex.split(shown.example)
-    assert (program, name) == ("quorumeter", command)
-    with shown.make_context(name, arguments) as context:
-        assert context.args == []
-
-
-@pytest.mark.parametrize("command", ["", *sorted(cli.commands)])
-def test_help_has_the_exit_codes(command, capsys):
-    """Each with what it means."""
-    assert run([*filter(None, [command]), "--help"]) == 0
-    told = " ".join(capsys.readouterr().out.split())
-    assert all(f"{code:d} {MEANINGS[code]}" in told for code in ExitCode)
 
 
 def test_the_version_is_told(capsys):
@@ -86,7 +41,7 @@ def test_the_version_is_told(capsys):
         (["--seed", "-1"], ["--seed", "'-1'", "0 to 4,294,967,295"]),
         (["--attach", "here"], ["--attach", "one of these forms", "http://"]),
         (["--workload", "reads"], ["--workload", "'reads'", "mixed"]),
-        (["--engine", "oracle"], ["--engine", "'oracle'", "compose"]),
+        (["--engine", "oracle"], ["--engine", "'oracle'", "postgres"]),
         (["--engine", "compose", "--followers", "3"], ["--followers", "3", "docker-compose.yml"]),
         (["--rate", "5", "--users", "5"], ["--rate", "--users"]),
         (["--workers", "2", "--processes", "2"], ["--workers", "--processes", "one of them"]),
@@ -95,8 +50,8 @@ def test_the_version_is_told(capsys):
         (["--master-bind", "a b"], ["--master-bind", "'a b'", "10.0.0.5"]),
         (["--expect-workers", "2", "--master-bind", "10.0.0.5"], ["--master-bind", "--attach"]),
         (["--expect-workers", "2", "--engine", "postgres"], ["password", "--workers"]),
-        (["--workers", "3", "--users", "2"], ["3 load processes", "--users is 2"]),
-        (["--no-such-option"], ["--no-such-option"]),
+        (["--workers", "3", "--users", "2"], ["3 load generator processes", "--users is 2"]),
+        (["--no-such-option"], ["--no-such-option", "`quorumeter sweep --help`"]),
         (["stray"], ["stray"]),
         (["--attach", "http://127.0.0.1:1", "--delay-model", "fifo"], ["--delay-model"]),
     ],
@@ -145,7 +100,7 @@ def test_the_last_value_of_an_option_counts(command, capsys):
         if not isinstance(option, click.Option) or option.multiple or option.is_flag:
             continue
         run([command, option.opts[0], "1", option.opts[0], "2", "--help"])
-        told = f"of 2 values the last one counts: {option.opts[0]} 2\n"
+        told = f"was passed 2 times, and the last one counts: {option.opts[0]} 2\n"
         assert told in capsys.readouterr().err
 
 
@@ -162,7 +117,7 @@ def test_the_plan_names_the_delay_model_that_was_chosen(command, capsys):
     """What --delay-model asks for is in the plan, in words and as JSON."""
     arguments = [command, "--dry-run", "--delay-model", "fifo"]
     assert run(arguments) == 0
-    assert "link delays 0 to 100 ms, uniform, fifo" in capsys.readouterr().out
+    assert "0 to 100 ms (uniform, fifo)" in " ".join(capsys.readouterr().out.split())
     assert run([*arguments, "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["scenario"]["delay_model"] == "fifo"
 
@@ -198,7 +153,7 @@ def test_a_dry_run_as_json_is_the_plan(capsys):
 def test_what_a_resumed_run_says_itself_cannot_be_chosen(chosen, tmp_path, capsys):
     """A 0 is a choice, too: accepted and ignored, it would be taken for measured."""
     assert run(["sweep", "--resume", str(tmp_path), *chosen]) == 64
-    assert f"leave out {chosen[0]}." in capsys.readouterr().err
+    assert f"Omit {chosen[0]}." in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("chosen", [["--json"], ["--quiet"], ["--strict"]])
@@ -230,7 +185,7 @@ def test_ack_means_the_same_in_every_command(options, acks, capsys):
     ("options", "words"),
     [
         (["--ack", "paper"], "--ack was given 'paper'"),
-        (["--ack", "fsync", "--durable"], "give one of the two"),
+        (["--ack", "fsync", "--durable"], "Pass only one of them"),
         (["--ack", "fsync", "--engine", "compose"], "--ack"),
     ],
 )
@@ -261,14 +216,14 @@ def test_a_dry_run_knows_of_loading_and_of_memory(capsys):
 def test_a_dry_run_tells_what_it_will_not_find_out(command, capsys):
     """Instead of minutes later."""
     assert run([command, "--delay", "9000:9000", "--dry-run"]) == 0
-    assert "Writes will fail (k=" in "".join(capsys.readouterr())
+    assert "writes will time out" in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize(("rate", "is_told"), [("1", True), ("10", False)])
 def test_chaos_tells_that_faults_will_hit_no_write(rate, capsys, *, is_told):
     """They would not count, and all would have been lost in vain."""
     assert run(["chaos", "--rate", rate, "--dry-run"]) == 0
-    assert ("will not count" in capsys.readouterr().err) == is_told
+    assert ("are not counted" in capsys.readouterr().err) == is_told
 
 
 def test_old_words_work_and_are_told_once(tmp_path, capsys):
@@ -316,7 +271,7 @@ def test_without_a_cluster_a_command_says_how_to_get_one(command, capsys):
 def test_down_without_a_cluster_has_nothing_to_do(capsys):
     """It is no error to have nothing running."""
     assert run(["down"]) == 0
-    assert "nothing to end" in capsys.readouterr().out
+    assert "nothing to stop" in capsys.readouterr().out
 
 
 def test_a_report_of_no_run_is_a_usage_error(tmp_path, capsys):
@@ -344,29 +299,7 @@ def test_an_installation_without_the_tool_says_so(monkeypatch, capsys):
     assert ended.value.code == 64
     err = capsys.readouterr().err
     assert "rich" in err
-    assert "pip install '.[bench]'" in err
-
-
-def test_help_of_chaos_names_all_faults_and_rules(capsys):
-    assert run(["chaos", "--help"]) == 0
-    told = capsys.readouterr().out
-    rules = {rule for engine in ENGINES.values() for rule in engine.promotes} - {OWN_RULE}
-    assert [name for name in {*FAULTS, *rules} if name not in told] == []
-
-
-def test_help_of_up_offers_only_engines_that_it_can_keep(capsys):
-    assert run(["up", "--help"]) == 0
-    offered = re.search(r"--engine \[(.+?)\]", capsys.readouterr().out)[1].split("|")
-    assert "kv" in offered
-    assert all(find(name).is_kept for name in offered)
-
-
-def test_help_names_the_defaults_that_apply(capsys):
-    """They are filled in after the options were read, so that Click does not know them."""
-    assert run(["sweep", "--help"]) == 0
-    told = " ".join(capsys.readouterr().out.split())
-    assert f"after the warm-up ({DEFAULT_DURATION_S:g}s)" in told
-    assert f"open loop ({DEFAULT_RATE_PER_S:g})" in told
+    assert err.endswith(f"run: {command_to_add_extra('bench')}\n")
 
 
 def test_ctrl_c_while_the_tool_is_loaded_is_told_like_any_other(monkeypatch, capsys):

@@ -76,7 +76,7 @@ def test_memory_is_free_again_when_its_shortage_is_told(monkeypatch):
         (UsageError("Give one."), 64, "Give one."),
         (click.UsageError("No such option: --x"), 64, "No such option: --x"),
         (ClusterError("It is gone."), 2, "It is gone."),
-        (MemoryError(), 2, "Out of memory: end other programs, or give a smaller input."),
+        (MemoryError(), 2, "Out of memory. Close other programs, or use a smaller input."),
         (Interrupted(signal.SIGTERM), 143, "stopped by SIGTERM"),
         (KeyboardInterrupt(), 130, "stopped by SIGINT"),
         (click.Abort(), 130, "stopped by SIGINT"),

@@ -64,7 +64,7 @@ def test_the_limits_of_a_number_are_allowed_and_nothing_beyond(field, option, lo
     for beyond in (low - step, high + step):
         with pytest.raises(ValueError, match=f"^{option} must be") as refused:
             LoadPlan(**{field: beyond})
-        assert f"between {low:g} and {high:g}, not" in str(refused.value)
+        assert f"between {low:,.0f} and {int(high):,}, not" in str(refused.value)
 
 
 def test_sizes_of_values_have_limits_of_their_own():

@@ -56,21 +56,21 @@ def test_goal_survives_the_manifest():
 @pytest.mark.parametrize("objective", ["rate > 5/s", "errors < 1%", "p99 > 5ms", "p50 >= 5ms"])
 def test_objective_that_bounds_no_response_time_from_above_is_refused(objective):
     """More load makes nothing else worse."""
-    with pytest.raises(UsageError, match="must bound a response time from above") as refused:
+    with pytest.raises(UsageError, match="must be an upper bound on latency") as refused:
         goal(objective)
     assert repr(objective) in str(refused.value)
 
 
 def test_objective_for_some_cells_is_refused():
     """--k says which ones to measure."""
-    with pytest.raises(UsageError, match="for every k: leave out 'at', and choose k with --k"):
+    with pytest.raises(UsageError, match=r"Remove the 'at' clause, and choose .* with --k"):
         goal("p99 < 5ms at k=3")
 
 
 @pytest.mark.parametrize("objective", ["p99.9 < 5ms", "p99 of write < 5ms"])
 def test_objective_that_a_search_does_not_follow_is_refused(objective):
     """Its trials are told by the figures that every report has."""
-    with pytest.raises(UsageError, match="a search knows only mean, p50, p95, p99, max"):
+    with pytest.raises(UsageError, match="supports only mean, p50, p95, p99 and max"):
         goal(objective)
 
 
@@ -87,11 +87,12 @@ def test_first_rate_that_is_too_low_for_the_percentile_is_raised():
     assert goal(start_per_s=26.2, told=told).search.first_rate_per_s == 26.3
     assert goal(start_per_s=26.3, told=told).search.first_rate_per_s == 26.3
     first, second = told
-    assert first.startswith(
-        "--start is 100/s, but p99 takes 1000 writes in each trial of 10 s: the"
+    assert first == (
+        "--start 100/s is too low, so the search begins at 105.0/s. Measuring p99 requires 1,000 "
+        "writes per trial of 10 s."
     )
-    assert second.endswith("the search begins at 26.3/s.")
-    with pytest.raises(UsageError, match=r"0\.05 of all requests are writes: give a longer --dur"):
+    assert "the search begins at 26.3/s." in second
+    with pytest.raises(UsageError, match=r"only 5% of the requests .* Increase --duration"):
         goal(workload="ycsb-b", duration_s=0.1)
     assert goal("p95 < 5ms", duration_s=10.0).search.lowest_rate_per_s == pytest.approx(21.0)
 
@@ -99,14 +100,14 @@ def test_first_rate_that_is_too_low_for_the_percentile_is_raised():
 @pytest.mark.parametrize(
     ("changes", "share", "words"),
     [
-        ({"workload": "ycsb-a"}, 0.5, "takes 1000 writes"),
-        ({"workload": "ycsb-b"}, 0.05, "0.05 of all requests are writes"),
-        ({"workload": "ycsb-c"}, 1.0, "takes 1000 reads"),
-        ({"workload": "ycsb-d"}, 0.05, "0.05 of all requests are writes"),
-        ({"workload": "ycsb-e"}, 0.05, "0.05 of all requests are writes"),
-        ({"workload": "ycsb-f"}, 0.5, "0.5 of all requests are read-modify-writes"),
-        ({"workload": "mixed", "read_share": 0.8}, 0.2, "0.2 of all requests are writes"),
-        ({"workload": "mixed", "read_share": 1.0}, 1.0, "takes 1000 reads"),
+        ({"workload": "ycsb-a"}, 0.5, "requires 1,000 writes"),
+        ({"workload": "ycsb-b"}, 0.05, "writes per trial of 40 s, and only 5%"),
+        ({"workload": "ycsb-c"}, 1.0, "requires 1,000 reads"),
+        ({"workload": "ycsb-d"}, 0.05, "writes per trial of 40 s, and only 5%"),
+        ({"workload": "ycsb-e"}, 0.05, "writes per trial of 40 s, and only 5%"),
+        ({"workload": "ycsb-f"}, 0.5, "read-modify-writes per trial of 40 s, and only 50%"),
+        ({"workload": "mixed", "read_share": 0.8}, 0.2, "writes per trial of 40 s, and only 20%"),
+        ({"workload": "mixed", "read_share": 1.0}, 1.0, "requires 1,000 reads"),
     ],
 )
 def test_lowest_rate_of_a_mix_has_enough_of_the_operation_that_is_bounded(changes, share, words):

@@ -4,8 +4,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orchestration.engines.kv.kept import DONE
+from orchestration.engines.registry import ENGINES
 from orchestration.errors import UsageError
 from orchestration.spec import limits
+from orchestration.spec.request import known_acks
 
 
 @pytest.mark.parametrize(
@@ -117,7 +120,7 @@ def test_sizes_are_sorted_and_named_once(text, expected):
 @pytest.mark.parametrize("text", ["", "a", "2", "1,4", "-1", "23", "1-5"])
 def test_bad_size_is_refused(text):
     """An even number of members costs an acknowledgment, and bears no further loss."""
-    with pytest.raises(UsageError, match=r"--size was given .* odd numbers of members"):
+    with pytest.raises(UsageError, match=r"--size was given .* odd cluster sizes"):
         limits.parse_sizes(text, "--size")
 
 
@@ -127,3 +130,19 @@ def test_bad_size_is_refused(text):
 )
 def test_lengths_are_told_in_units_that_people_use(seconds, told):
     assert limits.format_duration(seconds) == told
+
+
+def test_every_synonym_stands_for_a_word_that_exists():
+    words = {*ENGINES, *known_acks(), *DONE}
+    assert set(limits.SYNONYMS.values()) <= words
+    assert not limits.SYNONYMS.keys() & {*ENGINES, *known_acks()}
+
+
+def test_refused_choice_is_quoted_as_it_was_typed():
+    with pytest.raises(UsageError, match="was given 'Mongo', but it must be kv or postgres"):
+        limits.Choice(("kv", "postgres")).parse("Mongo", "--engine")
+
+
+def test_large_value_is_not_quoted_in_scientific_notation():
+    with pytest.raises(UsageError, match="was given '2000000', but"):
+        limits.RATE.check(2e6, "--rate")

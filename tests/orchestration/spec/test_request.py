@@ -170,12 +170,14 @@ def test_options_that_exclude_each_other_are_refused(options, name):
         ({"read_from": "leader", "workload": "seed"}, "--read-from"),
         ({"arrivals": "poisson", "users": 3}, "--arrivals"),
         ({"arrivals": "constant", "workload": "seed"}, "--arrivals"),
+        ({"reached_urls": ("http://127.0.0.1:1",)}, "--follower"),
+        ({"password_file": Path("secret")}, "--password-file"),
     ],
 )
 def test_what_the_load_takes_no_notice_of_is_left_out_and_told(options, name):
     """What is ignored in silence would be taken for measured."""
     request, (told,) = SweepRequest.from_options(options).without_unused()
-    assert told.startswith(f"{name} is ignored: ")
+    assert told.startswith(f"{name} is ignored, because ")
     assert request == SweepRequest(
         workload=options.get("workload"),
         users=options.get("users"),
@@ -193,3 +195,16 @@ def test_what_is_given_wins_over_the_original_workloads_numbers():
     asked = SweepRequest(workload="seed", total_requests=500, load={"record_count": 50})
     request = with_environment(asked, {"TOTAL_WRITES": "7", "KEY_COUNT": "3"})
     assert (request.total_requests, request.load) == (500, {"record_count": 50})
+
+
+def test_follower_option_wins_over_its_variable():
+    environment = {"SPAWN_CLUSTER": "false", "FOLLOWER_URLS": "http://127.0.0.1:1"}
+    typed = SweepRequest(workload="seed", reached_urls=("http://127.0.0.1:2",))
+    request, warnings = with_environment(typed, environment).without_unused()
+    assert (request.reached_urls, warnings) == (typed.reached_urls, [])
+
+
+def test_follower_option_applies_to_the_cluster_of_a_scenario():
+    typed = SweepRequest(reached_urls=("http://127.0.0.1:2",))
+    request, warnings = typed.over(SweepRequest(attach_url="http://127.0.0.1:1")).without_unused()
+    assert (request.reached_urls, warnings) == (typed.reached_urls, [])

@@ -28,7 +28,7 @@ def test_http_is_spoken_by_several_engines():
 
 def test_engine_and_url_must_agree():
     """A client of one cannot load the other."""
-    with pytest.raises(UsageError, match="names a postgres server, and --engine is valkey"):
+    with pytest.raises(UsageError, match="is for postgres, but --engine is valkey"):
         SweepRequest(attach_url="postgresql://db1", engine="valkey")
 
 
@@ -71,8 +71,8 @@ def test_password_in_a_url_is_refused_and_not_repeated(url):
         ("mongodb://db1,db2/?replicaSet=rs0", "one server, the primary"),
         ("postgresql://db1:5432,db2:5432/shop", "one server, the primary"),
         ("postgresql:///?service=shop", "one server, the primary"),
-        ("mongodb+srv://cluster.example", "name the primary itself"),
-        ("redis+sentinel://cache", "name the primary itself"),
+        ("mongodb+srv://cluster.example", "use the URL of the primary"),
+        ("redis+sentinel://cache", "use the URL of the primary"),
         ("postgresql+psycopg2://app@db1/shop", "postgresql://USER@HOST"),
         ("host=db1 user=app", "postgresql://USER@HOST"),
     ],

@@ -1,0 +1,206 @@
+"""Extends click's commands with grouped help, examples, hidden aliases and hints.
+
+The cloup library also groups options and commands, but importing it would make every command,
+including --help, start a quarter slower.
+"""
+
+import copy
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+import click
+
+from orchestration.engines import registry
+from orchestration.errors import MEANINGS, UsageError
+from orchestration.load.contract import renamed
+from orchestration.spec import limits
+
+_OLD_WORDS: Final = f"{__name__}.old_words"
+# A longer option gets a line of its own, which leaves room for the descriptions.
+_TERM_WIDTH: Final = 21
+
+
+class Option(click.Option):
+    """An option that also accepts ``old_names``, which its help does not show."""
+
+    def __init__(self, *names: str, old_names: Sequence[str] = (), **settings: Any) -> None:
+        super().__init__([*names, *old_names], **settings)
+        self.old_names = old_names
+
+    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
+        shown = copy.copy(self)
+        shown.opts = [name for name in self.opts if name not in self.old_names]
+        return click.Option.get_help_record(shown, ctx)
+
+
+def _unbreakable(text: str) -> str:
+    """Keep a name such as --allow-faults, and a default with its value, on one line."""
+    text = text.replace("Default: ", "Default:\N{NO-BREAK SPACE}")
+    return text.replace("-", "\N{NON-BREAKING HYPHEN}")
+
+
+class _Formatter(click.HelpFormatter):
+    """Wraps `_unbreakable` text, and then restores the plain characters."""
+
+    def write_text(self, text: str) -> None:
+        super().write_text(_unbreakable(text))
+
+    def getvalue(self) -> str:
+        text = super().getvalue()
+        return text.replace("\N{NON-BREAKING HYPHEN}", "-").replace("\N{NO-BREAK SPACE}", " ")
+
+
+class _Context(click.Context):
+    formatter_class = _Formatter
+
+
+def _write_section(
+    formatter: click.HelpFormatter, heading: str, rows: Iterable[tuple[str, str]], width: int
+) -> None:
+    """Write a definition list; sections with the same ``width`` are aligned with each other."""
+    padded = [(term.ljust(width), _unbreakable(text)) for term, text in rows]
+    with formatter.section(heading):
+        formatter.write_dl(padded, col_max=width)
+
+
+class Command(click.Command):
+    """A command with examples and groups of options.
+
+    If an option is passed twice, the last value counts and a warning says so. That lets a script
+    append a user's options to its own.
+
+    Args:
+        examples: command lines, each with a sentence that describes it.
+        groups: the options by heading, in the order in which the help lists them.
+        terms: further definition lists for the help, by heading.
+    """
+
+    context_class = _Context
+    allow_extra_args = True  # parse_args refuses them, with a hint
+
+    def __init__(
+        self,
+        name: str | None,
+        *,
+        examples: Mapping[str, str],
+        groups: Mapping[str, Sequence[Option]] | None = None,
+        terms: Mapping[str, Mapping[str, str]] | None = None,
+        **settings: Any,
+    ) -> None:
+        super().__init__(name, **settings)
+        self.examples, self.groups, self.terms = examples, groups or {"Options": ()}, terms or {}
+        self.params += [option for group in self.groups.values() for option in group]
+
+    @property
+    def summary(self) -> str:
+        """The first line of the help, for the list of commands."""
+        return (self.help or "").partition("\n")[0]
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        with formatter.section("Examples" if len(self.examples) > 1 else "Example"):
+            indent = " " * formatter.current_indent
+            for line, description in self.examples.items():
+                formatter.write(f"{indent}# {description}\n{indent}{line}\n")
+        groups = {heading: [*options] for heading, options in self.groups.items()}
+        last_group: list[Any] = [*groups.values()][-1]
+        last_group.append(self.get_help_option(ctx))
+        for heading, options in groups.items():
+            rows = filter(None, (option.get_help_record(ctx) for option in options))
+            _write_section(formatter, heading, rows, _TERM_WIDTH)
+        for heading, meanings in self.terms.items():
+            _write_section(formatter, heading, meanings.items(), _TERM_WIDTH)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Undo faults that a killed command left behind, then run this command."""
+        from orchestration.engines import faults  # noqa: PLC0415 - too slow for --help
+
+        for message in faults.mend_leftovers():
+            warn(message)
+        return super().invoke(ctx)
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        names = {name for param in self.params for name in param.opts}
+        args = renamed.arguments(args, names, ctx.meta.setdefault(_OLD_WORDS, {}))
+        values, _, order = self.make_parser(ctx).parse_args(list(args))
+        for param, times in Counter(order).items():
+            is_single = isinstance(param, click.Option) and not (param.multiple or param.is_flag)
+            if is_single and times > 1:
+                name, value = param.opts[0], values[param.name or ""]
+                warn(f"{name} was passed {times} times, and the last one counts: {name} {value}")
+        extra = super().parse_args(ctx, args)
+        if extra and not ctx.resilient_parsing:
+            raise self._unexpected(extra[0], names)
+        return extra
+
+    def _unexpected(self, argument: str, option_names: set[str]) -> UsageError:
+        """Return the error for an extra argument, with the option that was probably left out."""
+        from orchestration.spec.scenario_file import shipped_scenarios  # noqa: PLC0415 - as above
+
+        hint = f"Run `quorumeter {self.name} --help` for usage."
+        if "://" in argument:  # not repeated, because it may contain a secret
+            option = next((name for name in ("--attach", "--node") if name in option_names), None)
+            hint = f"Put {option} before it." if option else hint
+            return UsageError(f"Unexpected URL among the arguments. {hint}")
+        fits = {
+            "--scenario": argument in shipped_scenarios() or argument.endswith(".toml"),
+            "--engine": limits.canonical(argument) in registry.ENGINES,
+        }
+        for option, is_likely in fits.items():
+            if is_likely and option in option_names:
+                hint = f"Did you mean {option} {argument}?"
+        return UsageError(f"Unexpected argument {argument!r}. {hint}")
+
+
+def command(name: str | None = None, **settings: Any) -> Callable[[Callable[..., int]], Command]:
+    """Return a decorator that turns a function into a `Command` with these settings."""
+    return click.command(name, cls=Command, **settings)
+
+
+class Program(click.Group):
+    """The top-level command, whose help lists the commands in ``sections`` and the exit codes."""
+
+    context_class = _Context
+
+    def __init__(
+        self, name: str | None, *, sections: Mapping[str, Sequence[Command]], **settings: Any
+    ) -> None:
+        commands = [command for section in sections.values() for command in section]
+        super().__init__(name, commands=commands, **settings)
+        self.sections = sections
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Read ``help [COMMAND]`` as ``[COMMAND] --help``, and ``version`` as ``--version``."""
+        match [word for word in args if not word.startswith("-")]:
+            case ["help"] | ["help", "help" | "version", *_]:
+                args = ["--help"]
+            case ["help", name, *_]:
+                args = [name, "--help"]
+            case ["version", *_]:
+                args = ["--version"]
+        return super().parse_args(ctx, args)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        del ctx
+        width = max(map(len, self.commands))
+        for heading, commands in self.sections.items():
+            rows = [(command.name or "", command.summary) for command in commands]
+            _write_section(formatter, heading, rows, width)
+        codes = {f"{code:d}": meaning for code, meaning in MEANINGS.items()}
+        codes["130, 143"] = "The command was stopped by Ctrl-C or by SIGTERM."
+        _write_section(formatter, "Exit codes", codes.items(), max(map(len, codes)))
+
+
+def warn(message: str) -> None:
+    click.echo(f"quorumeter: {message}", err=True)
+
+
+def old_words() -> dict[str, str]:
+    """Return the old names and values on the current command line, each with its new one."""
+    words: dict[str, str] = click.get_current_context().meta[_OLD_WORDS]
+    return words
+
+
+def warn_of_old_words(words: Mapping[str, str]) -> None:
+    if words:
+        warn(renamed.warning(words))

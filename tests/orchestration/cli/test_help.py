@@ -1,0 +1,186 @@
+"""The help is complete, fits a terminal, and says what the commands really do."""
+
+import json
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import click
+import pytest
+
+from orchestration.cli import cluster, faults, runs, sweep
+from orchestration.cli.command import Command
+from orchestration.cli.main import SECTIONS, cli, run
+from orchestration.engines.faults import FAULTS
+from orchestration.engines.kv.kept import DONE
+from orchestration.engines.registry import ENGINES, OWN_RULE, find
+from orchestration.errors import MEANINGS, ExitCode
+from orchestration.experiments.advise.results import parse as parse_requirements
+from orchestration.experiments.chaos.plan import ChaosRequest, make_plan
+from orchestration.experiments.gallery import STORIES
+from orchestration.spec.request import SweepRequest, to_scenario
+from orchestration.spec.scenario_file import shipped_scenarios
+
+COMMANDS = sorted(cli.commands)
+EXAMPLES = [(name, line) for name in COMMANDS for line in cli.commands[name].examples]
+
+
+@pytest.fixture(autouse=True)
+def terminal(tmp_path, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
+
+
+@pytest.fixture
+def output(capsys):
+    def output_of(*arguments):
+        assert run(arguments) == 0
+        return capsys.readouterr().out
+
+    return output_of
+
+
+def default_of(command, option):
+    """Return the default that the help states for an option."""
+    (text,) = (param.help for param in cli.commands[command].params if option in param.opts)
+    return text.partition("Default: ")[2].removesuffix(".")
+
+
+def test_introduction_names_databases_main_commands_and_the_manual(output):
+    text = output()
+    assert "PostgreSQL" in text
+    suggested = re.findall(r"^  quorumeter (\S+(?: \S+)*)  ", text, re.MULTILINE)
+    assert {"sweep", "chaos", "advise", "web"} <= set(suggested)
+    for name, *arguments in map(str.split, suggested):
+        cli.commands[name].make_context(name, arguments)
+    assert (Path(text.rpartition("The manual is in ")[2].strip()) / "reports.md").is_file()
+
+
+def test_commands_are_listed_in_sections_with_a_whole_summary_on_one_line(output):
+    text = output("--help")
+    assert [*SECTIONS] == ["Measure", "Decide", "Reports", "Built-in store", "Advanced"]
+    for heading, commands in SECTIONS.items():
+        lines = text.partition(f"\n{heading}:\n")[2].partition("\n\n")[0].splitlines()
+        assert [line.split(maxsplit=1) for line in lines] == [[c.name, c.summary] for c in commands]
+        assert all(re.fullmatch(r"[A-Z][^.]+\.", command.summary) for command in commands)
+
+
+def test_every_defined_command_is_in_a_section():
+    values = [value for module in (cluster, faults, runs, sweep) for value in vars(module).values()]
+    assert {value for value in values if isinstance(value, Command)} == {*cli.commands.values()}
+
+
+@pytest.mark.parametrize("command", ["", *COMMANDS])
+def test_help_fits_80_columns_without_splitting_names(command, output):
+    text = output(*command.split(), "--help")
+    assert text.startswith(f"Usage: quorumeter {command}")
+    assert text.isascii()
+    assert max(map(len, text.splitlines())) < 80
+    assert not re.search(r"\w-$", text, re.MULTILINE)
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_help_lists_every_option_once_in_groups_of_readable_size(command, output):
+    text = output(command, "--help")
+    options = [param for param in cli.commands[command].params if isinstance(param, click.Option)]
+    listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", text.partition("\nExample")[2], re.MULTILINE)
+    assert listed == [*(option.opts[0] for option in options), "--help"]
+    assert max(map(len, cli.commands[command].groups.values())) <= 12
+
+
+def test_exit_codes_are_listed_only_in_the_main_help(output):
+    text = " ".join(output("--help").split())
+    assert all(f"{code:d} {MEANINGS[code]}" in text for code in ExitCode)
+    assert not [name for name in COMMANDS if "Exit codes" in output(name, "--help")]
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_command_shows_one_or_two_examples(command, output):
+    shown = re.findall(r"^  # .*\n  (.*)", output(command, "--help"), re.MULTILINE)
+    assert shown == [*cli.commands[command].examples]
+    assert len(shown) in {1, 2}
+
+
+@pytest.mark.parametrize(("command", "line"), EXAMPLES)
+def test_example_is_accepted_by_its_command(command, line, output):
+    program, name, *arguments = shlex.split(line)
+    assert (program, name) == ("quorumeter", command)
+    values = cli.commands[name].make_context(name, [*arguments]).params
+    # These values are checked only when the command runs.
+    if values.get("require"):
+        assert parse_requirements(values["require"], "--require")
+    if name == "reproduce":
+        assert set(values["names"]) <= set(STORIES)
+    if name in {"sweep", "saturate", "chaos", "calibrate"}:
+        assert json.loads(output(name, *arguments, "--dry-run", "--json"))
+    if name == "predict":
+        assert json.loads(output(name, *arguments, "--json"))
+
+
+def test_examples_of_requirements_are_valid():
+    for description in runs.advise.terms["Metrics for --require"].values():
+        assert parse_requirements(description.partition("as in ")[2][:-1], "--require")
+
+
+def test_help_explains_every_fault_rule_action_and_scenario(output):
+    rules = {rule for engine in ENGINES.values() for rule in engine.promotes} - {OWN_RULE}
+    assert {*faults.chaos.terms["Fault types"]} == {*FAULTS}
+    assert {*faults.chaos.terms["Promotion rules"]} == rules
+    assert {*faults.node.terms["Actions"]} == {*DONE}
+    text = output("chaos", "--help")
+    assert all(f"\n  {name} " in text for name in (*FAULTS, *rules))
+    assert all(name in output("sweep", "--help") for name in shipped_scenarios())
+
+
+def test_help_of_up_offers_only_engines_that_can_run_in_the_background(output):
+    offered = re.search(r"--engine \[(.+?)\]", output("up", "--help"))[1].split("|")
+    assert "kv" in offered
+    assert all(find(name).is_kept for name in offered)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_stated_defaults_hold_for_every_engine(engine):
+    is_kv, has_sizes = engine == "kv", ENGINES[engine].axis == "size"
+    scenario = to_scenario(SweepRequest(engine=engine), followers=5, fresh_seed=0)
+    plan = make_plan(ChaosRequest(engine=engine), fresh_seed=0)
+
+    assert default_of("sweep", "--delay") == "0:100 for kv, 0 for other engines"
+    assert scenario.delay_ms == (0, 100 if is_kv else 0)
+    assert default_of("chaos", "--delay") == "0:100 for kv, 0:5 for other engines"
+    assert plan.delay_ms == (0, 100 if is_kv else 5)
+    assert default_of("sweep", "--delay-model").startswith("independent for kv; other")
+    assert scenario.delay_model == ("independent" if is_kv else "fifo")
+    assert default_of("sweep", "--ack") == default_of("chaos", "--ack") == "memory (fsync for etcd)"
+    assert {*scenario.acks, plan.ack} == {"fsync" if engine == "etcd" else "memory"}
+    assert default_of("chaos", "--followers") == "5 (4 for etcd and nats)"
+    assert plan.followers == (4 if has_sizes else 5)
+    assert ",".join(plan.faults) == default_of("chaos", "--faults")
+    assert plan.rule in {default_of("chaos", "--rule"), OWN_RULE}
+
+
+@pytest.mark.parametrize("command", ["sweep", "saturate", "chaos", "calibrate"])
+def test_passing_a_stated_default_changes_nothing(command, output):
+    """Most defaults are filled in after parsing, so click cannot print them."""
+    arguments = [command, "--dry-run", "--json", "--seed", "1"]
+    plan = json.loads(output(*arguments))
+    options = [param for param in cli.commands[command].params if isinstance(param, click.Option)]
+    stated = {o.opts[0]: default_of(command, o.opts[0]) for o in options if not o.is_flag}
+    plain = {name: value for name, value in stated.items() if re.fullmatch(r"\S+", value)}
+    # In turn: random, not for kv, null in the plan, and valid only with --expect-workers.
+    for name in ("--seed", "--size", "--record-count", "--master-bind"):
+        plain.pop(name, None)
+    assert len(plain) >= 6
+    defaults = [word for option in plain.items() for word in option]
+    assert json.loads(output(*arguments, *defaults)) == plan
+
+
+def test_help_imports_no_slow_library():
+    program = (
+        "import sys; from orchestration.cli.main import run; run(['sweep', '--help']); "
+        "sys.exit(', '.join({'httpx', 'locust', 'matplotlib', 'numpy', 'scipy'} & {*sys.modules}) "
+        "or 0)"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (0, b"")
