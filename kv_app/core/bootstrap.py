@@ -78,7 +78,7 @@ def may_bootstrap(
         return Readiness(
             Condition.FORMING,
             f"a new cluster requires {needed} of {len(reports)} followers to report that they "
-            f"have no data, and the count so far is {empty}",
+            f"have no data ({empty} so far)",
         )
     if untried:
         return Readiness(

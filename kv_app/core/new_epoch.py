@@ -93,8 +93,8 @@ class SealQuorum:
         match self.shortfall:
             case Shortfall.NO_MAJORITY:
                 return (
-                    f"a majority of the voting nodes ({self.majority} of {self.electors}) must be "
-                    f"reachable and have their data, but the count is {self.answering}"
+                    "too few voting nodes are reachable with their data "
+                    f"({self.answering} of {self.electors}, {self.majority} required)"
                 )
             case Shortfall.ONLY_ON_LEADER:
                 return (
@@ -104,8 +104,8 @@ class SealQuorum:
             case Shortfall.TOO_FEW_FOLLOWERS:
                 return (
                     f"an acknowledged write may be on only {self.config.floor} of "
-                    f"{self.followers} followers, so {self.required} must be reachable and have "
-                    f"their data, but the count is {self.survivors}"
+                    f"{self.followers} followers, and too few followers are reachable with their "
+                    f"data ({self.survivors} of {self.followers}, {self.required} required)"
                 )
         return ""
 

@@ -135,8 +135,7 @@ def _open_database(folder: Path) -> tuple[Rdict, str]:
             torn = _torn_end(folder, error)
         torn.cut()  # the manifest and the log may each have one
         notices.append(
-            f"An incomplete write of {torn.size_bytes} bytes was removed from the end of "
-            f"{torn.path}."
+            f"Removed an incomplete {torn.size_bytes}-byte write from the end of {torn.path}."
         )
 
 

@@ -36,7 +36,7 @@ from orchestration.spec.links import delays_of, followers_of
 from orchestration.system import terminal
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, one_line, print_json, print_whole, tell
-from orchestration.text import count
+from orchestration.text import count, exact, ms, series
 
 # --------------------------------------------------------------------------------------------------
 # ``up``, ``down``, ``status`` and ``parity``; each returns its exit code.
@@ -57,8 +57,8 @@ def up(
     store, where = registry.find(engine), registry.place_of(engine, place)
     if not store.is_kept or where == "attached":
         raise UsageError(
-            f"quorumeter up cannot keep {store.name} ({where}) running: use quorumeter sweep, "
-            "which starts and stops its own cluster."
+            f"quorumeter up cannot run {store.name} ({where}) as a background cluster. Use "
+            "quorumeter sweep, which starts and stops its own cluster."
         )
     delay_ms, differing = delays_of(links)
     order = ClusterOrder(
@@ -82,7 +82,7 @@ def up(
         stdout = make_console()
         stdout.print(f"Leader    {cluster.leader_url}", soft_wrap=True)
         stdout.print(f"Followers {' '.join(urls) or 'none'}", soft_wrap=True)
-        stdout.print("End it with: quorumeter down")
+        stdout.print("The cluster is running in the background. Stop it with: quorumeter down")
     return 0
 
 
@@ -94,13 +94,13 @@ def down() -> int:
 
 
 def status(attach_url: str | None, *, is_json: bool) -> int:
-    """Print the nodes of a cluster; exit code 2 if a node does not answer, or a link is down."""
+    """Print the nodes of a cluster; exit code 2 if a node is unreachable or a link is down."""
     try:
         with NodeClient.from_environment() as control:
             found = kept.describe_target(kept.find_target(attach_url, control), control)
     except ClusterError:
         if not is_json:
-            _show_answering([attach_url] if attach_url else kept_urls())
+            _show_reachable(attach_url)
         raise
     if is_json:
         _print_json(found)
@@ -110,33 +110,33 @@ def status(attach_url: str | None, *, is_json: bool) -> int:
         inner = [node["url"] for node in found["nodes"] if "unreachable" in node]
         if inner:
             stdout.print(
-                f"{', '.join(inner)} cannot be reached from here: their rows show what the leader "
-                "reports, whose links to them are up.",
+                f"This machine cannot reach {series(inner)}, probably because the nodes are on a "
+                "private network. The table shows what the leader last saw of these followers.",
                 soft_wrap=True,
             )
     troubles = [trouble for node in found["nodes"] if (trouble := _trouble(node))]
-    if troubles:
-        tell(" ".join(troubles))
+    for trouble in troubles:
+        tell(trouble)
     return ExitCode.UNKNOWN if troubles else ExitCode.OK
 
 
-def _show_answering(urls: Sequence[str]) -> None:
-    """Show the nodes that answer, when no leader can report on all."""
+def _show_reachable(attach_url: str | None) -> None:
+    """Show the reachable nodes, if any, when no leader can report on the whole cluster."""
     with suppress(ClusterError), NodeClient.from_environment() as control:
-        view = promotion.inspect(control, urls)
+        view = promotion.inspect(control, [attach_url] if attach_url else kept_urls())
         _show_nodes(make_console(), view, view.leader)
 
 
 def _trouble(node: Mapping[str, Any]) -> str:
-    """Describe what is wrong with a node, in sentences.
+    """Describe what is wrong with a node; return "" if nothing is.
 
-    A link that is down counts too: followers that were all given the same name answer here, but no
-    write is acknowledged.
+    A link that is down counts too. For example, followers that share one NODE_ID are reachable, but
+    acknowledge no writes.
     """
-    name = node["node_id"] or "?"
-    sentences = [f"{name}: {node['error'].rstrip('.')}."] if "error" in node else []
+    name = node["node_id"] or "a follower"
+    sentences = [f"Cannot reach {name}: {node['error'].rstrip('.')}."] if "error" in node else []
     if not node["connected"]:
-        why = f" ({node['detail']})" if node.get("detail") else ""
+        why = f": {node['detail']}" if node.get("detail") else ""
         sentences.append(f"The leader's link to {name} ({node['url']}) is down{why}.")
     return " ".join(sentences)
 
@@ -166,10 +166,10 @@ def _status_table(found: dict[str, Any]) -> Table:
         Column("url", no_wrap=True),
         "epoch",
         "position",
-        "holes",
+        "gaps",
         "link",
-        title=f"k={found['write_quorum']} of {found['followers']} followers, "
-        f"link delays {low:g} to {high:g} ms ({found['delay_model']})",
+        title=f"Write quorum k={found['write_quorum']} of {count(found['followers'], 'follower')}, "
+        f"link delay {exact(low)} to {exact(high)} ms ({found['delay_model']})",
         title_justify="left",
         box=box.SIMPLE_HEAD,
         pad_edge=False,
@@ -178,7 +178,7 @@ def _status_table(found: dict[str, Any]) -> Table:
     for node in found["nodes"]:
         table.add_row(
             node["node_id"] or "?",
-            node.get("role", "no answer"),
+            node.get("role", "unreachable"),
             node["url"],
             str(node.get("epoch", "")),
             str(node["position"]),
@@ -190,7 +190,7 @@ def _status_table(found: dict[str, Any]) -> Table:
 
 def _parity_table(found: Parity) -> Table:
     url = Column("replica", no_wrap=True)
-    table = Table(url, "status", "differs", "extra", "detail", box=box.SIMPLE_HEAD)
+    table = Table(url, "status", "differing keys", "extra keys", "detail", box=box.SIMPLE_HEAD)
     for replica in found.replicas:
         table.add_row(
             replica.url,
@@ -230,18 +230,28 @@ def failover(
         target = _target(view, to)
         _show_nodes(console, view, target)
         preview = promotion.preview(control, view, target, quorum, force=force)
-        _explain(console, view, preview)
         found = {**asdict(view), **asdict(preview)}
         if target is not None and target is view.leader:
-            console.print(f"{target.node_id} leads epoch {target.epoch}: there is nothing to do.")
+            console.print(
+                f"Node {target.node_id} is already the leader (epoch {target.epoch}), so there is "
+                "nothing to do. To make another node the leader, name it with --to.",
+                soft_wrap=True,
+            )
             _print_promotion(is_json, found, None)
             return 0
+        _explain(console, view, preview)
         obstacle = _obstacle(view, preview, target, is_chosen=to is not None, force=force)
         if obstacle or target is None:
             _print_promotion(is_json, found, None)
             terminal.tell(obstacle)
             return REFUSED
+        if preview.reason:
+            console.print(f"This forced promotion may lose data: {preview.reason}.", soft_wrap=True)
         if is_dry_run:
+            console.print(
+                f"Without --dry-run, {target.node_id} would be promoted. Nothing was changed.",
+                soft_wrap=True,
+            )
             _print_promotion(is_json, found, None)
             return 0
         if not is_agreed and (refusal := _ask(_question(view, preview, target))):
@@ -276,12 +286,12 @@ def watch(urls: Sequence[str], after_s: float, *, is_once: bool) -> int:
             if view.leader is not None:
                 seen_s = time.monotonic()
                 leader = view.leader
-                news.say(f"{leader.node_id} leads epoch {leader.epoch}.")
+                news.say(f"Current leader: {leader.node_id} (epoch {leader.epoch}).")
                 if is_once and doubted is not None and leader.node_id == doubted.node_id:
                     return 0
             elif view.led is not None:
                 seen_s = time.monotonic()
-                news.say(f"{_who_leads(view, view.led)}.")
+                news.say(_who_leads(view, view.led))
             elif time.monotonic() - seen_s >= after_s:
                 doubted = view.candidate
                 try:
@@ -309,26 +319,28 @@ class _News:
 
 
 def _promote_candidate(news: _News, control: NodeClient, view: ClusterView) -> bool:
-    """Promote the candidate, print the outcome, and return whether it leads now."""
+    """Promote the candidate, print the outcome, and return whether it is now the leader."""
     target = view.candidate
-    problem = "No leader" if view.cut_off is None else _how_cut_off(view, view.cut_off)
+    problem = "No leader is available."
+    if view.cut_off is not None:
+        problem = _how_cut_off(view, view.cut_off)
     try:
         preview = promotion.preview(control, view, target, None, force=False)
         if target is not None and preview.unseen_leader:
-            news.say(f"{_who_leads_unseen(preview, target)}. {_how_to_see_all(view)}")
+            news.say(f"{_who_leads_unseen(preview, target)} {_how_to_see_all(view)}")
             return False
         if preview.reason or target is None:
             advice = f" {_how_to_see_all(view)}" if view.inside else ""
-            news.say(f"{problem}, and a promotion would be refused: {preview.reason}.{advice}")
+            news.say(f"{problem} Cannot fail over safely: {preview.reason}.{advice}")
             return False
         done = promotion.promote(control, target, None, force=False)
     except OutcomeUnknownError:
         raise
     except ClusterError as error:
         name = "a node" if target is None else target.node_id
-        news.say(f"{problem}, and {name} was not promoted: {error}")
+        news.say(f"{problem} Could not promote {name}: {error}")
         return False
-    news.say(f"{problem}: {target.node_id} is promoted.")
+    news.say(f"{problem} {target.node_id} was promoted.")
     show_promotion(news.console, done)
     return True
 
@@ -338,7 +350,8 @@ def kept_urls() -> tuple[str, ...]:
     cluster = noted().read()
     if cluster is None:
         raise ClusterError(
-            "No cluster is kept: start one with quorumeter up, or name a node of another by --node."
+            "No background cluster is running. Start one with quorumeter up, or pass the URL of a "
+            "node in an existing cluster with --node."
         )
     return tuple(node.url for node in cluster.nodes)
 
@@ -349,7 +362,7 @@ def _target(view: ClusterView, to: str | None) -> NodeStatus | None:
     target = named(to, view.nodes)
     if target is None:
         known = ", ".join(f"{node.node_id} ({url})" for url, node in view.nodes.items())
-        raise UsageError(f"--to {to}: no node of that name answers; these do: {known}.")
+        raise UsageError(f"--to {to} does not match a reachable node. Reachable nodes: {known}.")
     return target
 
 
@@ -361,12 +374,15 @@ def _obstacle(
     is_chosen: bool,
     force: bool,
 ) -> str:
-    """Why no node is promoted, and what to do instead; "" if nothing prevents the promotion."""
+    """Return why the node cannot be promoted and what to do instead, or "" if it can."""
     if target is None:
-        return "No node that answers has data: start one that has, or start a new cluster."
+        return (
+            "Cannot fail over, because no reachable node has data. Start a node that has the "
+            "cluster's data, or start a new cluster."
+        )
     if target.isolated:
         return (
-            f"{target.node_id} is isolated from all other nodes and cannot be promoted: name "
+            f"Cannot promote {target.node_id}, because it is isolated from all other nodes. Choose "
             f"another node with --to, or run quorumeter node reconnect {target.node_id}."
         )
     leads = ""
@@ -376,71 +392,89 @@ def _obstacle(
         leads = _who_leads_unseen(preview, target)
     if leads and not is_chosen:
         # --force does not help: this leader may be healthy, so the user has to name the new one.
-        return f"{leads}: nothing is done. To replace that leader, name the new one with --to."
+        return f"{leads} Nothing was changed. To replace that leader, name the new one with --to."
     if target is view.cut_off and not force:
-        return f"{target.node_id} leads already, but is cut off: name another node with --to."
+        return (
+            f"Node {target.node_id} is already the leader, but it is partitioned from its "
+            "followers. Choose another node with --to."
+        )
     if not preview.reason or force:
         return ""
-    or_force = "" if leads or view.leader else ", or use --force if they are gone for good"
-    advice = f"Bring back {', '.join(preview.missing) or 'more nodes'}{or_force}."
-    if view.inside:
-        advice = _how_to_see_all(view)
-    return f"A promotion would be refused: {preview.reason}. {advice}"
+    advice = _how_to_see_all(view) if view.inside else _how_to_restore(preview)
+    if not (view.inside or leads or view.leader):
+        advice += (
+            f" If that is not possible, pass --force to promote {target.node_id} and accept the "
+            "risk of data loss."
+        )
+    return f"Cannot fail over safely: {preview.reason}.\n{advice}"
+
+
+def _how_to_restore(preview: PromotionPreview) -> str:
+    nodes = "node" if len(preview.missing) == 1 else "nodes"
+    names = f" ({', '.join(preview.missing)})" if preview.missing else ""
+    return f"Restart or reconnect the missing {nodes}{names}."
 
 
 def _how_to_see_all(view: ClusterView) -> str:
     return (
-        f"{', '.join(view.inside or view.silent)} may work only between the nodes: name every node "
-        "with --node by a URL that works from here, such as one with its published port."
+        f"{series(view.inside or view.silent)} may be reachable only from the cluster's own "
+        "network. Pass each node with --node, using a URL that works from this machine, such as a "
+        "published port."
     )
 
 
-def _who_leads(view: ClusterView, led: NodeStatus) -> str:
-    waiting = named(led.leader_url or "", view.nodes)
+def _who_leads(view: ClusterView, follower: NodeStatus) -> str:
+    waiting = named(follower.leader_url or "", view.nodes)
     if waiting is not None:
-        return f"{waiting.node_id} is about to lead, and waits for other nodes to hold its base"
-    leader = led.leader_url or "whose URL is not known"
-    return f"A leader, {leader}, does not answer here but has a channel to {led.node_id}"
+        return (
+            f"{waiting.node_id} is becoming the leader, and is waiting for the other nodes to "
+            "receive its log."
+        )
+    leader = f"The leader ({follower.leader_url})" if follower.leader_url else "The leader"
+    return f"{leader} is unreachable from this machine, but is connected to {follower.node_id}."
 
 
 def _who_leads_unseen(preview: PromotionPreview, target: NodeStatus) -> str:
-    return f"A leader, {preview.unseen_leader}, does not answer here but answers {target.node_id}"
+    return (
+        f"The leader ({preview.unseen_leader}) is unreachable from this machine, but "
+        f"{target.node_id} can reach it."
+    )
 
 
 def _how_cut_off(view: ClusterView, leader: NodeStatus) -> str:
-    why = "no follower that answers has a channel to it"
+    why = "is not connected to any reachable follower"
     if leader.isolated:
         why = "is isolated from all other nodes"
     elif has_channel(leader, view.nodes):
-        why = "most nodes that answer have promised a newer epoch"
-    return f"{leader.node_id} leads epoch {leader.epoch}, but {why}"
+        why = "is out of date, because most reachable nodes have moved to a newer epoch"
+    return f"The leader ({leader.node_id}, epoch {leader.epoch}) {why}."
 
 
 def _question(view: ClusterView, preview: PromotionPreview, target: NodeStatus) -> str:
-    instead = ""
+    replaced = ""
     if view.leader is not None:
-        instead = f" in place of {view.leader.node_id}, which leads"
+        replaced = f" to replace the current leader ({view.leader.node_id})"
     elif view.led is not None:
-        instead = f" in place of the leader that has a channel to {view.led.node_id}"
+        replaced = f" to replace the leader that is still connected to {view.led.node_id}"
     elif view.cut_off is not None:
-        instead = f" in place of {view.cut_off.node_id}, which is cut off"
+        replaced = f" to replace the partitioned leader ({view.cut_off.node_id})"
     elif preview.unseen_leader:
-        instead = f" in place of {preview.unseen_leader}, which may lead"
-    return f"Promote {target.node_id} ({target.url}){instead}?"
+        replaced = f" to replace {preview.unseen_leader}, which may still be the leader"
+    return f"Promote {target.node_id} ({target.url}){replaced}?"
 
 
 def _ask(question: str) -> str:
-    """Ask the user; return "" for yes, else a sentence that nothing was changed."""
+    """Ask for confirmation. Return "" for yes, else a message that nothing was changed."""
     try:
         return "" if click.confirm(question, err=True) else "Nothing was changed."
     except (click.Abort, RuntimeError):  # stdin has ended, or is closed; Ctrl-C is `Interrupted`
         click.echo(err=True)  # ends the line of the question
-        return "Nothing was changed, since the question got no answer: --yes promotes unasked."
+        return "Nothing was changed, because there was no input. Pass --yes to skip the question."
 
 
 def _show_nodes(console: Console, view: ClusterView, target: NodeStatus | None) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for heading in ("node", "url", "role", "epoch", "base", "holds", "newest", "holes"):
+    for heading in ("node", "url", "role", "epoch", "log epoch", "position", "newest", "gaps"):
         is_number = heading not in {"node", "url", "role"}
         table.add_column(heading, justify="right" if is_number else "left", no_wrap=True)
     for url, node in view.nodes.items():
@@ -449,55 +483,64 @@ def _show_nodes(console: Console, view: ClusterView, target: NodeStatus | None) 
         name = Text(node.node_id, style="bold" if node is target else "")
         table.add_row(name, url, role, *map(str, numbers))
     for url in view.silent:
-        table.add_row("?", url, Text("silent", style="red"), *[""] * 5)
+        known_name = promotion.name_of(url, view.nodes)
+        shown_name = "?" if known_name == one_line(url) else known_name
+        table.add_row(shown_name, url, Text("unreachable", style="red"), *[""] * 5)
     print_whole(console, table)
     console.print()
 
 
 def _explain(console: Console, view: ClusterView, preview: PromotionPreview) -> None:
-    """Show how many nodes a promotion needs, and which losses writes survive after it."""
-    if preview.electors:
-        old = "answers" if preview.is_old_leader_here else "does not answer with its data"
-        console.print(
-            f"{preview.answering} of {preview.electors} electors answer, {preview.majority} are "
-            f"needed. The last leader {old}; without it {preview.required} of {preview.followers} "
-            f"followers are needed, {preview.survivors} answer.",
-            soft_wrap=True,
-        )
+    """Show which nodes a promotion requires, and what the new write quorum guarantees."""
+    lines = _requirements(preview) if preview.electors else []
     if view.cut_off is not None:
-        effect = (
-            "it acknowledges no write" if view.cut_off.write_quorum else "only it has new writes"
-        )
-        console.print(f"{_how_cut_off(view, view.cut_off)}: {effect}.", soft_wrap=True)
+        effect = "It cannot acknowledge writes."
+        if not view.cut_off.write_quorum:
+            effect = "With k=0 it may still acknowledge writes, which a failover will lose."
+        lines.append(f"{_how_cut_off(view, view.cut_off)} {effect}")
     if not preview.reason:
-        console.print(
-            f"Afterwards k={preview.next_quorum}: acknowledged writes survive "
-            f"{_losses(preview.next_quorum)}.",
-            soft_wrap=True,
+        lines.append(
+            f"After the failover, k={preview.next_quorum}. {_durability(preview.next_quorum)}"
         )
+    for line in lines:
+        console.print(line, soft_wrap=True)
 
 
-def _losses(k: int) -> str:
+def _requirements(preview: PromotionPreview) -> list[str]:
+    reachable = f"{preview.answering} of {preview.electors}"
+    lines = [f"Reachable voting nodes: {reachable} ({preview.majority} required)."]
+    if preview.is_old_leader_here:
+        return [*lines, "The old leader is reachable and has its data."]
+    # With k=0, the formula n - k + 1 exceeds n: no number of followers can replace the leader.
+    is_possible = preview.required <= preview.followers
+    required = f" ({preview.required} required)" if is_possible else ""
+    return [
+        *lines,
+        f"Reachable followers: {preview.survivors} of {preview.followers}{required}.",
+        "The old leader is unreachable or has lost its data.",
+    ]
+
+
+def _durability(k: int) -> str:
+    if k == 0:
+        return "A leader failure can then lose acknowledged writes."
     followers = f" and {count(k - 1, 'follower')}" if k > 1 else ""
-    return f"the loss of the leader{followers}" if k else "no loss of the leader"
+    return f"Each write acknowledged from then on survives the failure of the leader{followers}."
 
 
 def show_promotion(console: Console, done: dict[str, Any]) -> None:
-    filled, entries = done["holes_filled"], done["entries"]
-    what = "entry" if entries == 1 else "entries"
-    write = "no write acknowledged"
+    """Print the result of `promotion.promote`."""
+    leader, k = one_line(done["leader"]), done["write_quorum"]
+    headline = f"New leader: {leader} (epoch {done['epoch']}, k={k})."
+    details = [f"Its log has {count(done['entries'], 'entry')}."]
+    if filled := done["holes_filled"]:
+        details.append(f"It skipped {count(filled, 'entry')} that no reachable node had.")
+    details.append(f"The promotion took {ms(done['open_ms'])}.")
     if done["first_write_ms"] is not None:
-        write = f"first write acknowledged after {done['first_write_ms']:g} ms"
-    holes = f", {filled} holes closed" if filled else ""
-    leads = f"{one_line(done['leader'])} leads epoch {done['epoch']}"
-    console.print(
-        Text.assemble(
-            (leads, "bold green"),
-            f" with k={done['write_quorum']}: {entries} {what}{holes}; open after "
-            f"{done['open_ms']:g} ms, {write}.",
-        ),
-        soft_wrap=True,
-    )
+        details.append(
+            f"A test write was acknowledged {ms(done['first_write_ms'])} after the promotion began."
+        )
+    console.print(Text.assemble((headline, "bold green"), " ", " ".join(details)), soft_wrap=True)
     if done["write_problem"]:
         console.print(Text(done["write_problem"], style="red"), soft_wrap=True)
     if done["may_have_lost"]:

@@ -148,7 +148,7 @@ def check_ended_for_its_disk(node, part):
     critical = [line for line in log_of(node).splitlines() if " CRITICAL " in line]
     assert len(critical) == 1
     assert part in critical[0]
-    assert "the node ends" in critical[0]
+    assert "The node is exiting" in critical[0]
     assert "Traceback" not in log_of(node)
 
 
@@ -253,7 +253,7 @@ def test_second_node_on_one_disk_ends_with_a_sentence_and_the_first_goes_on(make
     )
     assert second.returncode == EXIT_STORAGE
     [critical] = [line for line in second.stderr.splitlines() if " CRITICAL " in line]
-    assert "is used by another process" in critical
+    assert "is in use by another process" in critical
     assert "Traceback" not in second.stderr
     assert cluster.put("k", "after").status_code == 200
     cluster.leader.kill()

@@ -35,8 +35,8 @@ def test_failover_explains_then_does_it_and_shows_the_first_write(make_cluster, 
     dry = tool.run("failover", *known, "--dry-run")
     assert dry.returncode == 0, dry.stderr
     assert cluster.leader.url in dry.stdout
-    assert "silent" in dry.stdout
-    assert "3 of 3 electors answer" in dry.stdout
+    assert "unreachable" in dry.stdout
+    assert "Reachable voting nodes: 3 of 3 (2 required)." in dry.stdout
     assert not open_leaders(cluster)
     new = cluster.followers[2]
     done = tool.run("failover", *known, "--to", new.url, "--yes", "--json")
@@ -51,7 +51,7 @@ def test_failover_explains_then_does_it_and_shows_the_first_write(make_cluster, 
     assert cluster.client.put(f"{new.url}/kv/a", json={"value": "1"}).json()["epoch"] == 2
     again = tool.run("failover", *known, "--yes")
     assert again.returncode == 0, again.stderr
-    assert "leads epoch 2" in again.stdout
+    assert "already the leader (epoch 2)" in again.stdout
     assert open_leaders(cluster) == [(2, new.name)]
 
 
@@ -122,7 +122,7 @@ def test_leader_that_has_a_channel_to_nobody_is_replaced(make_cluster, tool):
     assert open_leaders(cluster) == [(1, "leader")]
     done = tool.run("failover", "--node", followers[0].url, "--yes", "--json")
     assert done.returncode == 0, done.stderr
-    assert "leader leads epoch 1, but no follower that answers has a channel to it" in done.stderr
+    assert "(leader, epoch 1) is not connected to any reachable follower" in done.stderr
     told = json.loads(done.stdout)
     assert (told["cut_off"]["node_id"], told["leader"]) == ("leader", None)
     new = [(2, told["promotion"]["leader"])]
@@ -157,7 +157,7 @@ def test_watchers_and_an_operator_never_make_two_leaders(make_cluster, tool):
     with tool.started(*watching) as first, tool.started(*watching) as second:
         for watcher in (first, second):
             assert watcher.stdout is not None
-            assert "leader leads epoch 1" in watcher.stdout.readline()
+            assert "Current leader: leader (epoch 1)." in watcher.stdout.readline()
         cluster.leader.kill()
         tool.run("failover", *nodes, "--yes")
         wait_until(lambda: len(open_leaders(cluster)) == 1, "one node leads")
@@ -187,10 +187,22 @@ def test_watchers_and_an_operator_never_make_two_leaders(make_cluster, tool):
             assert watcher.poll() is None
             too_late = Timer(30, watcher.terminate)
             too_late.start()
-            assert any(f"{name} leads epoch {epoch}." in line for line in watcher.stdout)
+            assert any(f"leader: {name} (epoch {epoch})." in line for line in watcher.stdout)
             too_late.cancel()
             watcher.send_signal(signal.SIGINT)
             told = watcher.communicate(timeout=10)[0]
             assert watcher.returncode == 130, told
             assert "Traceback" not in told
     assert cluster.client.get(f"{new.url}/kv/a").json()["value"] == "1"
+
+
+def test_frozen_followers_are_unreachable_under_any_name_of_the_leader(make_cluster, tool):
+    """The long heartbeat timeout keeps the leader's links up while the followers are frozen."""
+    cluster = make_cluster(2, 1, HEARTBEAT_TIMEOUT_S="600")
+    cluster.wait_connected()
+    url = cluster.leader.url.replace("127.0.0.1", "localhost")
+    with cluster.followers[0].paused(), cluster.followers[1].paused():
+        shown = tool.run("status", "--attach", url)
+        compared = tool.run("parity", "--attach", url)
+    assert (shown.returncode, shown.stdout.count("unreachable")) == (2, 2), shown.stdout
+    assert compared.returncode == 2, compared.stdout

@@ -142,7 +142,7 @@ def test_sigterm_leaves_the_outcome_of_a_promotion_under_way_unknown(make_cluste
         stop_in_peace(new)
         status, error = error_on(promotion)
     assert (status, error["code"], error["definite"]) == (504, "outcome_unknown", False)
-    assert "stopped in the middle" in error["message"]
+    assert "shut down during" in error["message"]
 
 
 def epoch_of(cluster, node):

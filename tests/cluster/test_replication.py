@@ -132,7 +132,7 @@ def test_follower_is_not_taken_from_a_living_leader(make_cluster):
     thief.start("leader")
     wait_until(
         lambda: (
-            "is no member of the cluster" in thief.put("stolen", "x").json()["error"]["message"]
+            "is not a member of the cluster" in thief.put("stolen", "x").json()["error"]["message"]
         ),
         "the second leader is refused",
     )

@@ -234,7 +234,9 @@ def test_number_at_its_bounds_is_taken(name):
 )
 def test_choice_that_is_unknown_is_refused_with_the_known_ones(name, allowed):
     """The message lists what may be chosen."""
-    with pytest.raises(SettingsError, match=f"^{name}='other' must be one of {allowed}.$"):
+    with pytest.raises(
+        SettingsError, match=f"^{name}='other' is invalid. It must be one of {allowed}.$"
+    ):
         read(**{name: "other"})
 
 
@@ -268,15 +270,19 @@ def test_url_that_no_node_can_have_is_refused_with_the_form(name, bad):
     """Whatever could not be connected to later is refused at the start."""
     with pytest.raises(SettingsError) as refusal:
         read(**{name: bad})
-    assert f"{name}={bad!r} must be of the form http://HOST:PORT" in str(refusal.value)
+    assert f"{name}={bad!r} is invalid. It must be a URL of the form http://HOST:PORT" in str(
+        refusal.value
+    )
 
 
 def test_followers_named_twice_or_too_many_are_refused():
     """A follower counts once, so it is named once; their number has a bound."""
-    with pytest.raises(SettingsError, match=r"FOLLOWER_URLS names http://a:1 more than once"):
+    with pytest.raises(SettingsError, match="FOLLOWER_URLS lists http://a:1 more than once"):
         read(FOLLOWER_URLS="http://a:1,http://b:1,http://A:01/")
     many = ",".join(f"http://127.0.0.1:{port}" for port in range(1, MAX_FOLLOWERS + 2))
-    with pytest.raises(SettingsError, match=r"FOLLOWER_URLS names 65 followers; 64 at most"):
+    with pytest.raises(
+        SettingsError, match="FOLLOWER_URLS lists 65 followers, but the limit is 64"
+    ):
         read(FOLLOWER_URLS=many)
 
 
@@ -298,7 +304,12 @@ def test_bind_beyond_loopback_needs_a_token_or_a_word(host):
     """A store without a token is not shown to other machines by mistake."""
     with pytest.raises(SettingsError) as refusal:
         read(HOST=host)
-    for part in (f"HOST={normal_host(host)}", "CLUSTER_TOKEN", "ALLOW_INSECURE_BIND=1", "unset it"):
+    for part in (
+        f"HOST={normal_host(host)}",
+        "CLUSTER_TOKEN",
+        "ALLOW_INSECURE_BIND=1",
+        ("unset HOST"),
+    ):
         assert part in str(refusal.value)
     read(HOST=host, CLUSTER_TOKEN="t")
     read(HOST=host, ALLOW_INSECURE_BIND="1")
@@ -312,7 +323,7 @@ def test_bind_to_loopback_needs_nothing(host):
 
 def test_host_that_cannot_be_looked_up_is_refused():
     """It has no form in which the system could be asked for it; one in another script has."""
-    with pytest.raises(SettingsError, match="is not a valid name"):
+    with pytest.raises(SettingsError, match="must be a host name or an IP address"):
         read(HOST="\u00fc" * 70)
     assert read(HOST="b\u00fccher", ALLOW_INSECURE_BIND="1").host == "b\u00fccher"
 
@@ -327,8 +338,9 @@ def test_node_that_listens_on_all_addresses_is_told_which_one_others_reach(host,
     with pytest.raises(SettingsError) as refusal:
         read(**listens)
     assert str(refusal.value) == (
-        f"HOST={normal_host(host)} stands for all addresses of this machine, and other nodes need "
-        "one: set ADVERTISE_URL=http://HOST:PORT, the URL at which they reach this node."
+        f"HOST={normal_host(host)} listens on all addresses, so other nodes cannot tell which "
+        "address to use. Set ADVERTISE_URL=http://HOST:PORT to the URL at which they can reach "
+        "this node."
     )
     assert read(**listens, ADVERTISE_URL="http://n1:1").advertise_url == "http://n1:1"
 
@@ -347,8 +359,8 @@ def test_leader_that_is_named_among_its_followers_is_refused():
     with pytest.raises(SettingsError) as refusal:
         read(ADVERTISE_URL="http://N0:1", FOLLOWER_URLS="http://n0:1/,http://n1:1")
     assert str(refusal.value) == (
-        "FOLLOWER_URLS names this node itself (ADVERTISE_URL=http://n0:1); name the others only, "
-        "and give each node an ADVERTISE_URL of its own."
+        "FOLLOWER_URLS includes this node's own URL (ADVERTISE_URL=http://n0:1). List only the "
+        "other nodes, and give each node a different ADVERTISE_URL."
     )
     shared = {"ADVERTISE_URL": "http://n1:1", "FOLLOWER_URLS": "http://n1:1,http://n2:1"}
     assert read(ROLE="follower", **shared).follower_urls == ()
@@ -416,7 +428,9 @@ def test_token_that_no_header_can_carry_is_refused_unseen(token):
     """A node that could neither follow nor be led with it says so, without telling it."""
     with pytest.raises(SettingsError) as refusal:
         read(CLUSTER_TOKEN=token)
-    assert str(refusal.value) == "CLUSTER_TOKEN must be 1 to 1024 printable ASCII characters."
+    assert str(refusal.value) == (
+        "CLUSTER_TOKEN is invalid. It must be 1 to 1024 printable ASCII characters."
+    )
 
 
 @pytest.mark.parametrize(

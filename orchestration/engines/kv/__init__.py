@@ -1,4 +1,4 @@
-"""Our own store as an engine."""
+"""The built-in store as an engine."""
 
 import weakref
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""An existing cluster of our own store, found through one of its nodes."""
+"""An existing cluster of the built-in store, found through one of its nodes."""
 
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -13,11 +13,13 @@ from orchestration.engines.cluster import (
     compare_contents,
     wait_until,
 )
+from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import CONTROL_TIMEOUT_S, NodeClient, by_url, newest_leader
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.state import Before, forget_before, note_before, noted_before
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import network
+from orchestration.text import exact
 
 READY_TIMEOUT_S = 10.0
 
@@ -66,9 +68,9 @@ class AttachedCluster(KvCluster):
         if not self._order.may_fail:
             return ""
         return (
-            f"The leader of the cluster at {self._leader_url} is cut off from the other nodes, and "
-            "another one is promoted, several times: each time clients get errors or no answer for "
-            "seconds. Another node may lead afterwards."
+            f"This run repeatedly isolates the leader of the cluster at {self._leader_url} and "
+            "promotes another node. During each failover, clients get errors or no response for "
+            "several seconds. The cluster may have a different leader afterward."
         )
 
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
@@ -119,9 +121,8 @@ class AttachedCluster(KvCluster):
         Raises:
             ClusterError: The node does not answer, or no leader can be reached.
         """
-        role = self._control.health(self._leader_url, timeout_s=timeout_s).role
-        if role != "leader":
-            self._leader_url = self._find_leader(role or "node without a role")
+        if self._control.health(self._leader_url, timeout_s=timeout_s).role != "leader":
+            self._leader_url = self._find_leader()
         self._urls = self._find_followers()
         if self._order.may_fail:
             known = str(self._control.status(self._leader_url)["url"])
@@ -145,7 +146,7 @@ class AttachedCluster(KvCluster):
         problems = [
             _tried(
                 partial(self.isolate, node.node_id, is_on=False),
-                f"{node.node_id} may be left cut off from the others",
+                f"{node.node_id} may still be isolated from the other nodes",
                 f"{node.url}/admin/isolation",
                 isolated=False,
             )
@@ -156,14 +157,14 @@ class AttachedCluster(KvCluster):
         if self._nodes:
             with suppress(ClusterError):  # if it takes no writes, the next steps report that
                 self._wait_until_ready()
-        left = f"Keys with {self._order.tag!r} in their names may be left in the cluster"
+        left = f"Test keys that contain {self._order.tag!r} may remain in the cluster"
         problems += [
             _tried(self._delete_written, left),
             self._restore_quorum(before),
             self._restore_delays(before),
         ]
         if any(problems):
-            raise ClusterError(" ".join(filter(None, problems)))
+            raise ClusterError("\n".join(filter(None, problems)))
 
     def _delete_written(self) -> None:
         if tag := self._order.tag:
@@ -173,7 +174,7 @@ class AttachedCluster(KvCluster):
     def _restore_quorum(self, before: Before) -> str:
         return _tried(
             partial(self._control.set_quorum, self._leader_url, before.quorum),
-            f"The cluster's k={before.quorum} is not restored",
+            f"The cluster's write quorum was not restored to k={before.quorum}",
             f"{self._leader_url}/admin/quorum",
             write_quorum=before.quorum,
         )
@@ -184,7 +185,7 @@ class AttachedCluster(KvCluster):
         url, (low, high) = before.changed_url, before.delay_ms
         return _tried(
             partial(self._control.set_delays, url, before.delay_ms, before.links or {}),
-            f"The link delays of {low:g} to {high:g} ms at {url} are not restored",
+            f"The link delays at {url} were not restored (they were {_delay_range(before)})",
             f"{url}/admin/delays",
             min_delay_ms=low,
             max_delay_ms=high,
@@ -206,15 +207,17 @@ class AttachedCluster(KvCluster):
         if problem := self._restore_quorum(before):
             raise ClusterError(problem)
         if problem := self._restore_delays(before):
-            if before.changed_url == self._leader_url:
+            if endpoint(before.changed_url) == endpoint(self._leader_url):
                 raise ClusterError(problem)
             # The node may no longer exist: the others are usable without it.
             self._order.say(problem)
         forget_before(self._cluster)
-        delays = "" if not before.changed_url or problem else " and delays of {:g} to {:g} ms"
+        restored = f"the write quorum to k={before.quorum}"
+        if before.changed_url and not problem:
+            restored += f" and the link delays ({_delay_range(before)})"
         self._order.say(
-            f"An earlier run on this cluster was killed: restored k={before.quorum}"
-            f"{delays.format(*before.delay_ms)}, as before that run."
+            "An earlier run on this cluster was killed before it could clean up. "
+            f"This run has restored {restored}."
         )
 
     def _note(self, before: Before) -> None:
@@ -222,11 +225,12 @@ class AttachedCluster(KvCluster):
             note_before(self._cluster, before)
         except OSError as problem:
             self._order.say(
-                f"The cluster's settings cannot be saved ({problem.filename}: {problem.strerror}): "
-                f"if this run is killed outright, k={before.quorum} is not restored."
+                f"Cannot save the cluster's current settings ({problem.filename}: "
+                f"{problem.strerror}). If this run is killed, the write quorum will not be "
+                f"restored to k={before.quorum}."
             )
 
-    def _find_leader(self, role: str) -> str:
+    def _find_leader(self) -> str:
         """Find the leader among the URLs that work from here, else ask the node for its leader."""
         if found := newest_leader(self._control.healths(self._reached_urls)):
             return found
@@ -235,16 +239,18 @@ class AttachedCluster(KvCluster):
             found = self._checked(status.get("leader_url")) if status.get("leader_url") else ""
             if found and self._control.health(found).role == "leader":
                 return found
-        where = f", {found}" if found else ""
+        last_known = f" Its last known leader is {found}." if found else ""
         raise ClusterError(
-            f"{self._leader_url} is a {role}: attach to the leader of the cluster{where}."
+            f"{self._leader_url} is not the leader, and no leader is reachable from this machine."
+            f"{last_known} Pass the leader's URL with --attach, or run quorumeter failover if the "
+            "leader is down."
         )
 
     def _wait_until_ready(self) -> None:
         """Wait for a cluster that was just started: its nodes may still be connecting."""
         wait_until(
             lambda: self._control.check_ready(self._leader_url),
-            f"{self._leader_url} takes no writes (attach once it does)",
+            f"{self._leader_url} still does not accept writes",
             READY_TIMEOUT_S,
         )
 
@@ -267,8 +273,8 @@ class AttachedCluster(KvCluster):
         for url, health in self._control.healths(self._urls.values()).items():
             if isinstance(health, ClusterError):
                 raise ClusterError(
-                    f"{health} For faults, each node has to be reachable from here: give its URL "
-                    "with --follower."
+                    f"{health} Fault injection requires every node to be reachable from this "
+                    "machine. Pass the node's URL with --follower."
                 )
             nodes.append(Node(health.node_id, url, None))
         return tuple(sorted(nodes, key=lambda node: node.node_id))
@@ -279,18 +285,25 @@ class AttachedCluster(KvCluster):
             return network.parse_url(str(url), "A node's URL")
         except UsageError as problem:
             raise ClusterError(
-                f"{self._leader_url} reports a wrong URL for another node: {problem}"
+                f"{self._leader_url} reports an invalid URL for another node: {problem}"
             ) from problem
 
 
+def _delay_range(before: Before) -> str:
+    low, high = before.delay_ms
+    return f"{exact(low)} to {exact(high)} ms"
+
+
 def _tried(step: Callable[[], None], failure: str, url: str = "", **values: object) -> str:
-    """Take a step; if it fails, return a sentence with the command to repeat it, else ""."""
+    """Run a step. If it fails, return a message with the command that repeats it, else ""."""
     try:
         step()
     except ClusterError as problem:
-        command = (
-            f": once it can be, curl -X POST {url} -H 'Content-Type: application/json' "
-            f"-d '{json.dumps(values)}'"
+        message = f"{failure} ({problem})."
+        if not url:
+            return message
+        return (
+            f"{message} When the node is available again, run: curl -X POST {url} "
+            f"-H 'Content-Type: application/json' -d '{json.dumps(values)}'"
         )
-        return f"{failure} ({problem}){command if url else '.'}"
     return ""

@@ -1,4 +1,4 @@
-"""A client for the control API of our store's nodes."""
+"""A client for the control API of the built-in store."""
 
 import math
 import os
@@ -19,6 +19,7 @@ from orchestration.analysis.links import each_of
 from orchestration.engines.kv.refusals import refusal_of
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
+from orchestration.text import count
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -99,8 +100,9 @@ def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any
     """Links as nodes take them, for followers at these URLs."""
     if len(links) not in {0, 1, len(urls)}:
         raise ClusterError(
-            f"--delay has {len(links)} links, and the cluster has {len(urls)} followers: give one "
-            "link for all, or one for each."
+            f"--delay specifies {count(len(links), 'link')}, but the cluster has "
+            f"{count(len(urls), 'follower')}. Specify one link for all followers, or one per "
+            "follower."
         )
     pairs = zip(urls, each_of(links, len(urls)), strict=True) if links else ()
     return {url: {"delay_ms": link.delay_ms, "ack_ms": link.ack_ms} for url, link in pairs}
@@ -150,8 +152,8 @@ def _of_a_node(
             return read(control, url, *args, **options)
         except UNREADABLE as error:
             raise ClusterError(
-                f"{url} did not answer as a node of the store does ({error!r}): does another "
-                "program listen there?"
+                f"The response from {url} is not that of a node of the built-in store "
+                f"({error!r}). Check whether another program is using that port."
             ) from error
 
     return checked
@@ -284,15 +286,15 @@ class NodeClient:
         body = self._call("GET", leader_url, "/admin/waits")
         waits, ranks = body["waits"].items(), body["ranks"].items()
         return (
-            Counter({(int(k), ms): int(count) for k, pairs in waits for ms, count in pairs}),
-            Counter({(url, k): int(count) for url, row in ranks for k, count in enumerate(row, 1)}),
+            Counter({(int(k), ms): int(n) for k, pairs in waits for ms, n in pairs}),
+            Counter({(url, k): int(n) for url, row in ranks for k, n in enumerate(row, 1)}),
         )
 
     @_of_a_node
     def delays(self, leader_url: str) -> Delays:
         found = as_record(Delays, self._call("GET", leader_url, "/admin/delays"))
         if not 0 <= found.min_delay_ms <= found.max_delay_ms < math.inf:
-            msg = f"no range of delays: {found}"
+            msg = f"invalid delay range: {found}"
             raise ValueError(msg)
         return found
 
@@ -365,7 +367,7 @@ class NodeClient:
             reason = str(error) or type(error).__name__
             is_harmless = method == "GET" or isinstance(error, _UNSENT)
             kind = ClusterError if is_harmless else OutcomeUnknownError
-            raise kind(f"{url} does not answer {path}: {reason}") from error
+            raise kind(f"{url} did not respond to {path}: {reason}") from error
 
     def _call(
         self,
@@ -384,12 +386,12 @@ class NodeClient:
         kind = _kind_of(method, response.status_code, body)
         if not isinstance(body, dict):
             raise kind(
-                f"{url}{path} answered {response.status_code} with something other than a JSON "
-                "object: does another program listen there?"
+                f"{url}{path} returned HTTP {response.status_code} without a JSON object. Check "
+                "whether another program is using that port."
             )
         if response.status_code == HTTPStatus.UNAUTHORIZED:
             raise RefusedError(
-                f"{url}{path} answered 401: set {TOKEN_VARIABLE} to the token that the nodes have."
+                f"{url}{path} returned HTTP 401. Set {TOKEN_VARIABLE} to the cluster's token."
             )
         if response.is_error:
             message = f"{url}{path} returned HTTP {response.status_code}: {_message(body)}"

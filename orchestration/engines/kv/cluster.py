@@ -1,4 +1,4 @@
-"""Clusters of our own store: what all kinds share, and the kind with local processes."""
+"""Clusters of the built-in store: what all kinds share, and the kind with local processes."""
 
 import json
 import os
@@ -39,7 +39,7 @@ from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 
 # --------------------------------------------------------------------------------------------------
-# What all clusters of our own store share, wherever their nodes run.
+# What all clusters of the built-in store share, wherever their nodes run.
 
 # For a node that does not answer: less than any node holds.
 NOTHING = (-1, -1, -1)
@@ -66,7 +66,7 @@ class KvCluster(Cluster):
             return self._control.acknowledgments(self.leader_url)[0]
         except ClusterError as problem:
             raise ClusterError(
-                f"{problem} Nodes of older versions need a sweep without --quick."
+                f"{problem} If the nodes run an older version, run the sweep without --quick."
             ) from problem
 
     def facts(self) -> Facts:
@@ -132,7 +132,9 @@ class KvCluster(Cluster):
         held = {known: self._held_by(url) for known, url in urls.items()}
         most = max(held, key=lambda known: held[known], default="")
         if not most or held[most] == NOTHING:
-            raise ClusterError("No follower can be promoted: none that answers has data.")
+            raise ClusterError(
+                "No follower can be promoted, because no reachable follower has data."
+            )
         chosen, by_itself = urls[most], [most] if rule == "most-received" else []
         is_forced = rule == FORCED or self._control.status(chosen).get("floor") == 0
         self._control.promote(
@@ -176,8 +178,11 @@ class KvCluster(Cluster):
 START_TIMEOUT_S = 60.0
 START_ATTEMPTS = 3
 HEALTH_TIMEOUT_S = 1.0
-# What a node logs if its port is taken: on Linux and macOS, or on Windows.
-PORT_TAKEN = re.compile(r"Cannot listen on \S+: (Address already in use|Only one usage)")
+# A node that cannot listen logs the name of the errno, which is WSAEADDRINUSE on Windows. Released
+# nodes log only the system's description of it.
+PORT_TAKEN = re.compile(
+    r"EADDRINUSE\)|Cannot listen on \S+: (Address already in use|Only one usage)"
+)
 # The nodes' settings. Nodes do not inherit them, as other programs of the user may have variables
 # with these names. They do inherit CLUSTER_TOKEN, which control calls and the load generator use.
 NODE_VARIABLES = frozenset({
@@ -292,7 +297,9 @@ class LocalCluster(KvCluster):
             child.poll()  # collects the exit status
         if left:
             pids = ", ".join(str(one.pid) for one in left)
-            raise ClusterError(f"Processes {pids} of the nodes do not end: end them by hand.")
+            raise ClusterError(
+                f"Some node processes did not exit (process IDs: {pids}). Stop them manually."
+            )
 
     def _start_once(self) -> None:
         self.start_id = secrets.token_hex(8)
@@ -307,7 +314,8 @@ class LocalCluster(KvCluster):
             health = self._control.health(node.url)
             if (health.node_id, health.start_id) != (node.node_id, self.start_id):
                 raise PortTakenError(
-                    f"Another program answers at {node.url}: end it, or choose another --port."
+                    f"Another program is already listening at {node.url}. Stop it, or choose "
+                    "another --port."
                 )
         self._wait_for(self.nodes[0], self._control.check_ready)
 
@@ -351,7 +359,7 @@ class LocalCluster(KvCluster):
         try:
             wait_until(is_over, f"{node.node_id} is not ready", START_TIMEOUT_S)
         except ClusterError as problem:
-            lines = f"Its last lines, from {node.log_path}:\n{node.last_lines}"
+            lines = f"The last lines of {node.log_path}:\n{node.last_lines}"
             raise ClusterError(f"{problem} {lines}") from problem
         self._check_alive()
 
@@ -363,12 +371,12 @@ class LocalCluster(KvCluster):
             lines = node.last_lines
             if PORT_TAKEN.search(lines):
                 raise PortTakenError(
-                    f"{node.node_id} cannot listen at {node.url}, another program does: end it, "
-                    "or choose another --port."
+                    f"{node.node_id} cannot listen at {node.url}, because another program is "
+                    "using the port. Stop that program, or choose another --port."
                 )
             raise ClusterError(
-                f"{node.node_id} ended with exit code {code} while it started. Its last lines, "
-                f"from {node.log_path}:\n{lines}"
+                f"{node.node_id} exited with code {code} during startup. The last lines of "
+                f"{node.log_path}:\n{lines}"
             )
 
 

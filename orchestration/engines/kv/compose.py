@@ -60,7 +60,7 @@ class ComposeCluster(AttachedCluster):
         """
         if not COMPOSE_FILE.is_file():
             raise ClusterError(
-                f"{COMPOSE_FILE} does not exist: --engine compose needs a clone of the project."
+                f"{COMPOSE_FILE} does not exist. Run --engine compose from a clone of the project."
             )
         self._command = find_compose()
         self._compose("up", "--build", "-d", timeout_s=BUILD_TIMEOUT_S)
@@ -85,9 +85,9 @@ class ComposeCluster(AttachedCluster):
         if done.returncode:
             command = shlex.join([*self._command, *self._file, *down])
             raise ClusterError(
-                f"The containers of {self._order.name} could not be removed and may still run: "
-                f"remove them with {command}. Docker's last lines:\n"
-                f"{_tail(done.stdout + done.stderr)}"
+                f"The containers of {self._order.name} could not be removed and may still be "
+                f"running. Remove them with {command}. The last lines from "
+                f"Docker:\n{_tail(done.stdout + done.stderr)}"
             )
         self._command = None
 
@@ -101,14 +101,16 @@ class ComposeCluster(AttachedCluster):
             wait_until(self._is_ready, "the containers are not ready", READY_TIMEOUT_S)
         except ClusterError as problem:
             logs = self._run("logs", "--no-color", timeout_s=DOWN_TIMEOUT_S).stdout
-            raise ClusterError(f"{problem} The containers' last lines:\n{_tail(logs)}") from problem
+            raise ClusterError(
+                f"{problem} The last lines from the containers:\n{_tail(logs)}"
+            ) from problem
 
     def _is_ready(self) -> bool:
         """Return True, or raise a `ClusterError` with the reason why a node is not ready."""
         for url, node_id in zip(NODE_URLS, NODE_IDS, strict=True):
             found = self._control.health(url).node_id
             if found != node_id:
-                raise ClusterError(f"{found} answers at {url} where {node_id} should.")
+                raise ClusterError(f"The node at {url} is {found}, but {node_id} was expected.")
             self._control.check_ready(url)
         return True
 
@@ -117,13 +119,14 @@ class ComposeCluster(AttachedCluster):
         said = done.stdout + done.stderr
         if done.returncode and any(words in said for words in PORT_TAKEN_WORDS):
             raise PortTakenError(
-                f"Docker cannot publish the nodes at {NODE_URLS[0]} to {NODE_URLS[-1]}: another "
-                f"program or cluster listens there; end it. Docker's last line:\n{_tail(said, 1)}"
+                f"Docker cannot publish the nodes at {NODE_URLS[0]} to {NODE_URLS[-1]}, because "
+                "another program or cluster is using one of these ports. Stop it, and try again. "
+                f"The last line from Docker:\n{_tail(said, 1)}"
             )
         if done.returncode:
             raise ClusterError(
-                f"{' '.join(self._command or [])} {arguments[0]} failed with exit code "
-                f"{done.returncode}. Its last lines:\n{_tail(said)}"
+                f"{' '.join(self._command or [])} {arguments[0]} exited with code "
+                f"{done.returncode}. The last lines of its output:\n{_tail(said)}"
             )
 
     def _keep_logs(self, folder: Path) -> None:
@@ -143,11 +146,12 @@ def find_compose() -> list[str]:
     """
     if shutil.which("docker") is None:
         raise ClusterError(
-            "There is no docker command here: install Docker, or use --engine local."
+            "The docker command was not found. Install Docker, or use --engine local."
         )
     if _run(["docker", "version"], ANSWER_TIMEOUT_S).returncode:
         raise ClusterError(
-            "No Docker engine answers (docker version failed): start it, or use --engine local."
+            "The Docker engine is not responding (docker version failed). Start it, or use "
+            "--engine local."
         )
     for command in (["docker", "compose"], ["docker-compose"]):
         if (
@@ -156,8 +160,8 @@ def find_compose() -> list[str]:
         ):
             return command
     raise ClusterError(
-        "Docker Compose is missing (neither docker compose nor docker-compose answers): "
-        "install it, or use --engine local."
+        "Docker Compose was not found (neither docker compose nor docker-compose works). Install "
+        "it, or use --engine local."
     )
 
 
@@ -188,7 +192,7 @@ def _run(
         )
     except subprocess.TimeoutExpired:
         return subprocess.CompletedProcess(
-            list(command), 124, "", f"no answer within {timeout_s:g} s"
+            list(command), 124, "", f"The command did not finish within {timeout_s:g} s."
         )
 
 

@@ -1,4 +1,4 @@
-"""Compares the replicas of our own store, at a position that all of them have reached.
+"""Compares the replicas of the built-in store, at a position that all of them have reached.
 
 Equal replicas send only digests: a hash for each bucket of keys. If a hash differs, the replica
 sends the versions of the keys in that bucket, and its values only if the versions are equal.
@@ -20,6 +20,7 @@ from orchestration.engines.cluster import (
 )
 from orchestration.engines.kv.client import Digest, NodeClient, Positions
 from orchestration.errors import ClusterError
+from orchestration.text import count
 
 _Answer = TypeVar("_Answer")
 
@@ -82,14 +83,14 @@ def lagging(positions: Positions) -> dict[str, str]:
     found: dict[str, str] = {}
     for link in positions.links:
         if not link.is_connected:
-            found[link.url] = "not connected to the leader" + (
+            found[link.url] = "is not connected to the leader" + (
                 f": {link.detail}" if link.detail else ""
             )
         elif link.is_learner:
-            found[link.url] = "began without its data, and does not count as a follower yet"
+            found[link.url] = "started without its data, and is still catching up"
         elif link.contiguous < positions.last_seq:
             found[link.url] = (
-                f"stands at {link.contiguous} of the leader's {positions.last_seq} entries"
+                f"is behind the leader (position {link.contiguous:,} of {positions.last_seq:,})"
             )
     return found
 
@@ -123,7 +124,7 @@ def check_parity(
             if link.is_connected and link.url in reasons
         }
         if uncommitted := now.last_seq - now.stable_seq:
-            found[f"{uncommitted} entries lack their write quorum"] = uncommitted
+            found[f"the leader has {count(uncommitted, 'uncommitted entry')}"] = uncommitted
         return found
 
     try:
@@ -134,11 +135,14 @@ def check_parity(
         if uncommitted := positions.last_seq - positions.stable_seq:
             return nothing_compared(
                 follower_urls,
-                f"{uncommitted} entries of the leader still wait for their write quorum, so its "
-                "contents are not final; bring the missing followers back",
+                f"the leader has {count(uncommitted, 'uncommitted entry')}, so its data is not "
+                "final. Restore the missing followers, and compare again",
             )
         if unreachable:
-            say(f"No answer from {', '.join(unreachable)}: asking the leader for their data.")
+            say(
+                f"Cannot reach {', '.join(unreachable)} from this machine. Requesting the data "
+                "through the leader."
+            )
         replicas = Replicas(control, leader_url, unreachable=unreachable)
         has_digests = _has_digests(replicas)
     except ClusterError as problem:
@@ -177,8 +181,8 @@ def _compare_digests(replicas: Replicas, known_url: str, url: str) -> ReplicaPar
         return ReplicaParity(url=url, status="match")
     if leader.max_seq != follower.max_seq:
         raise ClusterError(
-            f"stands at {follower.max_seq}, the leader at {leader.max_seq}: stop all writes, and "
-            "compare again"
+            f"is at position {follower.max_seq:,}, but the leader is at {leader.max_seq:,}. Stop "
+            "all writes, and compare again"
         )
     return _find_keys(replicas, known_url, url, differing)
 

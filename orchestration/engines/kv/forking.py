@@ -50,7 +50,7 @@ class Forked:
         self._answers = answers
         pid = answers.readline()
         if not pid:
-            raise OSError("the template has ended")
+            raise OSError("the template process has exited")
         self.pid = int(pid)
         self.returncode: int | None = None
 

@@ -1,6 +1,6 @@
-"""The kept cluster: ``quorumeter up`` starts it, other commands find it, and ``down`` ends it.
+"""The background cluster: ``up`` starts it, other commands find it, and ``down`` stops it.
 
-`StateFile` notes it between commands. ``web`` notes the cluster that it runs, too.
+`StateFile` records it between commands. ``web`` also records the cluster that it runs.
 """
 
 import os
@@ -22,6 +22,7 @@ from orchestration.engines.kv.cluster import (
 )
 from orchestration.engines.kv.compose import FOLLOWERS, NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.kv.promotion import is_on_cluster_network
 from orchestration.engines.state import (
     KeptCluster,
     KeptNode,
@@ -33,6 +34,7 @@ from orchestration.engines.state import (
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
+from orchestration.text import count
 
 PROJECT = "quorumeter"
 
@@ -47,8 +49,8 @@ def keep(order: ClusterOrder, guard: SignalGuard) -> KeptCluster:
     is_default = (order.port, order.data_dir, order.followers) == (None, None, FOLLOWERS)
     if order.place == "compose" and not is_default:
         raise UsageError(
-            "--port, --data-dir and --followers cannot be chosen with --engine compose: "
-            "docker-compose.yml has them."
+            "--port, --data-dir and --followers cannot be used with --engine compose, because "
+            "docker-compose.yml defines these settings."
         )
     state = StateFile(state_folder())
     with NodeClient.from_environment() as control, state.locked():
@@ -193,7 +195,7 @@ def end_kept(control: NodeClient, state: StateFile | None = None) -> str:
     with state.locked():
         kept = state.read()
         if kept is None or (kept.owner is not None and processes.is_another(kept.owner)):
-            return "No cluster is kept, so there is nothing to end."
+            return "No background cluster is running, so there is nothing to stop."
         if kept.engine == "compose":
             order = ClusterOrder(place="compose", name=kept.project)
             ComposeCluster(order, control).remove()
@@ -202,12 +204,13 @@ def end_kept(control: NodeClient, state: StateFile | None = None) -> str:
         running, doubts = _find_running(kept, control)
         left = processes.stop(list(running.values()))
         doubts |= {
-            name: f"its process {mark.pid} does not end"
+            name: f"process {mark.pid} did not exit"
             for name, mark in running.items()
             if mark in left
         }
         ended = len(running) - len(left)
-        text = f"Ended {ended} of {len(kept.nodes)} nodes"
+        # tests/compat pins this wording, and "A cluster runs already" below.
+        text = f"Ended {ended} of {count(len(kept.nodes), 'node')}"
         if doubts:
             raise ClusterError(_still_kept(text, state, doubts))
         state.remove()
@@ -236,7 +239,7 @@ def _find_running(
     for node in ended:
         health = answers[node.url]
         if isinstance(health, Health) and _is_of(health, node, kept):
-            doubts[node.node_id] = f"it answers at {node.url}"
+            doubts[node.node_id] = f"it still responds at {node.url}"
     return running, doubts
 
 
@@ -274,8 +277,8 @@ def _find_process(node: KeptNode, kept: KeptCluster) -> psutil.Process | None:
 def _still_kept(ended: str, state: StateFile, doubts: Mapping[str, str]) -> str:
     reasons = "; ".join(f"{name}: {why}" for name, why in doubts.items())
     return (
-        f"{ended}. Some nodes may still run ({reasons}), so the cluster stays noted: run "
-        f"quorumeter down on their machine, or delete {state.path} once they have ended."
+        f"{ended}. Some nodes may still be running ({reasons}). Run quorumeter down on the "
+        f"machine where they run, or delete {state.path} once they have exited."
     )
 
 
@@ -287,11 +290,11 @@ def _check_free(state: StateFile, control: NodeClient) -> None:
     running, doubts = _find_running(kept, control) if kept.engine == "local" else ({}, {})
     if running or kept.engine == "compose":
         raise ClusterError(
-            f"A cluster runs already (leader {kept.leader_url}): use it, or end it with "
-            "quorumeter down."
+            f"A cluster runs already in the background (leader {kept.leader_url}). Use it, or stop "
+            "it with quorumeter down."
         )
     if doubts:
-        raise ClusterError(_still_kept("A cluster is kept already", state, doubts))
+        raise ClusterError(_still_kept("A background cluster already exists", state, doubts))
     state.remove()
 
 
@@ -324,7 +327,8 @@ def find_target(attach_url: str | None, control: NodeClient) -> Target:
     kept = noted().read()
     if kept is None:
         raise ClusterError(
-            "No cluster is kept: start one with quorumeter up, or name a leader with --attach."
+            "No background cluster is running. Start one with quorumeter up, or pass the URL of "
+            "an existing cluster with --attach."
         )
     answers = control.healths([node.url for node in kept.nodes])
     leading = newest_leader(answers)
@@ -345,8 +349,8 @@ def describe_target(target: Target, control: NodeClient) -> dict[str, Any]:
     """Describe a cluster, with each node's position, as JSON values.
 
     All nodes are asked at the same time, so that frozen ones cost `LOOK_TIMEOUT_S` together. A node
-    that does not answer has the reason as ``error``, or as ``unreachable`` if the leader seems to
-    reach it.
+    that does not respond has the reason in ``error``. The reason is in ``unreachable`` instead if
+    the nodes are on a private network, as in Docker, and the leader's link to the node is up.
     """
     answers = dict(target.answers) or control.healths(
         [target.leader_url, *target.follower_urls.values()]
@@ -363,8 +367,7 @@ def describe_target(target: Target, control: NodeClient) -> dict[str, Any]:
     found = {link: _describe_node(urls[link.url], answers) for link in positions.links}
     inner = [link for link in positions.links if urls[link.url] == link.url]
     is_unreached = inner and all("error" in found[link] for link in inner)
-    # If the leader has another URL for them, the nodes may be in their own network, as in Docker.
-    if is_unreached and control.status(target.leader_url).get("url") != target.leader_url:
+    if is_unreached and not is_on_cluster_network(control, target.leader_url):
         for link in inner:
             if link.is_connected:  # and so in the leader's epoch
                 found[link] = {
@@ -409,15 +412,17 @@ def _describe_link(link: Link) -> dict[str, Any]:
 
 SYNC_DELAY_MS = 100.0
 DONE: Mapping[str, str] = {
-    "freeze": "{} is frozen: it does not answer, and its connections stay open.",
-    "thaw": "{} runs again.",
-    "kill": "{} is killed; `quorumeter node start {}` starts it again.",
-    "start": "{} is started, and catches up by itself.",
-    "isolate": "{} is cut off from all other nodes, and clients still reach it.",
-    "reconnect": "{} reaches the other nodes again.",
-    "slow-disk": f"{{}} has a slow disk: each sync takes {SYNC_DELAY_MS:g} ms longer.",
-    "mend-disk": "{} has its usual disk again.",
+    "freeze": "{} is frozen. It does not respond, but its connections stay open.",
+    "thaw": "{} is running again.",
+    "kill": "{} was killed. Restart it with `quorumeter node start {}`.",
+    "start": "{} was started. It will catch up automatically.",
+    "isolate": "{} is isolated from the other nodes. Clients can still reach it.",
+    "reconnect": "{} is reconnected to the other nodes.",
+    "slow-disk": f"{{}} now has a slow disk. Each sync takes {SYNC_DELAY_MS:g} ms longer.",
+    "restore-disk": "The disk of {} is back to normal speed.",
 }
+# Released names of actions.
+_RENAMED: Mapping[str, str] = {"mend-disk": "restore-disk"}
 
 
 def act(action: str, name: str, state: StateFile | None = None) -> str:
@@ -427,20 +432,24 @@ def act(action: str, name: str, state: StateFile | None = None) -> str:
         UsageError: There is no such node.
         ClusterError: The action is not possible now.
     """
+    action = _RENAMED.get(action, action)
     state = state or noted()
     with state.locked():
         kept = state.read()
         if kept is None:
-            raise ClusterError("No cluster is kept: start one with `quorumeter up`.")
+            raise ClusterError("No background cluster is running. Start one with `quorumeter up`.")
         if kept.engine != "local":
-            raise ClusterError("The nodes are containers: use `docker compose pause` and the like.")
+            raise ClusterError(
+                "This command cannot control nodes in containers. Use Docker instead, for example "
+                "`docker compose pause`."
+            )
         node = next((one for one in kept.nodes if one.node_id == name), None)
         if node is None:
             names = ", ".join(one.node_id for one in kept.nodes)
-            raise UsageError(f"There is no node {name!r}: choose one of {names}.")
+            raise UsageError(f"The cluster has no node named {name!r}. Choose one of {names}.")
         if action in _BY_CALL:
             if _process_of(node).status() == psutil.STATUS_STOPPED:
-                raise ClusterError(f"{name} is frozen: first run `quorumeter node thaw {name}`.")
+                raise ClusterError(f"{name} is frozen. Run `quorumeter node thaw {name}` first.")
             with NodeClient.from_environment() as control:
                 _BY_CALL[action](control, node.url)
         elif action == "start":
@@ -464,7 +473,7 @@ _BY_CALL: Mapping[str, Callable[[NodeClient, str], None]] = {
     "isolate": lambda control, url: control.isolate(url, is_on=True),
     "reconnect": lambda control, url: control.isolate(url, is_on=False),
     "slow-disk": lambda control, url: control.slow_disk(url, SYNC_DELAY_MS),
-    "mend-disk": lambda control, url: control.slow_disk(url, 0),
+    "restore-disk": lambda control, url: control.slow_disk(url, 0),
 }
 
 
@@ -472,15 +481,18 @@ def _process_of(node: KeptNode) -> psutil.Process:
     found = processes.find(node.process) if node.process is not None else None
     if found is None:
         name = node.node_id
-        raise ClusterError(f"{name} does not run: start it with `quorumeter node start {name}`.")
+        raise ClusterError(f"{name} is not running. Start it with `quorumeter node start {name}`.")
     return found
 
 
 def _start_again(node: KeptNode, state: StateFile) -> KeptNode:
     if node.process is not None and processes.find(node.process) is not None:
-        raise ClusterError(f"{node.node_id} runs already.")
+        raise ClusterError(f"{node.node_id} is already running.")
     if not node.variables:
-        raise ClusterError("This cluster was started by an older version: start a new one.")
+        raise ClusterError(
+            "The node cannot be restarted, because an older version of quorumeter started this "
+            "cluster. Start a new cluster."
+        )
     log_path = state.path.parent / "nodes" / f"{node.node_id}.log"
     log_path.parent.mkdir(exist_ok=True)
     log_start = log_path.stat().st_size if log_path.exists() else 0
@@ -491,7 +503,7 @@ def _start_again(node: KeptNode, state: StateFile) -> KeptNode:
         wait_until(lambda: child.poll() is not None or _answers(control, node), "", START_TIMEOUT_S)
     if child.poll() is not None:
         lines = processes.tail(log_path, log_start)
-        raise ClusterError(f"{node.node_id} did not start. Its last lines:\n{lines}")
+        raise ClusterError(f"{node.node_id} failed to start. The last lines of its log:\n{lines}")
     return started
 
 

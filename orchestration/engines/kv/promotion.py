@@ -2,9 +2,11 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record, ask_at_once
 from orchestration.engines.kv.refusals import NoDryRunError
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
@@ -125,19 +127,55 @@ def inspect(control: NodeClient, urls: Sequence[str]) -> ClusterView:
     if not nodes:
         raise ClusterError(
             refused
-            or f"No node answers at {', '.join(silent)}; start one, or name a node that runs. "
-            f"({next(iter(silent.values()))})"
+            or (
+                f"No node is reachable at {', '.join(silent)}. Start a node, or pass the URL "
+                f"of a running one. ({next(iter(silent.values()))})"
+            )
         )
-    silent = {url: why for url, why in silent.items() if not _is_heard(url, nodes)}
-    members = {member.url for node in nodes.values() for member in node.members}
-    outer = [url for url in silent if url not in members]
-    inner = [url for url in silent if url in members and url not in given]
+    silent, inner = _unreachable(silent, nodes, given)
+    if inner and is_on_cluster_network(control, next(iter(nodes))):
+        inner = []
+    return view_of(nodes, silent, inner)
+
+
+def _unreachable(
+    failures: Mapping[str, str], nodes: Mapping[str, NodeStatus], given: Sequence[str]
+) -> tuple[dict[str, str], list[str]]:
+    """Return one URL and reason per unreachable node, and the URLs that may be private."""
+    silent = _once_each({url: why for url, why in failures.items() if not _is_heard(url, nodes)})
+    members = {endpoint(member.url) for node in nodes.values() for member in node.members}
+    outer = [url for url in silent if endpoint(url) not in members]
+    inner = [url for url in silent if endpoint(url) in members and url not in given]
     if len(outer) == len(inner):
         # Each dead node is listed twice: by its published port, and by its URL between the nodes.
-        silent = {url: why for url, why in silent.items() if url not in inner}
-        inner = []
-    is_same_network = not members.isdisjoint(nodes)
-    return view_of(nodes, silent, () if is_same_network else inner)
+        return {url: why for url, why in silent.items() if url not in inner}, []
+    return silent, [] if any(endpoint(url) in members for url in nodes) else inner
+
+
+def _once_each(by_url: Mapping[str, str]) -> dict[str, str]:
+    """Keep only the first spelling of each URL."""
+    first: dict[str, str] = {}
+    for url in by_url:
+        first.setdefault(endpoint(url), url)
+    return {url: by_url[url] for url in first.values()}
+
+
+def is_on_cluster_network(control: NodeClient, url: str) -> bool:
+    """Whether the URLs that the nodes use for each other also work from this machine.
+
+    They do if the node at ``url`` also responds at the URL that it advertises. Comparing the two
+    URLs is not enough, because one address can have many names.
+    """
+    with suppress(ClusterError):
+        here = control.status(url, timeout_s=PROBE_TIMEOUT_S)
+        advertised = here.get("url")
+        if not isinstance(advertised, str):
+            return False
+        if endpoint(advertised) == endpoint(url):
+            return True
+        there = control.status(advertised, timeout_s=PROBE_TIMEOUT_S)
+        return there.get("incarnation") == here.get("incarnation")
+    return False
 
 
 def _is_heard(url: str, nodes: Mapping[str, NodeStatus]) -> bool:
@@ -213,15 +251,17 @@ def find(member: Member, nodes: Mapping[str, NodeStatus]) -> NodeStatus | None:
 
 
 def named(name: str, nodes: Mapping[str, NodeStatus]) -> NodeStatus | None:
-    """The status of the node with this NODE_ID or URL; None if it did not answer."""
+    """The status of the node with this NODE_ID or URL; None if it is unreachable."""
     name = name.rstrip("/")
-    return find(Member(node_id=name, url=name), nodes)
+    same_address = (node for url, node in nodes.items() if endpoint(url) == endpoint(name))
+    return find(Member(node_id=name, url=name), nodes) or next(same_address, None)
 
 
 def name_of(url: str, nodes: Mapping[str, NodeStatus]) -> str:
     """The NODE_ID of the member at a URL, if a node knows it; else the URL."""
-    members = (member for node in nodes.values() for member in node.members)
-    return next((one.node_id for one in members if one.url == url and one.node_id), one_line(url))
+    members = (member for node in nodes.values() for member in node.members if member.node_id)
+    names = (member.node_id for member in members if endpoint(member.url) == endpoint(url))
+    return next(names, one_line(url))
 
 
 def read_status(url: str, body: Mapping[str, Any]) -> NodeStatus:
@@ -235,7 +275,10 @@ def read_status(url: str, body: Mapping[str, Any]) -> NodeStatus:
         known = {"isolated": False, **body, "url": url, "member_url": body["url"]}
         return as_record(NodeStatus, known)
     except UNREADABLE as error:
-        raise RefusedError(f"{url} did not answer with the status of a node") from error
+        raise RefusedError(
+            f"{url} did not return the status of a node. Check whether another program is using "
+            "that port."
+        ) from error
 
 
 # --------------------------------------------------------------------------------------------------
@@ -290,7 +333,7 @@ def preview(
     """
     if target is None:
         other = "" if view.cut_off is None else "other "
-        return PromotionPreview(f"no {other}node that answers holds data")
+        return PromotionPreview(f"no {other}reachable node has data")
     if target.isolated:
         return PromotionPreview(f"{target.node_id} is isolated from all other nodes")
     try:
@@ -300,7 +343,9 @@ def preview(
     try:
         return _read_preview(body, view)
     except UNREADABLE as error:
-        raise RefusedError(f"{target.url} did not say what its promotion would do") from error
+        raise RefusedError(
+            f"{target.url} did not return a valid preview of the promotion."
+        ) from error
 
 
 def _read_preview(body: Mapping[str, Any], view: ClusterView) -> PromotionPreview:
@@ -339,11 +384,20 @@ def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPr
     required = followers - floor + 1
     reason = ""
     if answering < majority:
-        reason = f"{majority} of {len(electors)} electors have to answer, {answering} do"
+        reason = (
+            f"too few voting nodes are reachable with their data ({answering} of "
+            f"{len(electors)}, {majority} required)"
+        )
     elif not is_here and floor == 0:
-        reason = "the write quorum was 0: only the old leader surely has every acknowledged write"
+        reason = (
+            "the old leader is unreachable or has lost its data, and with k=0 it may have "
+            "acknowledged writes that no follower received"
+        )
     elif not is_here and survivors < required:
-        reason = f"{required} of {followers} followers have to answer, {survivors} do"
+        reason = (
+            f"too few followers are reachable with their data ({survivors} of {followers}, "
+            f"{required} required)"
+        )
     return PromotionPreview(
         reason=reason,
         followers=followers,
@@ -388,7 +442,7 @@ def promote(
         done = control.promote(target.url, write_quorum=quorum, force=force)
     except OutcomeUnknownError as error:
         raise OutcomeUnknownError(
-            f"{_sentence(error)} {target.node_id} may still become the leader; look again with "
+            f"{_sentence(error)} {target.node_id} may still become the leader. Check with "
             f"quorumeter status --attach {target.url}"
         ) from error
     open_s = time.perf_counter()
@@ -408,15 +462,17 @@ def _write_once(control: NodeClient, leader: NodeStatus, value: str) -> tuple[fl
         _retry(lambda left_s: control.put(url, PROBE_KEY, value, timeout_s=left_s))
     except ClusterError as error:
         is_definite = not isinstance(error, OutcomeUnknownError)
-        left = "" if is_definite else f" The key {PROBE_KEY} may still be in the store."
+        left = "" if is_definite else f" The test key {PROBE_KEY} may still be in the store."
         name = leader.node_id
-        return None, f"{name} leads, but did not acknowledge a write: {_sentence(error)}{left}"
+        return None, (
+            f"{name} is the leader, but did not acknowledge a test write: {_sentence(error)}{left}"
+        )
     written_s = time.perf_counter()
     try:
         _retry(lambda left_s: control.delete(url, PROBE_KEY, timeout_s=left_s))
     except ClusterError as error:
         still = "may still be" if isinstance(error, OutcomeUnknownError) else "is still"
-        return written_s, f"The key {PROBE_KEY} {still} in the store: {_sentence(error)}"
+        return written_s, f"The test key {PROBE_KEY} {still} in the store: {_sentence(error)}"
     return written_s, ""
 
 

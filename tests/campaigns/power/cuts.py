@@ -119,7 +119,7 @@ class Cutter:
         child, status = os.wait()
         answer, number, cut = self._running.pop(child)
         result = _result_of(answer, status)
-        self.results[result.fault or ("cut off" if result.details else "whole")] += 1
+        self.results[result.fault or ("Removed an incomplete" if result.details else "whole")] += 1
         if not result.fault:
             return
         kind = kind_of(result)

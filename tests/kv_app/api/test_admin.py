@@ -90,7 +90,7 @@ def test_follower_that_does_not_answer_is_shown_as_an_error():
         raise httpx.ConnectError("nobody listens there", request=request)
 
     error = dump_of(answer)["error"]
-    assert error["message"] == f"{URL} did not answer: nobody listens there."
+    assert error["message"] == f"{URL} is unreachable: nobody listens there."
 
 
 class Endless(httpx.AsyncByteStream):
@@ -236,7 +236,7 @@ def test_link_that_is_cut_counts_for_nothing_at_once_and_stays_down(make_network
         await wait_ready(client)
         status = await set_link(client, "f1", "down")
         assert (status["node_id"], status["connected"]) == ("f1", False)
-        assert "cut on purpose" in status["detail"]
+        assert "disabled by POST" in status["detail"]
         refused = await client.put("/kv/a", json={"value": "1"})
         assert error_of(refused, "not_attempted")["reason"] == "too_few_followers"
         network[2].acknowledges = True
@@ -304,7 +304,7 @@ def test_link_that_is_cut_while_it_connects_does_not_come_up(make_network, monke
         await until(lambda: len(network[1].clients) == 2)
         await network[1].client.closed
         assert not link.is_connected
-        assert "cut on purpose" in link.detail
+        assert "disabled by POST" in link.detail
 
     serve_leader(check, network, write_quorum=1)
 
@@ -321,7 +321,7 @@ def test_link_of_a_follower_that_was_never_heard_is_malformed(node_id, make_netw
         answer = await client.post(f"/admin/links/{quote(node_id)}", json={"state": "down"})
         message = error_of(answer, "malformed")["message"]
         assert repr(node_id) in message
-        assert message.endswith("known are: f1.")
+        assert message.endswith("Known followers: f1.")
 
     serve_leader(check, network, write_quorum=1)
 

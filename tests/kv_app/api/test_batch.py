@@ -88,8 +88,8 @@ GOOD = put("a", "1")
         ({"operations": [GOOD, {**GOOD, "op": "patch"}]}, "operations[1].op"),
         ({"operations": [GOOD, {"key": "a", "value": "1"}]}, "operations[1]"),
         ({"operations": [GOOD, {**GOOD, "key": 1}]}, "operations[1].key"),
-        ({"operations": [GOOD, put("", "1")]}, "operations[1]: A key must not be empty"),
-        ({"operations": [GOOD, delete("")]}, "operations[1]: A key must not be empty"),
+        ({"operations": [GOOD, put("", "1")]}, "operations[1]: The key must not be empty"),
+        ({"operations": [GOOD, delete("")]}, "operations[1]: The key must not be empty"),
         ({"operations": [GOOD, None]}, "operations[1]"),
         ({"operations": {"0": GOOD}}, "operations"),
         ({"operations": [GOOD], "idempotency_key": "x"}, "idempotency_key"),
@@ -152,7 +152,7 @@ async def test_batch_at_its_limits_passes_and_past_one_writes_nothing():
         fits = [put("k" * 8, "v" * 8), delete("é" * 4), put("b", "🐘🐘")]
         assert (await post(client, *fits)).status_code == 200
         for operations, limit, names in (
-            ([*fits, GOOD], "MAX_BATCH_OPERATIONS", "4 operations, 3 at most"),
+            ([*fits, GOOD], "MAX_BATCH_OPERATIONS", "4 operations, but the limit is 3"),
             ([GOOD, put("k" * 9, "")], "MAX_KEY_BYTES", "operations[1]: The key has 9"),
             ([GOOD, delete("é" * 4 + "x")], "MAX_KEY_BYTES", "operations[1]: The key has 9"),
             ([put("b", "🐘🐘x")], "MAX_VALUE_BYTES", "operations[0]: The value has 9"),

@@ -16,9 +16,9 @@ def test_text_within_its_limit_is_taken(text):
 @pytest.mark.parametrize("text", ["k" * 9, "é" * 4 + "k", "𝄞" * 2 + "k"])
 def test_text_above_its_limit_is_refused(text):
     """The error says how long it is, how long it may be, and which setting allows more."""
-    with pytest.raises(TooLargeError, match=r"The key has 9 bytes, 8 at most") as key:
+    with pytest.raises(TooLargeError, match=r"The key has 9 bytes, but the limit is 8") as key:
         check_key(text, 8)
-    with pytest.raises(TooLargeError, match=r"The value has 9 bytes, 8 at most") as value:
+    with pytest.raises(TooLargeError, match=r"The value has 9 bytes, but the limit is 8") as value:
         check_value(text, 8)
     assert key.value.details == {"limit": "MAX_KEY_BYTES"}
     assert value.value.details == {"limit": "MAX_VALUE_BYTES"}

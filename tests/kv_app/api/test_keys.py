@@ -307,7 +307,10 @@ async def test_two_idempotency_keys_are_malformed_and_write_nothing():
             client.delete("/kv/a", headers=twice),
             client.post("/kv", json={"operations": [{"op": "delete", "key": "a"}]}, headers=twice),
         ):
-            assert "two Idempotency-Keys" in error_of(await calls, "malformed")["message"]
+            assert (
+                "two different Idempotency-Key headers"
+                in error_of(await calls, "malformed")["message"]
+            )
         assert (await client.get("/admin/links")).json()["last_seq"] == 0
         same = [("Idempotency-Key", "one"), ("Idempotency-Key", "one")]
         assert (await client.put("/kv/a", json={"value": "1"}, headers=same)).status_code == 200
@@ -584,7 +587,7 @@ async def test_start_on_data_that_cannot_be_used_is_reported_before_anything_is_
     await start("one", told.append)
     assert told == []
     for handler in (told.append, None):
-        with pytest.raises(StorageError, match="holds the data of node 'one'"):
+        with pytest.raises(StorageError, match="contains the data of node 'one'"):
             await start("another", handler)
     assert len(told) == 1
 
@@ -915,3 +918,15 @@ def test_document_describes_the_whole_key_as_the_path(document):
     parameters = {(p["in"], p["name"]): p["required"] for p in call["parameters"]}
     assert parameters == {("path", "key"): True, ("header", "idempotency-key"): False}
     assert call["requestBody"]["required"] is True
+
+
+async def test_ignored_delay_model_is_documented_and_the_response_shows_the_one_in_use():
+    """Released versions accept the field, so it cannot be refused."""
+    async with serving() as client:
+        body = {"min_delay_ms": 1, "max_delay_ms": 2, "delay_model": "fifo"}
+        response = await client.post("/admin/delays", json=body)
+        assert response.json() == {**body, "delay_model": "independent"}
+        described = (await client.get("/openapi.json")).json()["paths"]["/admin/delays"]["post"]
+        assert "`delay_model` field in the request is ignored" in " ".join(
+            described["description"].split()
+        )

@@ -63,7 +63,7 @@ def test_quorum_beyond_the_followers_is_never_open_and_says_how_to_mend_it():
     """A k above n can not be met: the reason names both and the call that lowers it."""
     decision = may_bootstrap(reports_of([False, False]), 3)
     assert decision.standing is Condition.FORMING
-    for part in ("3", "2 followers", "POST /admin/quorum"):
+    for part in ("3", "number of followers (2)", "POST /admin/quorum"):
         assert part in decision.reason
 
 
@@ -79,5 +79,5 @@ def test_forming_cluster_counts_those_who_answered():
     """The reason says how many are needed and how many there are."""
     decision = may_bootstrap(reports_of([False, False, None, None, None]), 1)
     assert decision.standing is Condition.FORMING
-    assert "needs 3 of its 5 followers" in decision.reason
+    assert "requires 3 of 5 followers" in decision.reason
     assert decision.reason.endswith("2 have")

@@ -27,7 +27,7 @@ def test_node_that_forms_a_cluster_gives_way_to_a_leader_that_its_settings_name(
 def test_leader_gives_way_to_a_newer_epoch_of_its_own_cluster_only():
     """Epochs of two clusters cannot be compared; who still forms one is told that there is one."""
     check_outranks(hello(3), LEADS, (), is_forming=False)
-    with pytest.raises(SupersededError, match="epoch 1 is over") as old:
+    with pytest.raises(SupersededError, match="epoch 1 has ended") as old:
         check_outranks(hello(1), LEADS, (), is_forming=False)
     assert (old.value.promised, old.value.cluster_id) == (2, "c1")
     with pytest.raises(ChannelError, match="is a leader, not a follower"):

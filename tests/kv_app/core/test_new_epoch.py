@@ -59,7 +59,7 @@ def test_floor_of_0_needs_the_leader_itself():
     """Asynchronous replication: nobody else need have anything."""
     base = base_of(6, 0)
     found = check_seal_quorum(members(6), answers(base, range(1, 6)))
-    assert "write quorum of 0" in found.reason
+    assert "with k=0" in found.reason
     assert check_seal_quorum(members(6), answers(base, range(6))).is_sufficient
 
 
@@ -70,7 +70,7 @@ def test_leader_that_lost_its_data_since_is_no_leader_and_no_follower():
     some["http://n0"] = sealed(0, base, life="another life")
     found = check_seal_quorum(members(4), some)
     assert not found.is_sufficient
-    assert "of 3 followers, so 3 have to answer" in found.reason
+    assert "3 required" in found.reason
 
 
 def test_learners_count_nowhere():
@@ -126,7 +126,7 @@ def test_the_last_configuration_that_anybody_holds_decides():
     some["http://n3"] = sealed(3, base, config=lowered, config_seq=9)
     found = check_seal_quorum(members(6), some)
     assert found.config == lowered
-    assert "of 5 followers, so 5 have to answer" in found.reason
+    assert "5 required" in found.reason
 
 
 def test_configuration_of_an_older_epoch_does_not_count():

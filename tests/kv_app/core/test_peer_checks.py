@@ -41,7 +41,7 @@ from tests.kv_app.support.fakes import encode
 )
 def test_ranges_that_do_not_ascend_within_their_bounds_are_refused(ranges):
     """What walks over them would else do so for hours, or fill the memory."""
-    with pytest.raises(ProtocolViolationError, match="ranges that have to ascend, from 3 to 10"):
+    with pytest.raises(ProtocolViolationError, match="is out of order, or outside 3 to 10"):
         check_ranges(ranges, above=2, upto=10)
 
 
@@ -222,7 +222,7 @@ def test_entries_that_were_not_asked_for_are_refused(entries):
     """A node that hands over others than it was asked for would be asked for ever."""
     asked = [SeqRange(2, 4), SeqRange(8, 9)]
     check_fetched([put(2), put(4), put(8), put(9)], asked, 1)
-    with pytest.raises(ProtocolViolationError, match="not asked for"):
+    with pytest.raises(ProtocolViolationError, match="was not requested"):
         check_fetched(entries, asked, 1)
 
 
@@ -268,7 +268,7 @@ async def test_positions_that_nobody_holds_are_filled_up_only_as_many_as_a_log_m
     members, peers = make_cluster(4)
     members[1].hold(put(1))
     peers.lie = lying(Sealed, replaced(above=[SeqRange(1 << 40, 1 << 40)]))
-    with pytest.raises(NotEnoughSurvivorsError, match="raise LOG_ENTRIES"):
+    with pytest.raises(NotEnoughSurvivorsError, match="increase LOG_ENTRIES"):
         await promote(members[1].responder, peers, PromotionRequest())
 
 
@@ -283,7 +283,7 @@ async def test_attempt_ends_when_a_node_hands_over_what_it_was_not_asked_for(ent
     members[1].hold(put(1))
     members[3].hold(put(1), put(2))
     peers.lie = lying(Fetched, lambda _: Fetched(entries))
-    with pytest.raises(OutbidError, match="not asked for"):
+    with pytest.raises(OutbidError, match="was not requested"):
         await promote(members[1].responder, peers, PromotionRequest())
     assert members[1].held == [(1, 1)]
 

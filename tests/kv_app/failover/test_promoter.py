@@ -83,7 +83,7 @@ async def test_candidate_is_given_up_once_nothing_more_of_its_base_comes_to_othe
     if opens:
         await waits._wait_open(cast("Leader", candidate))
     else:
-        with pytest.raises(OutbidError, match="did not reach a majority"):
+        with pytest.raises(OutbidError, match="did not receive the merged log in time"):
             await waits._wait_open(cast("Leader", candidate))
     assert (node.pending_leader is None) is not opens
 
@@ -220,7 +220,7 @@ async def test_node_that_stops_while_it_is_promoted_leads_nothing(monkeypatch):
 
     monkeypatch.setattr(module, "promote", attempt)
     promoter = Promoter(cast("Any", node), cast("Any", None), cast("Any", None), lambda _: None)
-    with pytest.raises(NotAttemptedError, match="promote another one"):
+    with pytest.raises(NotAttemptedError, match="Promote another node"):
         await promoter.promote(PromotionRequest())
 
 
@@ -282,5 +282,8 @@ def test_leader_that_lost_its_data_says_whom_its_cluster_has_beside_it(
         await node.stop()
 
     run(check)
-    told = "FOLLOWER_URLS is ignored: this node's cluster was made with http://f1:1, http://f2:1"
+    told = (
+        "FOLLOWER_URLS is ignored, because the members of a cluster cannot change, and this "
+        "node's cluster was created with these other members: http://f1:1, http://f2:1"
+    )
     assert (told in caplog.text) is is_told

@@ -101,7 +101,7 @@ async def test_who_was_sealed_has_promised_even_if_they_were_too_few():
             raise PeerError("it died after the probe")
 
     peers.before = before
-    with pytest.raises(NotEnoughSurvivorsError, match="have left the old leader"):
+    with pytest.raises(NotEnoughSurvivorsError, match="have stopped following the old leader"):
         await promote(members[1].responder, peers, PromotionRequest())
     assert [member.promised for member in members] == [1, 2, 2, 1]
     late = Seal(CLUSTER_ID, Promise(2, "another", "attempt"))
@@ -136,7 +136,7 @@ async def test_node_that_restarts_and_hands_over_less_than_was_planned_ends_the_
             restarted.settled_seq = 1  # a start finds what was checkpointed, and entries above
 
     peers.before = before
-    with pytest.raises(OutbidError, match="only the first 1 of 3 entries are here"):
+    with pytest.raises(OutbidError, match="complete only up to position 1 of 3"):
         await promote(members[1].responder, peers, PromotionRequest())
     assert (members[1].replica.base_epoch, members[1].held) == (1, [])
 
@@ -152,7 +152,7 @@ async def test_promise_to_a_newer_epoch_ends_an_attempt_and_leaves_its_log_alone
             await outbid(members[1])
 
     peers.before = before
-    with pytest.raises(OutbidError, match="has promised a newer epoch"):
+    with pytest.raises(OutbidError, match="promised a newer epoch during the promotion"):
         await promote(members[1].responder, peers, PromotionRequest())
     assert members[1].promised == 9
     assert (members[1].replica.base_epoch, members[1].held) == (1, [(1, 1)])
@@ -216,8 +216,8 @@ async def test_node_whose_url_is_another_ones_leads_nothing_before_it_has_its_ow
     with pytest.raises(OutbidError) as refused:
         await promote(members[1].responder, peers, PromotionRequest())
     assert str(refused.value) == (
-        f"{url_of(0)} should be this node, but 'n0' answers there; start this node with the "
-        "ADVERTISE_URL at which the other nodes know it."
+        f"This node expects to be at {url_of(0)}, but 'n0' responds there. Set this node's "
+        "ADVERTISE_URL to the URL that the other nodes use for it."
     )
     assert [member.promised for member in members] == [1, 1, 1]
     advertise(members[1], url_of(1))
@@ -242,5 +242,5 @@ async def test_snapshot_that_never_ends_is_given_up_after_a_time(monkeypatch):
             )
 
     monkeypatch.setattr(peers, "fetch_snapshot", endless)
-    with pytest.raises(OutbidError, match=r"did not hand over its data within 0.01 s"):
+    with pytest.raises(OutbidError, match=r"did not send its snapshot within 0.01 s"):
         await promote(members[1].responder, peers, PromotionRequest())

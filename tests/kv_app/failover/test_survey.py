@@ -72,9 +72,9 @@ async def test_refusal_is_told_in_the_words_of_the_promotion(silent, *, force):
 async def test_what_no_count_of_nodes_explains_is_the_error_of_the_promotion():
     """There is nothing to tell beside it."""
     members, peers = make_cluster(4)
-    with pytest.raises(MalformedError, match="write_quorum=4 must be from 0 to 3"):
+    with pytest.raises(MalformedError, match=r"write_quorum=4 is invalid.*number of followers, 3"):
         await foresee(members[1].responder, peers, PromotionRequest(write_quorum=4))
     members[1].replica.save(cluster_id="", base=None, promise=None)
     silence(peers, range(4))
-    with pytest.raises(NobodyHoldsDataError, match="bring back one with data"):
+    with pytest.raises(NobodyHoldsDataError, match="Start a node that has the cluster's data"):
         await foresee(members[1].responder, peers, PromotionRequest())

@@ -161,7 +161,7 @@ async def test_base_of_another_epoch_ends_the_channel():
     follower = make_follower()
     channel = Channel(follower)
     welcome: Welcome = await channel.ask(hello())
-    assert "a base of epoch 2 in epoch 1" in await channel.refused(
+    assert "the base of epoch 2 arrived in epoch 1" in await channel.refused(
         Base(base(2), welcome.incarnation)
     )
     assert follower.replica.base_epoch == 0
@@ -180,7 +180,9 @@ async def test_follower_keeps_its_promise_over_a_restart(folder):
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage)
         late = Channel(follower)
-        assert "epoch 4 is over, this node is in 5" in await late.refused(hello(epoch=4))
+        assert "epoch 4 has ended, and this node is in epoch 5" in await late.refused(
+            hello(epoch=4)
+        )
         await follower.stop()
 
 
@@ -256,7 +258,7 @@ async def test_leader_with_other_followers_than_it_began_with_is_refused(
     await cluster.stop()
     options: dict[str, Any] = {"node_id": "leader", "data_dir": folder / "leader"}
     node = Node(Settings(follower_urls=urls, **options))
-    with pytest.raises(StorageError, match=r"was made with http://f1:1, http://f2:1 beside"):
+    with pytest.raises(StorageError, match="with these other members: http://f1:1, http://f2:1"):
         node.start()
     for same in (("http://f2:1", "http://f1:1"), ()):
         node = Node(Settings(follower_urls=same, **options))
@@ -388,12 +390,12 @@ def test_leader_that_lost_its_data_and_ended_as_a_learner_waits_and_leads_again(
 async def test_node_says_what_it_repaired_when_it_starts(folder, caplog):
     """An unfinished write is gone, and whoever reads the log is told."""
     storage = open_storage(folder, "n1", Role.FOLLOWER)
-    storage.notice = "cut off 7 bytes"
+    storage.notice = "incomplete 7-byte write"
     node = Node(Settings(node_id="n1", role=Role.FOLLOWER, data_dir=folder))
     with caplog.at_level(logging.WARNING, logger="kv_app"), pytest.MonkeyPatch.context() as on:
         on.setattr("kv_app.replica.recovery.open_storage", lambda *_: storage)
         node.start()
-    assert "cut off 7 bytes" in caplog.text
+    assert "incomplete 7-byte write" in caplog.text
     await node.stop()
 
 

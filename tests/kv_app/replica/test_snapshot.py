@@ -180,7 +180,7 @@ async def test_chunk_that_is_damaged_or_not_the_next_one_is_refused_before_it_is
     for message in bad:
         channel.say(message)
     refusal = await channel.heard()
-    assert "is damaged or not the next one" in refusal.reason
+    assert "is corrupt or out of order" in refusal.reason
     assert await channel.ended() == CLOSE_PROTOCOL
     assert follower.replica.state.values() == {key: SAMPLE[key].value for key in good}
     assert follower.replica.held.max_seq == 0
@@ -196,7 +196,7 @@ async def test_snapshot_that_ends_early_is_refused(kept):
         channel.say(message)
     last_digest = messages[kept - 1].digest if kept > 1 else b""
     reason = await channel.refused(SnapshotEnd(last_digest))
-    assert f"a snapshot ended after {kept - 1} buckets" in reason
+    assert f"buckets received: {kept - 1}" in reason
     assert follower.replica.held.max_seq == 0
 
 
@@ -204,14 +204,16 @@ def test_reader_hands_on_only_parts_of_its_snapshot_and_none_after_its_end():
     """What takes a snapshot relies on the reader: it checks nothing of it again."""
     begin, *parts = messages_of({"a": Version("1", 1, 1)})
     reader, taken = SnapshotReader(begin, 1), Mock()
-    with pytest.raises(ProtocolViolationError, match="no part of a snapshot"):
+    with pytest.raises(ProtocolViolationError, match="does not belong to a snapshot"):
         reader.install(begin, taken)
     assert taken.mock_calls == []
     for part in parts:
         reader.install(part, taken)
     assert taken.mock_calls[-1] == call.finish_snapshot(STABLE)
     taken.reset_mock()
-    with pytest.raises(ProtocolViolationError, match="a message after the end of the snapshot"):
+    with pytest.raises(
+        ProtocolViolationError, match=("a message arrived after the end of the snapshot")
+    ):
         reader.install(parts[-1], taken)
     assert taken.mock_calls == []
 
@@ -219,7 +221,7 @@ def test_reader_hands_on_only_parts_of_its_snapshot_and_none_after_its_end():
 def test_snapshot_with_another_end_is_refused():
     """The end names the digest of all that came."""
     *messages, _ = messages_of(SAMPLE)
-    with pytest.raises(ProtocolViolationError, match=f"ended after {BUCKETS} buckets"):
+    with pytest.raises(ProtocolViolationError, match=f"buckets received: {BUCKETS}"):
         read([*messages, SnapshotEnd(b"another")])
 
 
@@ -228,7 +230,7 @@ def test_chunk_whose_versions_cannot_be_read_is_refused(raw):
     """Its digest is right, so this is a leader that sends what it should not."""
     reader = SnapshotReader(SnapshotBegin(STABLE, 0), 1)
     digest = snapshot._chain(b"", 0, raw, ends_bucket=True)
-    with pytest.raises(ProtocolViolationError, match="cannot be read"):
+    with pytest.raises(ProtocolViolationError, match="cannot be decoded"):
         reader.read(SnapshotChunk(0, ends_bucket=True, versions=msgspec.Raw(raw), digest=digest))
 
 
@@ -247,7 +249,7 @@ async def test_bucket_that_there_is_not_is_refused_though_it_is_the_next_one(buc
     for message in messages:
         channel.say(message)
     reason = await channel.refused(chunk_of(end.digest, bucket, {}))
-    assert "damaged or not the next one" in reason
+    assert "is corrupt or out of order" in reason
 
 
 @pytest.mark.parametrize(
@@ -271,7 +273,7 @@ async def test_version_that_cannot_be_in_a_snapshot_is_refused_with_its_chunk(ke
     good = in_bucket_0("good")
     chunk = chunk_of(b"", 0, {good: Version("v", 1, 1), key: version})
     reason = await channel.refused(chunk)
-    assert "that cannot be there" in reason or "cannot be read" in reason
+    assert "contains an invalid key or version" in reason or "cannot be decoded" in reason
     assert follower.replica.state.values() == {}
 
 
@@ -282,14 +284,14 @@ def test_key_that_comes_twice_in_a_snapshot_is_refused():
     first = snapshot._chain(b"", 0, raw, ends_bucket=False)
     reader = SnapshotReader(SnapshotBegin(STABLE, 0), 1)
     reader.read(SnapshotChunk(0, ends_bucket=False, versions=msgspec.Raw(raw), digest=first))
-    with pytest.raises(ProtocolViolationError, match="cannot be there"):
+    with pytest.raises(ProtocolViolationError, match="contains an invalid key or version"):
         reader.read(chunk_of(first, 0, {key: Version("v", 1, 1)}))
 
 
 def test_chunk_with_more_keys_than_one_may_have_is_refused():
     """Before they are made: a frame has room for millions."""
     many = {str(number): Version("v", 1, 1) for number in range(snapshot.KEYS_PER_CHUNK + 1)}
-    with pytest.raises(ProtocolViolationError, match="cannot be read"):
+    with pytest.raises(ProtocolViolationError, match="cannot be decoded"):
         SnapshotReader(SnapshotBegin(STABLE, 0), 1).read(chunk_of(b"", 0, many))
 
 
@@ -301,14 +303,14 @@ def test_chunk_with_more_keys_than_one_may_have_is_refused():
 async def test_part_of_a_snapshot_that_did_not_begin_is_refused(part):
     """A follower does not take what it cannot check."""
     channel = await following(make_follower())
-    assert "a part of a snapshot that did not begin" in await channel.refused(part)
+    assert "part of a snapshot arrived before its start" in await channel.refused(part)
 
 
 @pytest.mark.parametrize("stable_seq", [-1, 2**62 + 1, 2**64 - 1])
 async def test_snapshot_of_a_position_that_cannot_be_is_refused(stable_seq):
     """What the disk has no room for must not come so far."""
     channel = await following(make_follower())
-    assert "cannot be read" in await channel.refused(SnapshotBegin(stable_seq, 0))
+    assert "cannot be decoded" in await channel.refused(SnapshotBegin(stable_seq, 0))
 
 
 @pytest.mark.parametrize(
@@ -321,7 +323,10 @@ async def test_key_of_a_position_outside_its_snapshot_is_refused_with_all_beside
     channel.say(SnapshotBegin(STABLE, 0))
     good, bad = RememberedWrite("good", b"f", 1, 1), RememberedWrite("bad", b"f", epoch, seq)
     reason = await channel.refused(SnapshotKeys([good, bad]))
-    assert "with a key of" in reason or "cannot be read" in reason
+    assert (
+        "contains an idempotency key from the later write" in reason
+        or "cannot be decoded" in reason
+    )
     assert len(follower.replica.idempotency) == 0
 
 

@@ -139,7 +139,7 @@ def test_peer_that_breaks_the_protocol_is_told_so(*, is_text):
         assert ends.notes.messages == []
         assert ends.peer.close_rcvd is not None
         assert ends.peer.close_rcvd.code == CLOSE_PROTOCOL
-        assert "broke the protocol" in ends.peer.close_rcvd.reason
+        assert "violated the protocol" in ends.peer.close_rcvd.reason
 
     check_ends(check)
 

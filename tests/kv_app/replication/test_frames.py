@@ -86,18 +86,18 @@ def masked(first, size, payload=b""):
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (frame_of(b"x", masks=False), "without a mask"),
+        (frame_of(b"x", masks=False), "is not masked"),
         (masked(0xC2, 0), "extension"),
         (masked(0x83, 0), "extension"),
         (masked(0x8B, 0), "extension"),
         (masked(0x09, 0), "control frame"),
         (b"\x89\xfe\x00\xff", "control frame"),
-        (masked(0x80, 0), "continuation of none"),
+        (masked(0x80, 0), "continuation frame has no start"),
         (masked(0x02, 0) + masked(0x82, 0), "inside another"),
-        (masked(0x82, 101, bytes(101)), "more than 100 bytes"),
-        (masked(0x02, 60, bytes(60)) + masked(0x80, 60), "more than 100 bytes"),
-        (b"\x82\xff" + (1 << 62).to_bytes(8), "more than 100 bytes"),
-        (masked(0x02, 0) + MAX_FRAGMENTS * masked(0x00, 0), f"more than {MAX_FRAGMENTS} parts"),
+        (masked(0x82, 101, bytes(101)), "larger than 100 bytes"),
+        (masked(0x02, 60, bytes(60)) + masked(0x80, 60), "larger than 100 bytes"),
+        (b"\x82\xff" + (1 << 62).to_bytes(8), "larger than 100 bytes"),
+        (masked(0x02, 0) + MAX_FRAGMENTS * masked(0x00, 0), f"more than {MAX_FRAGMENTS} fragments"),
     ],
 )
 def test_frame_that_breaks_a_rule_is_refused_by_its_head(data, reason):

@@ -86,9 +86,9 @@ async def test_handshake_that_is_given_up_closes_its_socket(monkeypatch):
     [
         (b"HTTP/1.1 403 Forbidden\r\n\r\n", "HTTP 403"),
         (b"HTTP/1.1 421 Misdirected Request\r\ncontent-length: 9\r\n\r\nwho", "ADVERTISE_URL"),
-        (b"HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\n\r\n", "no follower"),
-        (b"-ERR unknown command 'GET'\r\n\r\n", "does not speak HTTP"),
-        (b"x" * 20_000, "has no end"),
+        (b"HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\n\r\n", "not a follower"),
+        (b"-ERR unknown command 'GET'\r\n\r\n", "does not use HTTP"),
+        (b"x" * 20_000, "headers are too long"),
     ],
 )
 async def test_handshake_that_is_refused_tells_why(answer, why, monkeypatch):

@@ -54,6 +54,9 @@ async def test_follower_with_its_leaders_name_or_url_follows_nobody(settings, na
     """The two could not be told apart: not by clients, nor by whoever is promoted."""
     node = Node(settings)
     node.start()
-    with pytest.raises(ChannelError, match=f"^{name} is also that of its leader; give each"):
+    with pytest.raises(
+        ChannelError,
+        match=(f"^this node and its leader have the same {name}, which must be unique"),
+    ):
         node.accept(hello())
     await node.stop()

@@ -104,7 +104,7 @@ async def test_learner_alone_is_not_enough_for_a_write(make_network):
     put_all(leader, 1, 2)
     network[1].lose_all()
     await until(lambda: leader.links[0].progress.is_learner and leader.links[0].is_connected)
-    assert "0 of 1 followers count" in leader.readiness().reason
+    assert "available followers is 0 of 1" in leader.readiness().reason
     await leader.stop()
 
 
@@ -247,7 +247,7 @@ async def test_silent_follower_is_dropped_and_tried_again(make_network):
     network[1].is_silent = True
     client = network[1].client
     await until(lambda: client.close_code == CLOSE_SILENT)
-    await until(lambda: "silent for 0.04 s" in leader.links[0].detail)
+    await until(lambda: "sent nothing for 0.04 s" in leader.links[0].detail)
     heard = network[2].clients
     await until(lambda: any(isinstance(f, Heartbeat) for other in heard for f in other.frames))
     network[1].is_silent = False
@@ -282,7 +282,7 @@ async def test_snapshot_that_meets_a_bug_of_the_leader_ends_the_channel_and_is_t
     lost = len(network[1].clients)
     network[1].lose_all()
     await until(lambda: len(network[1].clients) > lost + 1)
-    assert "met a bug" in network[1].clients[lost].closed.result()
+    assert "internal error" in network[1].clients[lost].closed.result()
     await leader.stop()
 
 

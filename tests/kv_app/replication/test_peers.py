@@ -35,7 +35,7 @@ def test_messages_come_out_as_they_went_in_however_they_are_cut(messages, size):
 
 def test_message_beyond_the_limit_is_refused_before_it_is_kept():
     """A length may be anything; memory may not."""
-    with pytest.raises(PeerError, match="bytes in a snapshot"):
+    with pytest.raises(PeerError, match="snapshot message is too large"):
         peers._take_frame(bytearray((peers.MAX_FRAME_BYTES + 1).to_bytes(4, "big")))
 
 
@@ -51,7 +51,7 @@ async def test_node_tells_where_it_stands_to_who_has_the_token():
         answer = await peers_of(app, "secret").call(URL, Probe(), 1.0)
         assert isinstance(answer, Probed)
         assert (answer.node_id, answer.is_leading) == ("n1", True)
-        with pytest.raises(PeerError, match="answered 401"):
+        with pytest.raises(PeerError, match="returned HTTP 401"):
             await peers_of(app).call(URL, Probe(), 1.0)
 
 
@@ -62,7 +62,7 @@ async def test_epoch_that_can_not_be_is_not_promised(epoch):
     async with started(app):
         seal = Seal("c", Promise(epoch, "x", "y"))
         if epoch:
-            with pytest.raises(PeerError, match="answered 400"):
+            with pytest.raises(PeerError, match="returned HTTP 400"):
                 await peers_of(app).call(URL, seal, 1.0)
         else:
             assert isinstance(await peers_of(app).call(URL, seal, 1.0), Rejected)
@@ -80,7 +80,7 @@ async def test_what_is_settled_is_handed_only_to_whom_it_was_promised():
 async def test_node_that_is_not_there_is_an_error_of_one_sentence():
     """Whatever the reason: nobody listens, or the URL is none."""
     for url in ("http://127.0.0.1:1", "http://[broken"):
-        with pytest.raises(PeerError, match="did not answer"):
+        with pytest.raises(PeerError, match="is unreachable"):
             await HttpPeers(None, 1.0).call(url, Probe(), 1.0)
 
 
@@ -106,7 +106,7 @@ def answering(answer):
 
 async def test_node_that_answers_drop_by_drop_is_waited_for_no_longer_than_one_that_is_silent():
     """A promotion waits for all that it asks: one of them must not hold it up for ever."""
-    with pytest.raises(PeerError, match=rf"^{URL} did not answer within 0.01 s$"):
+    with pytest.raises(PeerError, match=f"^{URL} did not respond within 0.01 s$"):
         await answering(Dripping()).call(URL, Probe(), 0.01)
 
 
@@ -116,7 +116,7 @@ async def test_answer_without_an_end_takes_no_more_memory_than_the_longest_that_
     """Whoever answers fast enough could fill it within the time of a call."""
     monkeypatch.setattr(peers, "MAX_FRAME_BYTES", 1000)
     answer = Dripping(bytes(300))
-    with pytest.raises(PeerError, match=rf"^{URL} answered with more than 1000 bytes$"):
+    with pytest.raises(PeerError, match=f"^{URL} sent a response larger than 1000 bytes$"):
         await answering(answer).call(URL, Probe(), 5.0)
     assert answer.sent_bytes == 1200
 
@@ -128,5 +128,5 @@ async def test_question_that_cannot_be_read_is_malformed(path, body):
     async with serving() as client:
         headers = {"Content-Type": peers.MEDIA_TYPE}
         error = error_of(await client.post(path, content=body, headers=headers), "malformed")
-        assert "question of the other node is invalid" in error["message"]
+        assert "request from the other node is invalid" in error["message"]
         error_of(await client.get(path), "method_not_allowed")

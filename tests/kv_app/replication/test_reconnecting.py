@@ -26,8 +26,8 @@ def test_log_says_why_a_follower_is_gone(make_network, caplog):
     with caplog.at_level(logging.WARNING, logger="kv_app.replication.link"):
         run(check)
     assert [record.getMessage() for record in caplog.records] == [
-        "follower f1 at http://f1:1 is gone: its machine sleeps",
-        "follower f2 at http://f2:1 is gone: this node ends the channel",
+        "Follower f1 at http://f1:1 is disconnected: its machine sleeps.",
+        "Follower f2 at http://f2:1 is disconnected: this node closed the channel.",
     ]
 
 
@@ -56,7 +56,7 @@ async def test_follower_that_does_not_answer_the_hello_is_given_up_after_a_time(
     leader.start()
     await until(lambda: network[1].attempts >= 3)
     assert network[1].clients[0].closed.done()
-    assert "no answer within" in leader.links[0].detail
+    assert "did not respond within" in leader.links[0].detail
     await leader.stop()
 
 
@@ -71,7 +71,7 @@ async def test_link_that_is_cut_neither_counts_nor_sends_until_it_is_mended(make
     link.cut()
     assert not link.counts
     assert first.closed.done()
-    assert "cut on purpose" in link.detail
+    assert "disabled by POST" in link.detail
     put_all(leader, 1, 2)
     await network[2].client.has_sent(2)
     attempts = network[1].attempts
@@ -101,7 +101,7 @@ async def test_link_that_is_cut_while_it_connects_stays_down(make_network, caplo
     for _ in range(5):
         await asyncio.sleep(0)
     assert not link.is_connected
-    assert "cut on purpose" in link.detail
+    assert "disabled by POST" in link.detail
     assert "bug" not in caplog.text
     await leader.stop()
 
@@ -120,6 +120,6 @@ async def test_link_that_meets_a_bug_of_the_leader_is_tried_again(make_network, 
     monkeypatch.setattr(link, "connect", stumble)
     leader = network.make_leader(write_quorum=0)
     leader.start()
-    await until(lambda: "met a bug" in leader.links[0].detail)
+    await until(lambda: "internal error" in leader.links[0].detail)
     await until(lambda: leader.links[0].is_connected)
     await leader.stop()

@@ -68,7 +68,7 @@ async def test_channel_without_a_hello_is_closed(message):
     """Nothing is taken from who has not said who he is."""
     follower = make_follower()
     channel = Channel(follower)
-    assert "begins with a hello" in await channel.refused(message)
+    assert "must be a hello" in await channel.refused(message)
     assert channel.close_code == CLOSE_PROTOCOL
     assert follower.is_empty
 
@@ -77,7 +77,7 @@ async def test_channel_that_says_nothing_is_closed(monkeypatch):
     """An open connection alone holds no place for ever."""
     monkeypatch.setattr(session, "HELLO_TIMEOUT_S", 0.01)
     channel = Channel(make_follower())
-    assert (await channel.heard()).reason == "no hello in time"
+    assert (await channel.heard()).reason == "the hello message did not arrive in time"
     assert await channel.ended() == CLOSE_PROTOCOL
 
 
@@ -96,7 +96,7 @@ async def test_hello_of_an_epoch_that_cannot_be_is_refused(epoch):
     follower = make_follower()
     channel = Channel(follower)
     reason = await channel.refused(hello(epoch=epoch))
-    assert "there is no epoch" in reason or "cannot be read" in reason
+    assert "epochs start at 1" in reason or "cannot be decoded" in reason
     assert follower.replica.promised == 0
 
 
@@ -117,7 +117,7 @@ async def test_leader_that_is_silent_too_long_is_dropped():
     """The place becomes free for the leader's next channel."""
     follower = make_follower(heartbeat_timeout_s=0.02)
     channel = await following(follower)
-    assert "silent for 0.02 s" in (await channel.heard()).reason
+    assert "sent nothing for 0.02 s" in (await channel.heard()).reason
     assert await channel.ended() == CLOSE_SILENT
     assert follower.readiness().standing is Condition.NO_LEADER
 
@@ -190,8 +190,8 @@ def test_log_tells_whom_a_node_follows_and_for_how_long(caplog):
     with caplog.at_level("INFO"):
         run(check)
     begun, ended = caplog.messages
-    assert begun == "follows leader at http://leader:8000"
-    assert ended == "the channel of leader has ended"
+    assert begun == "This node is following leader at http://leader:8000."
+    assert ended == "The replication channel from leader is closed."
 
 
 async def test_what_comes_right_behind_a_hello_waits_for_the_welcome():
@@ -209,7 +209,7 @@ async def test_bug_of_this_node_ends_the_channel_with_a_reason(monkeypatch):
     follower = make_follower()
     channel = await following(follower)
     monkeypatch.setattr(follower, "take", lambda *_: 1 // 0)
-    assert "met a bug" in await channel.refused(entries(put(1)))
+    assert "internal error" in await channel.refused(entries(put(1)))
     assert follower.readiness().standing is Condition.NO_LEADER
 
 
@@ -370,4 +370,4 @@ async def test_entries_without_a_delay_for_each_are_refused():
     """Nothing is guessed of a message that cannot be meant."""
     channel = await following(make_follower())
     message = Delayed([put(1), put(2)], 0, [1], is_fifo=False)
-    assert "one delay for each" in await channel.refused(message)
+    assert "number of delays differs" in await channel.refused(message)

@@ -28,7 +28,7 @@ async def test_write_that_waits_has_an_unknown_outcome_at_the_end_of_its_leader(
     record = leader.writes.append(Operation.PUT, "k", "v", None)
     waiting: asyncio.Task[object] = asyncio.create_task(leader.writes.wait_committed(record))
     await end(leader, waiting)
-    with pytest.raises(OutcomeUnknownError, match="epoch 1 is over"):
+    with pytest.raises(OutcomeUnknownError, match="epoch 1 has ended"):
         await waiting
 
 
@@ -37,7 +37,7 @@ async def test_change_of_k_that_waits_has_an_unknown_outcome_at_the_end_of_its_l
     leader = await make_network(2).start_leader(write_quorum=2)
     waiting: asyncio.Task[object] = asyncio.create_task(leader.quorum_changes.change(1))
     await end(leader, waiting)
-    with pytest.raises(OutcomeUnknownError, match="epoch 1 is over"):
+    with pytest.raises(OutcomeUnknownError, match="epoch 1 has ended"):
         await waiting
 
 

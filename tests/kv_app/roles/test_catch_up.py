@@ -234,9 +234,11 @@ def test_log_that_is_too_short_for_a_follower_to_catch_up_is_told_of_once(make_n
             while len(begins(client)) == rounds:
                 client.listener.on_writable()
                 await asyncio.sleep(0)
-        told = [one for one in caplog.records if "raise LOG_ENTRIES" in one.getMessage()]
+        told = [one for one in caplog.records if "Increase LOG_ENTRIES" in one.getMessage()]
         assert [one.levelname for one in told] == ["WARNING"]
-        rounds_told = [one for one in caplog.records if "what has changed from" in one.getMessage()]
+        rounds_told = [
+            one for one in caplog.records if "the changes from position" in one.getMessage()
+        ]
         assert len(rounds_told) == 1
         await leader.stop()
 
@@ -264,7 +266,7 @@ async def test_voter_that_gets_the_state_does_not_count_until_it_has_it(make_net
     assert not link.counts
     assert status_of(link, 1).learner
     leader.quorum_changes.begin(1)
-    with pytest.raises(NotAttemptedError, match="0 of 1 count now"):
+    with pytest.raises(NotAttemptedError, match="available followers is 0 of 1"):
         leader.writes.append(Operation.PUT, "k", "v", None)
     await read_on(client)
     await until(lambda: link.counts)

@@ -70,7 +70,7 @@ async def test_wait_whose_time_is_over_ends_unknown_and_says_how_far_it_came():
     clock.advance(ms=20)
     unknown = await expect_unknown(waiting)
     assert unknown.details == {"epoch": 1, "seq": 7, "follower_acks": 1, "required": 3}
-    assert "did not answer in time" in unknown.message
+    assert "too few followers acknowledged it in time" in unknown.message
     assert is_empty(waits)
     waits.resolve(7)
 
@@ -128,7 +128,7 @@ async def test_wait_past_the_limit_is_told_to_ask_again():
     await until(lambda: len(waits) == 2)
     unknown = await expect_unknown(start(waits, record))
     assert unknown.details["seq"] == 4
-    assert "too many requests wait" in unknown.message
+    assert "too many requests are already waiting" in unknown.message
     waits.resolve(4)
     await asyncio.gather(*waiting)
     assert len(waits) == 0
@@ -199,8 +199,8 @@ async def test_waits_that_nobody_used_close_without_a_timer():
 async def test_wait_that_comes_after_the_end_is_answered_at_once():
     """No timer would end it: who changes k may come to it only when the epoch is over."""
     waits = CommitWaits(5, 10, Clock())
-    waits.close("epoch 1 is over")
-    assert "epoch 1 is over" in (await expect_unknown(start(waits, make_record()))).message
+    waits.close("epoch 1 has ended")
+    assert "epoch 1 has ended" in (await expect_unknown(start(waits, make_record()))).message
     committed = make_record(2)
     committed.committed = True
     await waits.wait(committed)

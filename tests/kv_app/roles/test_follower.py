@@ -262,9 +262,15 @@ async def test_second_channel_of_the_same_leader_replaces_the_first():
             Hello(PROTOCOL_VERSION + 1, "c1", 1, "leader", LEADER_URL, 0, "first", is_formed=True),
             f"version {PROTOCOL_VERSION}",
         ),
-        (hello(epoch=4), "epoch 4 is over"),
-        (msgspec.structs.replace(hello(epoch=5), attempt="second"), "epoch 5 to another attempt"),
-        (msgspec.structs.replace(hello(epoch=5), leader_id="n2"), "epoch 5 to another attempt"),
+        (hello(epoch=4), "epoch 4 has ended"),
+        (
+            msgspec.structs.replace(hello(epoch=5), attempt="second"),
+            ("epoch 5 to another promotion attempt"),
+        ),
+        (
+            msgspec.structs.replace(hello(epoch=5), leader_id="n2"),
+            ("epoch 5 to another promotion attempt"),
+        ),
     ],
 )
 async def test_hello_that_cannot_be_followed_is_refused_with_the_reason(message, part):
@@ -344,7 +350,7 @@ async def test_entries_with_one_that_cannot_be_taken_are_refused_as_a_whole(bad)
     follower = make_follower()
     channel = await following(follower)
     reason = await channel.refused(entries(put(1), bad))
-    assert "cannot be taken" in reason or "cannot be read" in reason
+    assert "is invalid in epoch" in reason or "cannot be decoded" in reason
     assert channel.close_code == CLOSE_PROTOCOL
     assert follower.is_empty
     assert follower.replica.state.values() == {}
@@ -357,7 +363,7 @@ async def test_follower_behind_its_leader_is_not_ready_before_it_has_caught_up()
     await channel.ask(hello(last_seq=2))
     await channel.ask(entries(put(2)))
     assert follower.readiness().standing is Condition.CATCHING_UP
-    assert "up to 0 of 2" in follower.readiness().reason
+    assert "position 0 of 2" in follower.readiness().reason
     await channel.ask(entries(put(1)))
     assert follower.readiness().standing is Condition.OPEN
 

@@ -119,7 +119,10 @@ async def test_snapshot_that_builds_upon_what_did_not_come_is_refused(known, sin
             channel.say_bytes(frame)
         assert await channel.heard() == CaughtUp(known)
     reason = await channel.refused(SnapshotBegin(position, since))
-    assert f"what changed from {since} to {position}, after one of {known}" in reason
+    assert (
+        f"from position {since} to {position} cannot follow a snapshot at position {known}"
+        in reason
+    )
 
 
 async def test_snapshot_cannot_build_upon_one_that_was_replaced_since():
@@ -130,4 +133,4 @@ async def test_snapshot_cannot_build_upon_one_that_was_replaced_since():
         channel.say_bytes(frame)
     assert await channel.heard() == CaughtUp(9)
     channel.say(Replace(0))
-    assert "after one of 0" in await channel.refused(SnapshotBegin(12, 9))
+    assert "cannot follow a snapshot at position 0" in await channel.refused(SnapshotBegin(12, 9))

@@ -36,7 +36,9 @@ async def test_lowering_k_answers_those_that_have_enough(make_network):
 async def test_quorum_outside_the_followers_is_refused(k, make_network):
     """The bounds are 0 and n, and the message names them."""
     leader = make_network(2).make_leader(write_quorum=1)
-    with pytest.raises(MalformedError, match=f"write_quorum={k} must be from 0 to 2"):
+    with pytest.raises(
+        MalformedError, match=f"write_quorum={k} is invalid.*number of followers, 2"
+    ):
         leader.quorum_changes.begin(k)
     assert leader.write_quorum == 1
 
@@ -50,7 +52,7 @@ async def test_link_is_cut_and_mended_by_the_name_of_its_follower(make_network):
     assert leader.links[0].is_cut
     switch_link(leader.links, "f1", is_up=True)
     await until(lambda: leader.links[0].is_connected)
-    with pytest.raises(MalformedError, match="No follower is known as 'f2'; known are: f1"):
+    with pytest.raises(MalformedError, match=r"no follower named 'f2'. Known followers: f1"):
         switch_link(leader.links, "f2", is_up=False)
     await leader.stop()
 
@@ -61,7 +63,7 @@ async def test_followers_of_one_name_count_once(make_network):
     network[2].node_id = "f1"
     leader = network.make_leader(write_quorum=1)
     leader.start()
-    await until(lambda: any("also that of" in link.detail for link in leader.links))
+    await until(lambda: any("have the same NODE_ID" in link.detail for link in leader.links))
     await until(lambda: sum(link.counts for link in leader.links) == 2)
     await until(lambda: network[1].attempts + network[2].attempts > 3)
     assert sum(link.counts for link in leader.links) == 2

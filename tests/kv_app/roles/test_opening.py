@@ -77,9 +77,12 @@ def test_restart_with_another_write_quorum_says_which_k_is_in_force(caplog, sett
 
     with caplog.at_level(logging.INFO, logger="kv_app.roles.leader"):
         run(check)
-    [line] = [one.getMessage() for one in caplog.records if "open for writes" in one.getMessage()]
-    told = "; WRITE_QUORUM=2 is for a new cluster only, change k with POST /admin/quorum"
-    assert line == "open for writes with k=0 in epoch 2" + told * is_told
+    [line] = [one.getMessage() for one in caplog.records if "accepts writes" in one.getMessage()]
+    told = (
+        " WRITE_QUORUM=2 is ignored, because it applies only to a new cluster. Change k with "
+        "POST /admin/quorum."
+    )
+    assert line == "The leader accepts writes with k=0 in epoch 2." + told * is_told
 
 
 async def test_leader_that_waits_for_followers_says_why_each_is_not_connected(make_network):
@@ -89,14 +92,14 @@ async def test_leader_that_waits_for_followers_says_why_each_is_not_connected(ma
         network[number].node_id = network[1].node_id
     leader = network.make_leader(write_quorum=1)
     leader.start()
-    await until(lambda: sum("is also that of" in link.detail for link in leader.links) == 3)
+    await until(lambda: sum("have the same NODE_ID" in link.detail for link in leader.links) == 3)
     await until(lambda: any(link.is_connected for link in leader.links))
     connected = next(link.url for link in leader.links if link.is_connected)
     others = ", ".join(url for url in network.followers if url != connected)
-    shared = f"NODE_ID 'f1' is also that of {connected}; give each node its own"
-    why = f"not connected: {others} ({shared})"
-    assert refused(leader)["message"].endswith(f"hold no data, 1 have; {why}.")
-    assert leader.readiness().reason.endswith(f"hold no data, 1 have; {why}")
+    shared = f"this follower and {connected} have the same NODE_ID 'f1', which must be unique"
+    why = f"Not connected: {others} ({shared})"
+    assert refused(leader)["message"].endswith(f"no data (1 so far). {why}.")
+    assert leader.readiness().reason.endswith(f"no data (1 so far). {why}")
     await leader.stop()
 
 
@@ -112,8 +115,8 @@ async def test_leader_names_no_more_than_two_reasons_for_followers_that_are_away
         await until(lambda link=link: not link.is_connected)
         link.detail = reason
     assert leader.readiness().reason == (
-        "1 of 5 followers count, k is 2; not connected: http://f2:1, http://f4:1 (cut); "
-        "http://f1:1 (frozen); 1 more"
+        "the write quorum is 2, but the number of available followers is 1 of 5. Not connected: "
+        "http://f2:1, http://f4:1 (cut); http://f1:1 (frozen); and 1 more"
     )
     assert "not connected" not in refused(leader)["message"]
     await leader.stop()
@@ -130,7 +133,9 @@ async def test_first_epoch_opens_once_a_majority_of_the_electors_holds_its_base(
     await until(lambda: all(link.is_connected for link in leader.links))
     for number in (1, 2):
         assert not leader.is_open
-        with pytest.raises(NotAttemptedError, match="not on a majority of the nodes yet") as no:
+        with pytest.raises(
+            NotAttemptedError, match="a majority of the nodes has not joined epoch"
+        ) as no:
             put(leader)
         assert no.value.details["reason"] == "forming"
         network[number].client.say(BaseHeld(1))

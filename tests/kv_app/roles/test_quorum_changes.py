@@ -21,7 +21,9 @@ TIMEOUT_S = 0.02
 
 async def change_in_vain(changes, write_quorum):
     """Asks for a change of k whose outcome must be unknown."""
-    with pytest.raises(OutcomeUnknownError, match=r"^The change .* /admin/quorum") as unknown:
+    with pytest.raises(
+        OutcomeUnknownError, match=r"^The outcome of the change .* /admin/quorum"
+    ) as unknown:
         await changes.change(write_quorum)
     return unknown.value
 
@@ -178,7 +180,7 @@ async def test_change_that_comes_while_the_node_stops_is_not_attempted(make_netw
     leader = await make_network(2).start_leader(write_quorum=1)
     leader.drain()
     for write_quorum in (1, 2):
-        with pytest.raises(NotAttemptedError, match="stopping"):
+        with pytest.raises(NotAttemptedError, match="shutting down"):
             await leader.quorum_changes.change(write_quorum)
     assert (leader.write_quorum, leader.log.last_seq) == (1, 0)
     await leader.stop()

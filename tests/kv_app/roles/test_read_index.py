@@ -111,7 +111,7 @@ async def test_reads_that_wait_are_bounded():
     confirmations = ReadIndex(lambda _: None, 1)
     read = asyncio.create_task(confirmations.wait(1, LONG_S))
     await asyncio.sleep(0)
-    with pytest.raises(TooManyInFlightError, match="1 of 1 already"):
+    with pytest.raises(TooManyInFlightError, match=r"waiting for confirmation \(1 of 1\)"):
         await confirmations.wait(1, LONG_S)
     confirmations.end()
     assert not await read

@@ -137,7 +137,7 @@ async def test_word_from_before_a_learner_connected_does_not_let_it_in():
 async def test_leader_whose_write_quorum_is_0_cannot_confirm_that_it_leads(make_network):
     """A newer epoch may have acknowledged writes that none of its followers had to know of."""
     leader = await make_network(2).start_leader(write_quorum=0)
-    with pytest.raises(NotConfirmedError, match="With a write quorum of 0"):
+    with pytest.raises(NotConfirmedError, match="not possible with k=0"):
         await leader.voters.confirm()
     await leader.stop()
 

@@ -41,9 +41,9 @@ async def test_write_with_too_few_followers_is_not_attempted(make_network):
     leader.quorum_changes.begin(3)
     details = refused(leader)
     assert details["reason"] == "too_few_followers"
-    assert "needs 3 followers and 2 of 3 count" in details["message"]
-    assert details["message"].endswith("bring followers back or lower the write quorum.")
-    assert "2 of 3 followers count" in leader.readiness().reason
+    assert "is 3, but the number of available followers is 2 of 3" in details["message"]
+    assert details["message"].endswith("Restore the missing followers, or lower the write quorum.")
+    assert "available followers is 2 of 3" in leader.readiness().reason
     await leader.stop()
 
 
@@ -57,7 +57,7 @@ async def test_write_that_a_lower_quorum_cannot_help_is_not_told_to_lower_it(mak
         network[number].client.close(1000, "gone")
     await until(lambda: sum(link.counts for link in leader.links) == 1)
     message = refused(leader)["message"]
-    assert message.endswith("1 of 3 count now; bring followers back.")
+    assert message.endswith("is 1 of 3. Restore the missing followers.")
     await leader.stop()
 
 
@@ -65,7 +65,7 @@ async def test_quorum_beyond_the_followers_is_refused_on_every_write(make_networ
     """Such a leader runs, and a change of k opens it."""
     network = make_network(2)
     leader = await network.start_leader(write_quorum=3)
-    assert "only 2 followers" in refused(leader)["message"]
+    assert "number of followers (2)" in refused(leader)["message"]
     leader.quorum_changes.begin(2)
     await until(lambda: leader.readiness().standing is Condition.OPEN)
     put(leader)
@@ -133,7 +133,7 @@ async def test_refusal_of_a_full_log_names_the_setting_that_is_full(make_network
     leader = await network.start_leader(write_quorum=1, log_bytes=1 << 20)
     for _ in range(2):
         leader.writes.append(Operation.PUT, "key", "v" * 300_000, None)
-    with pytest.raises(TooManyInFlightError, match="or raise LOG_BYTES") as refusal:
+    with pytest.raises(TooManyInFlightError, match="or increase LOG_BYTES") as refusal:
         put(leader)
     assert refusal.value.details == {"limit": "LOG_BYTES"}
     await leader.stop()

@@ -99,7 +99,7 @@ def refusal(capsys, code=64, **options):
 def test_host_beyond_loopback_is_guarded_as_the_variable_is(monkeypatch, capsys):
     """Without a token a store is not shown to other machines by mistake."""
     message = refusal(capsys, host="0.0.0.0")  # noqa: S104
-    assert message.startswith("kv_app: HOST=0.0.0.0 is reachable from other machines")
+    assert message.startswith("kv_app: HOST=0.0.0.0 would let other machines reach")
     monkeypatch.setenv("CLUSTER_TOKEN", "secret")
     assert load(host="0.0.0.0").host == "0.0.0.0"  # noqa: S104
 
@@ -115,7 +115,7 @@ def test_host_beyond_loopback_is_guarded_as_the_variable_is(monkeypatch, capsys)
 def test_node_that_others_could_not_reach_is_refused(capsys, options, names):
     """It would advertise an address at which nobody answers them."""
     message = refusal(capsys, **options)
-    assert message.startswith(("kv_app: Other nodes reach", "kv_app: Nodes speak plain"))
+    assert message.startswith(("kv_app: A node cannot use --uds", "kv_app: A node cannot use TLS"))
     assert names in message
 
 
@@ -126,8 +126,8 @@ def test_several_workers_are_refused(monkeypatch, capsys, how):
         monkeypatch.setenv("WEB_CONCURRENCY", "2")
     options = {"workers": 2} if how == "option" else {}
     assert refusal(capsys, STARTUP_FAILURE, **options) == (
-        "kv_app: A node is one process: each of 2 workers would be a store of its own behind one "
-        "port; start it without --workers and WEB_CONCURRENCY."
+        "kv_app: A node must run as a single process, because each of the 2 workers would be a "
+        "separate store on the same port. Remove --workers and WEB_CONCURRENCY."
     )
 
 

@@ -91,7 +91,7 @@ def test_disk_of_another_node_is_refused_by_both_names(folder):
     with opened(folder):
         pass
     message = refusal(folder, "other")
-    assert f"holds the data of node {NODE_ID!r}" in message
+    assert f"contains the data of node {NODE_ID!r}" in message
     assert "NODE_ID=" in message
     with opened(folder):
         pass
@@ -101,7 +101,7 @@ def test_disk_that_is_in_use_is_refused_and_left_alone(folder):
     """Two nodes on one folder would each write over the other."""
     with opened(folder) as storage:
         append(storage, put(1))
-        assert "is used by another process" in refusal(folder)
+        assert "is in use by another process" in refusal(folder)
         append(storage, put(2))
         storage.sync()
     with opened(folder) as storage:
@@ -117,7 +117,7 @@ def test_disk_of_another_format_is_refused_with_both(folder):
 
 
 @pytest.mark.parametrize(
-    ("record", "part"), [(None, "no record of a node"), (b"\xc1", "cannot be read")]
+    ("record", "part"), [(None, "no node metadata"), (b"\xc1", "cannot be read")]
 )
 def test_disk_without_a_readable_record_of_its_node_is_refused(record, part, folder):
     """Data without its owner is nobody's, and is not overwritten."""
@@ -140,7 +140,7 @@ def test_record_that_cannot_be_read_is_refused_when_it_is(folder):
     """Bytes that are no entry are damage, not an end."""
     with opened(folder) as storage:
         storage.append([(1, 1, b"\xc1")])
-        with pytest.raises(StorageError, match=r"is damaged .*a record cannot be read"):
+        with pytest.raises(StorageError, match=r"is corrupt .*a record cannot be read"):
             list(storage.entries())
 
 
@@ -316,7 +316,7 @@ def test_unfinished_write_is_cut_off_with_a_notice_once(folder):
     with log.open("r+b") as file:
         file.truncate(whole + 5)
     with opened(folder / "killed") as found:
-        assert found.notice == f"{log}: cut off 5 bytes of a write that never finished"
+        assert found.notice == f"Removed an incomplete 5-byte write from the end of {log}."
         assert [entry.seq for entry in found.entries()] == [1]
     with opened(folder / "killed") as found:
         assert found.notice == ""
@@ -334,7 +334,7 @@ def test_damaged_log_is_refused_and_left_as_it_is(at, folder):
     data[at] ^= 1
     log.write_bytes(data)
     for _ in range(2):
-        assert "the data on disk is damaged" in refusal(killed)
+        assert "the data on disk is corrupt" in refusal(killed)
     assert log.read_bytes() == data
 
 
@@ -373,7 +373,7 @@ def test_file_of_versions_that_is_damaged_is_refused_when_it_is_read(folder):
     data[20] ^= 1
     file.write_bytes(data)
     with (
-        pytest.raises(StorageError, match="the data on disk is damaged"),
+        pytest.raises(StorageError, match="the data on disk is corrupt"),
         opened(folder) as storage,
     ):
         list(storage.versions())

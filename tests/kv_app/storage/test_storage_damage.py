@@ -155,7 +155,8 @@ def test_last_write_cut_at_any_byte_leaves_all_before_it_and_a_notice(sample):
     assert sample.cut(name, start) == expected(32)
     for size in range(start + 1, end):
         found = sample.cut(name, size)
-        assert f"{name}: cut off {size - start} bytes" in found["notice"], size
+        assert f"incomplete {size - start}-byte write" in found["notice"], size
+        assert found["notice"].endswith(f"{name}."), size
         assert {**found, "notice": ""} == expected(32), size
 
 
@@ -169,11 +170,11 @@ def test_last_write_with_any_flipped_bit_is_refused_or_gone_with_a_notice(sample
         for bit in bits:
             found = sample.flip(name, at, bit)
             if "refusal" in found:
-                assert "is damaged" in found["refusal"]
+                assert "is corrupt" in found["refusal"]
                 continue
             cut += 1
             assert start + 4 <= at < start + 6, (at, bit)
-            assert f"cut off {end - start} bytes" in found["notice"]
+            assert f"incomplete {end - start}-byte write" in found["notice"]
             assert {**found, "notice": ""} == expected(32), (at, bit)
     assert cut > 0
 
@@ -185,7 +186,7 @@ def test_write_in_the_middle_with_any_flipped_bit_is_refused(sample):
     for at in range(start, end):
         bits = range(8) if at < start + HEADER_BYTES else [at % 8]
         for bit in bits:
-            assert "is damaged" in sample.flip(name, at, bit).get("refusal", ""), (at, bit)
+            assert "is corrupt" in sample.flip(name, at, bit).get("refusal", ""), (at, bit)
 
 
 def test_last_write_whose_pages_never_came_is_gone_with_a_notice(sample):
@@ -198,7 +199,7 @@ def test_last_write_whose_pages_never_came_is_gone_with_a_notice(sample):
         (store / log.name).write_bytes(data[: start + 12] + bytes(end - start - 12 + 4000))
 
     found = sample.open(damage)
-    assert "cut off" in found["notice"]
+    assert "Removed an incomplete" in found["notice"]
     assert {**found, "notice": ""} == expected(32)
 
 
@@ -213,7 +214,7 @@ def test_last_write_of_many_blocks_cut_where_a_block_ends_is_gone_with_a_notice(
     assert large.open(lambda _: None)["held"] == [3, 3]
     for size in (start + 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 3, 3 * BLOCK_BYTES):
         found = large.cut(large.file("*.log").name, size)
-        assert f"cut off {size - start} bytes" in found["notice"], size
+        assert f"incomplete {size - start}-byte write" in found["notice"], size
         assert (found["held"], found["values"]) == ([1, 1], {"k1": "v"}), size
     sample.opened = large.opened
 
@@ -233,7 +234,7 @@ def places(size):
 def check_same_or_refused(found, where):
     """Holds a damaged copy to the promise; returns whether it was refused."""
     if "refusal" in found:
-        assert "damaged" in found["refusal"] or "cannot be opened" in found["refusal"]
+        assert "is corrupt" in found["refusal"] or "cannot be opened" in found["refusal"]
         return True
     assert found == expected(34), where
     return False
@@ -287,7 +288,7 @@ def test_pages_that_the_last_record_of_the_manifest_lacks_are_no_damage(sample):
 
     for make, notices in ((damage, 1), (damage_both, 2)):
         found = sample.open(make)
-        assert found["notice"].count("cut off") == notices
+        assert found["notice"].count("Removed an incomplete") == notices
         assert {**found, "notice": ""} == expected(34)
 
 
@@ -295,4 +296,4 @@ def test_store_without_its_log_is_refused(sample):
     """There always is one, so that a missing one is not an empty one."""
     name = sample.file("*.log").name
     found = sample.open(lambda store: (store / name).unlink())
-    assert "the log does not continue" in found["refusal"]
+    assert "the write-ahead log does not continue" in found["refusal"]

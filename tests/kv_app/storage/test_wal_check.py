@@ -339,7 +339,7 @@ def test_write_that_does_not_follow_the_one_before_it_is_damage(tmp_path):
     write_files(tmp_path, _8=whole, _9=write_log([write(6)]))
     assert wal_check.find_damage(tmp_path) is None
     write_files(tmp_path, _8=whole[: ends[-2]])
-    found = f"writes are missing in {tmp_path / '000009.log'}, or before it"
+    found = f"writes are missing in or before {tmp_path / '000009.log'}"
     assert wal_check.find_damage(tmp_path) == found
     zeros = bytes(BLOCK_BYTES - ends[0])
     write_files(tmp_path, _8=whole[: ends[0]] + zeros + write_log([write(3)]), _9=b"")

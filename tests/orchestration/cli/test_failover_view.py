@@ -25,7 +25,7 @@ CUT_OFF = {"role": "leader", "is_open": True, "contiguous": 20, "holes": 0}
 
 def too_few(answering):
     """What a node says of its promotion that sees no majority."""
-    return {"reason": f"3 of 5 electors have to answer, {answering} do"}
+    return {"reason": f"too few voting nodes ({answering} of 5)"}
 
 
 # What a node answers that leads now.
@@ -90,8 +90,8 @@ def test_refusal_by_who_sees_one_node_only_does_not_advise_force(monkeypatch, ca
     """Nobody knows from here if the others are gone; it takes URLs that work."""
     assert failover(monkeypatch, outside(2, foreseen=too_few(1)), *published(2)) == 2
     told = all_told(capsys)
-    assert "A promotion would be refused: 3 of 5 electors have to answer, 1 do." in told
-    assert "http://n0, http://n1, http://n3, http://n4, http://n5 may work only" in told
+    assert "Cannot fail over safely: too few voting nodes (1 of 5)." in told
+    assert "http://n0, http://n1, http://n3, http://n4 and http://n5 may be reachable only" in told
     assert "--node" in told
     assert "--force" not in told
 
@@ -100,7 +100,22 @@ def test_refusal_by_who_sees_all_that_there_are_advises_force(monkeypatch, capsy
     """Every published port was asked: who is silent is gone."""
     control = outside(1, 2, foreseen=too_few(2))
     assert failover(monkeypatch, control, *published(0, 1, 2, 3, 4, 5)) == 2
-    assert "use --force if they are gone for good" in all_told(capsys)
+    assert "If that is not possible, pass --force to promote n2" in all_told(capsys)
+
+
+@pytest.mark.parametrize(("required", "line"), [(3, "5 of 5 (3 required)."), (6, "5 of 5.")])
+def test_no_more_followers_are_required_than_exist(monkeypatch, capsys, required, line):
+    """With k=0, a node reports n + 1 as the number of required followers."""
+    control = outside(1, 2, 3, 4, 5, foreseen={"required": required, "reason": "a reason"})
+    assert failover(monkeypatch, control, *published(0, 1, 2, 3, 4, 5)) == 2
+    assert f"Reachable followers: {line}\n" in all_told(capsys)
+
+
+def test_forced_promotion_names_its_risk_before_asking(monkeypatch, capsys):
+    monkeypatch.setattr(click, "confirm", lambda *_, **__: False)
+    control = outside(1, 2, foreseen=too_few(2))
+    assert failover(monkeypatch, control, *published(1, 2), force=True, is_agreed=False) == 2
+    assert "may lose data: too few voting nodes (2 of 5)." in all_told(capsys)
 
 
 @pytest.mark.parametrize("force", [True, False])
@@ -109,7 +124,7 @@ def test_leader_that_a_node_is_led_by_is_not_replaced_unasked(monkeypatch, capsy
     control = outside(2, calls=calls, is_led=True)
     assert failover(monkeypatch, control, *published(2), force=force) == 2
     told = all_told(capsys)
-    assert "A leader, http://n0, does not answer here but has a channel to n2" in told
+    assert "(http://n0) is unreachable from this machine, but is connected to n2" in told
     assert "--to" in told
     assert "--force" not in told
     assert not calls
@@ -119,8 +134,8 @@ def test_node_that_is_about_to_lead_is_not_said_to_be_silent(monkeypatch, capsys
     """It answers, and waits for a majority: who promotes another one now ends that attempt."""
     assert failover(monkeypatch, outside(0, 1, 2, is_led=True), *published(0, 1, 2)) == 2
     told = all_told(capsys)
-    assert "n0 is about to lead, and waits for other nodes to hold its base" in told
-    assert "does not answer" not in told.split("nothing is done")[0].split("n0 is about")[1]
+    assert "n0 is becoming the leader, and is waiting for the other nodes" in told
+    assert "unreachable" not in told.split("n0 is becoming")[1]
 
 
 def test_leader_that_a_node_is_led_by_is_replaced_by_one_that_is_named(monkeypatch, calls):
@@ -147,7 +162,7 @@ def test_leader_that_only_the_asked_node_sees_is_not_replaced_unasked(
     """All that do not answer here may follow it, though this one has no channel to it now."""
     control = outside(2, calls=calls, inside=(0, 1, 2, 3, 4, 5))
     assert failover(monkeypatch, control, *published(2), force=force) == 2
-    assert "A leader, http://n0, does not answer here but answers n2" in all_told(capsys)
+    assert "(http://n0) is unreachable from this machine, but n2 can reach it" in all_told(capsys)
     assert not calls
     control = outside(2, calls=calls, inside=(0, 1, 2, 3, 4, 5))
     with pytest.raises(ClusterError, match="Not you"):
@@ -160,8 +175,8 @@ def test_watch_waits_while_the_asked_node_sees_a_leader_and_says_so_once(
     """And how it could see more."""
     watch(monkeypatch, outside(2, calls=calls, inside=(0, 1, 2, 3, 4, 5)), *published(2))
     told = capsys.readouterr().out
-    assert told.count("A leader, http://n0, does not answer here but answers n2") == 1
-    assert "name every node with --node" in told
+    assert told.count("(http://n0) is unreachable from this machine, but n2 can reach it") == 1
+    assert "Pass each node with --node" in told
     assert not calls
 
 
@@ -195,7 +210,7 @@ def test_refusal_beside_a_leader_does_not_advise_force(monkeypatch, capsys):
     control = outside(1, 2, foreseen=too_few(2), is_led=True)
     assert failover(monkeypatch, control, *urls, to=urls[1]) == 2
     told = all_told(capsys)
-    assert "Bring back n0, n3, n4, n5." in told
+    assert "Restart or reconnect the missing nodes (n0, n3, n4, n5)." in told
     assert "--force" not in told
 
 
@@ -204,8 +219,9 @@ def test_leader_that_is_open_is_told_before_any_refusal(monkeypatch, capsys):
     control = outside(0, is_open=True, role="leader")
     assert failover(monkeypatch, control, *published(0)) == 0
     told = all_told(capsys)
-    assert "n0 leads epoch 1: there is nothing to do." in told
-    assert "refused" not in told
+    assert "n0 is already the leader (epoch 1), so there is nothing to do." in told
+    assert "name it with --to" in told
+    assert "Cannot" not in told
 
 
 def test_leader_that_is_cut_off_from_all_is_replaced_and_told_so(monkeypatch, capsys, calls):
@@ -215,7 +231,7 @@ def test_leader_that_is_cut_off_from_all_is_replaced_and_told_so(monkeypatch, ca
         failover(monkeypatch, control, *published(0, 1, 2, 3))
     assert [str(call.url) for call in calls] == [f"{published(3)[0]}/admin/promote"]
     told = all_told(capsys)
-    assert "n0 leads epoch 1, but no follower that answers has a channel to it" in told
+    assert "The leader (n0, epoch 1) is not connected to any reachable follower" in told
     assert "nothing to do" not in told
 
 
@@ -225,7 +241,7 @@ def test_who_is_asked_is_told_that_the_leader_is_cut_off(monkeypatch, calls):
     monkeypatch.setattr(click, "confirm", lambda text, **_: asked.append(text))
     control = outside(0, 1, 2, 3, calls=calls, each={0: CUT_OFF})
     assert failover(monkeypatch, control, *published(0, 1, 2, 3), is_agreed=False) == 2
-    assert [text.partition(" in ")[2] for text in asked] == ["place of n0, which is cut off?"]
+    assert [text.partition(" to ")[2] for text in asked] == ["replace the partitioned leader (n0)?"]
     assert not calls
 
 
@@ -239,7 +255,7 @@ def test_leader_that_is_cut_off_is_promoted_by_force_only(monkeypatch, capsys, c
             failover(monkeypatch, control, *urls, to="n0", force=True)
     else:
         assert failover(monkeypatch, control, *urls, to="n0") == 2
-        assert "n0 leads already, but is cut off" in all_told(capsys)
+        assert "n0 is already the leader, but it is partitioned" in all_told(capsys)
     assert len(calls) == force
 
 
@@ -250,7 +266,7 @@ def test_leader_that_was_isolated_a_moment_ago_is_replaced(monkeypatch, capsys, 
     with pytest.raises(ClusterError, match="Not you"):
         failover(monkeypatch, control, *published(0, 1, 2, 3))
     assert [str(call.url) for call in calls] == [f"{published(3)[0]}/admin/promote"]
-    assert "n0 leads epoch 1, but is isolated from all other nodes" in all_told(capsys)
+    assert "The leader (n0, epoch 1) is isolated from all other nodes" in all_told(capsys)
 
 
 @pytest.mark.parametrize("force", [True, False])
@@ -258,7 +274,7 @@ def test_isolated_node_is_not_asked_to_lead(monkeypatch, capsys, *, force):
     """It would refuse even by force; the message has the way out."""
     control = outside(0, 1, 2, 3, each={0: CUT_OFF, 2: {"isolated": True}})
     assert failover(monkeypatch, control, *published(0, 1, 2, 3), to="n2", force=force) == 2
-    assert "name another node with --to, or run quorumeter node reconnect n2." in all_told(capsys)
+    assert "another node with --to, or run quorumeter node reconnect n2." in all_told(capsys)
 
 
 def test_watch_replaces_a_leader_that_is_cut_off_for_as_long_as_it_waits(
@@ -270,7 +286,7 @@ def test_watch_replaces_a_leader_that_is_cut_off_for_as_long_as_it_waits(
     assert [str(call.url) for call in calls] == [f"{published(3)[0]}/admin/promote"]
     assert not json.loads(calls[0].content).get("force")  # nobody is there to agree to a loss
     told = capsys.readouterr().out
-    assert "n0 leads epoch 1, but no follower that answers has a channel to it, and n3 was" in told
+    assert "(n0, epoch 1) is not connected to any reachable follower. Could not promote n3" in told
 
 
 @pytest.mark.parametrize("is_once", [False, True])
@@ -282,11 +298,12 @@ def test_watch_goes_on_while_the_leader_is_well(monkeypatch, capsys, *, is_once)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     with pytest.raises(Stopped):
         cluster_view.watch(published(0, 1, 2, 3), 3.0, is_once=is_once)
-    assert capsys.readouterr().out.strip() == "n0 leads epoch 1."
+    assert capsys.readouterr().out.strip() == "Current leader: n0 (epoch 1)."
 
 
 @pytest.mark.parametrize(
-    ("k", "losses"), [(0, "no loss of the leader"), (4, "the loss of the leader and 3 followers")]
+    ("k", "losses"),
+    [(0, "can then lose acknowledged writes"), (4, "failure of the leader and 3 followers")],
 )
 def test_k_that_is_asked_for_is_told_before_and_in_the_json(monkeypatch, capsys, k, losses):
     """A cluster may have wanted less until now."""
@@ -297,15 +314,16 @@ def test_k_that_is_asked_for_is_told_before_and_in_the_json(monkeypatch, capsys,
     )
     told = capsys.readouterr()
     assert code == 0
-    assert f"Afterwards k={k}: acknowledged writes survive {losses}." in told.err
+    assert f"After the failover, k={k}. " in told.err
+    assert f"{losses}." in told.err
     assert json.loads(told.out)["next_quorum"] == k
 
 
 @pytest.mark.parametrize(
     ("stdin", "words"),
     [
-        (io.StringIO(""), "--yes promotes"),
-        (None, "--yes promotes"),
+        (io.StringIO(""), "Pass --yes"),
+        (None, "Pass --yes"),
         (io.StringIO("n\n"), "Nothing was changed."),
         (io.StringIO("\n"), "Nothing was changed."),
     ],
@@ -329,7 +347,7 @@ def test_watch_does_not_promote_while_a_node_is_led_and_says_so_once(monkeypatch
     watch(monkeypatch, outside(1, 2, 3, 4, 5, calls=calls, is_led=True), *urls)
     assert not calls
     told = capsys.readouterr().out
-    assert told.count("has a channel to n1") == 1
+    assert told.count("is connected to n1") == 1
     assert "No leader" not in told
 
 
@@ -337,7 +355,7 @@ def test_watch_says_once_why_it_does_not_promote(monkeypatch, capsys):
     """And what to do, where nobody but one node is seen."""
     watch(monkeypatch, outside(2, foreseen=too_few(1)), *published(2))
     told = capsys.readouterr().out
-    assert told.count("No leader, and a promotion would be refused: 3 of 5 electors") == 1
+    assert told.count("No leader is available. Cannot fail over safely: too few voting") == 1
     assert "--node" in told
 
 
@@ -345,7 +363,7 @@ def test_watch_that_fails_tries_again_and_says_so_once(monkeypatch, capsys, call
     """A node may refuse for a while."""
     watch(monkeypatch, outside(1, 2, 3, 4, calls=calls), *published(1, 2, 3, 4))
     assert len(calls) > 5
-    assert capsys.readouterr().out.count("n4 was not promoted: ") == 1
+    assert capsys.readouterr().out.count("Could not promote n4: ") == 1
 
 
 def test_watch_says_that_nobody_else_holds_data(monkeypatch, capsys):
@@ -355,7 +373,7 @@ def test_watch_says_that_nobody_else_holds_data(monkeypatch, capsys):
         monkeypatch, outside(0, 1, 2, each={0: CUT_OFF, 1: others, 2: others}), *published(0, 1, 2)
     )
     told = capsys.readouterr().out
-    assert "a promotion would be refused: no other node that answers holds data." in told
+    assert "Cannot fail over safely: no other reachable node has data." in told
 
 
 # --- the write after a promotion --------------------------------------------------------------
@@ -413,9 +431,11 @@ def test_promotion_is_told_though_the_write_after_it_fails(
     code, promotion, told = promote_json(monkeypatch, capsys, control)
     assert code == 2
     assert promotion["first_write_ms"] is None
-    assert promotion["write_problem"].startswith("n5 leads, but did not acknowledge a write: ")
+    assert promotion["write_problem"].startswith(
+        "n5 is the leader, but did not acknowledge a test write: "
+    )
     assert promotion["may_have_lost"] == PROMOTED["may_have_lost"]
-    assert "n5 leads epoch 2" in told
+    assert "New leader: n5 (epoch 2" in told
     assert promotion["write_problem"] in told
     assert PROMOTED["may_have_lost"] in told
     assert ("may still be in the store" in told) is is_key_left
@@ -439,7 +459,7 @@ def test_write_after_a_promotion_is_not_tried_for_ever(monkeypatch, capsys, call
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=leading(last=503))
     code, promotion, _ = promote_json(monkeypatch, capsys, control)
     assert (code, promotion["first_write_ms"]) == (2, None)
-    assert "answered 503" in promotion["write_problem"]
+    assert "returned HTTP 503" in promotion["write_problem"]
     assert "in the store" not in promotion["write_problem"]
     attempts = WRITE_TIMEOUT_S / WRITE_RETRY_S
     assert attempts <= sum(call.method == "PUT" for call in calls) <= attempts + 1
@@ -454,7 +474,7 @@ def test_key_that_could_not_be_deleted_is_named_and_the_promotion_is_done(
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=answers)
     code, promotion, told = promote_json(monkeypatch, capsys, control)
     assert (code, promotion["first_write_ms"]) == (0, 0)
-    assert f"The key quorumeter/failover {words} in the store" in promotion["write_problem"]
+    assert f"The test key quorumeter/failover {words} in the store" in promotion["write_problem"]
     assert promotion["write_problem"] in told
 
 
@@ -467,10 +487,10 @@ def test_watch_that_is_to_promote_once_ends_though_the_write_after_it_fails(
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     assert cluster_view.watch(published(1, 2, 3, 4, 5), 3.0, is_once=True) == 0
     told = capsys.readouterr().out
-    assert "No leader: n5 is promoted." in told
-    assert "n5 leads, but did not acknowledge a write: " in told
+    assert "No leader is available. n5 was promoted." in told
+    assert "n5 is the leader, but did not acknowledge a test write: " in told
     assert PROMOTED["may_have_lost"] in told
-    assert "was not promoted" not in told
+    assert "Could not promote" not in told
 
 
 # --- a promotion of which nothing is heard ----------------------------------------------------
@@ -485,7 +505,9 @@ def test_node_that_does_not_say_whether_it_leads_may_yet(monkeypatch, calls, ans
     """It may wait for its base to come to a majority for longer than the tool waits for it."""
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=answer)
     urls = published(1, 2, 3, 4, 5)
-    with pytest.raises(OutcomeUnknownError, match="n5 may still become the leader; look") as told:
+    with pytest.raises(
+        OutcomeUnknownError, match=r"n5 may still become the leader\. Check"
+    ) as told:
         failover(monkeypatch, control, *urls)
     assert f"quorumeter status --attach {urls[4]}" in str(told.value)
     assert [call.method for call in calls] == ["POST"]
@@ -497,7 +519,7 @@ def test_watch_does_not_say_that_who_may_lead_yet_was_not_promoted(monkeypatch, 
     watch(monkeypatch, control, *published(1, 2, 3, 4, 5))
     told = capsys.readouterr().out
     assert told.count("n5 may still become the leader") == 1
-    assert "was not promoted" not in told
+    assert "Could not promote" not in told
     assert len(calls) > 5
 
 
@@ -516,5 +538,5 @@ def test_watch_that_is_to_promote_once_ends_when_who_did_not_say_so_leads(
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     assert cluster_view.watch(published(1, 2, 3, 4, 5), 3.0, is_once=True) == 0
-    assert capsys.readouterr().out.endswith("n5 leads epoch 2.\n")
+    assert capsys.readouterr().out.endswith("Current leader: n5 (epoch 2).\n")
     assert [call.method for call in calls] == ["POST"]

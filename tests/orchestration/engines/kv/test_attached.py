@@ -247,7 +247,9 @@ def test_follower_that_knows_of_no_leader_cannot_be_attached_to(known):
     nodes = FakeNodes()
     nodes.known_leader = known
     cluster = attached("http://f1", nodes.control())
-    with pytest.raises(ClusterError, match="attach to the leader of the cluster") as error:
+    with pytest.raises(
+        ClusterError, match="is not the leader, and no leader is reachable"
+    ) as error:
         cluster.start()
     assert (known or "http") in str(error.value)
 
@@ -273,7 +275,7 @@ def test_what_cannot_be_restored_is_told_with_its_command():
         "k=2",
         "curl -X POST http://leader/admin/quorum",
         '{"write_quorum": 2}',
-        "delays of 5 to 7 ms",
+        "they were 5 to 7 ms",
         '{"min_delay_ms": 5.0, "max_delay_ms": 7.0}',
     ):
         assert words in str(told.value)
@@ -330,11 +332,11 @@ def test_what_a_killed_run_has_left_is_put_back_by_the_next(monkeypatch):
     following = attached(LEADER, control, say=told.append)
     with monkeypatch.context() as patch:
         patch.setattr(os, "getpid", lambda: 0)
-        with pytest.raises(ClusterError, match="uses this cluster"):
+        with pytest.raises(ClusterError, match="is using this cluster"):
             following.start()  # the first still runs, it seems
     following.start()
     assert (nodes.quorum, nodes.delays) == (2, [5.0, 7.0])
-    assert "k=2 and delays of 5 to 7 ms" in told[0]
+    assert "k=2 and the link delays (5 to 7 ms)" in told[0]
     control.set_quorum(LEADER, 1)
     following.stop()
     assert nodes.quorum == 2
@@ -365,7 +367,7 @@ def test_a_cluster_can_be_used_where_nothing_can_be_noted(tmp_path, monkeypatch)
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "file"))
     cluster = attached(LEADER, nodes.control(), say=told.append)
     cluster.start()
-    assert "if this run is killed" in told[0]
+    assert "If this run is killed" in told[0]
     nodes.quorum = 0
     cluster.stop()
     assert nodes.quorum == 2
@@ -382,7 +384,7 @@ def test_the_token_goes_with_every_call():
 @pytest.mark.parametrize(
     ("response", "words"),
     [
-        (httpx.Response(200, text="<html>"), "something other than a JSON object"),
+        (httpx.Response(200, text="<html>"), "without a JSON object"),
         (httpx.Response(401, json={"error": {"message": "no token"}}), "CLUSTER_TOKEN"),
         (httpx.Response(404, json={"error": {"message": "no such path"}}), "404: no such path"),
         (httpx.Response(500, json={"other": 1}), "500"),

@@ -82,9 +82,9 @@ def test_the_compose_that_answers_is_taken(docker, answering, expected):
 @pytest.mark.parametrize(
     ("answering", "words"),
     [
-        ([], "no docker command"),
-        (["docker other"], "No Docker engine answers"),
-        (["docker version"], "Docker Compose is missing"),
+        ([], "docker command was not found"),
+        (["docker other"], "Docker engine is not responding"),
+        (["docker version"], "Docker Compose was not found"),
     ],
 )
 def test_what_is_missing_is_told_with_a_way_out(docker, answering, words):
@@ -164,7 +164,7 @@ def test_containers_that_docker_did_not_remove_are_not_called_removed(monkeypatc
     )
     state = StateFile(tmp_path)
     state.write(KeptCluster("compose", nodes, known_urls=compose.NODE_URLS[1:], project="p"))
-    with pytest.raises(ClusterError, match="may still run") as told:
+    with pytest.raises(ClusterError, match="may still be running") as told:
         kept.end_kept(NodeClient())
     assert "no answer from the engine" in str(told.value)
     assert "docker compose -p p -f" in str(told.value)
@@ -235,5 +235,5 @@ def test_containers_that_are_never_ready_are_told_with_their_reason_and_last_lin
     cluster._command = ["docker", "compose"]
     with pytest.raises(ClusterError, match=r"(?s)0 of 2 count.*line of logs") as told:
         cluster._wait_until_ready()
-    assert f"After {compose.READY_TIMEOUT_S:g} s" in str(told.value)
+    assert f"Timed out after {compose.READY_TIMEOUT_S:g} s" in str(told.value)
     assert compose.READY_TIMEOUT_S < now_s[0] <= compose.READY_TIMEOUT_S + 2

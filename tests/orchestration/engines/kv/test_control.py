@@ -38,7 +38,7 @@ def test_error_of_a_write_says_whether_it_may_happen_yet(status, kind, *, is_def
     """And whether the same call may succeed in a moment."""
     error = of_a_put(lambda: refusal(status, is_definite=is_definite))
     assert type(error) is kind
-    assert "http://n/kv/a answered" in str(error)
+    assert "http://n/kv/a returned HTTP" in str(error)
 
 
 @pytest.mark.parametrize(("status", "kind"), [(404, RefusedError), (504, OutcomeUnknownError)])
@@ -120,7 +120,7 @@ def test_names_and_messages_of_a_node_are_one_line_without_orders():
     health = control.health("http://n")
     assert (health.node_id, health.role) == ("n\\n2026 CRITICAL \\x1b[2J", "leader\\t")
     error = of_a_put(lambda: httpx.Response(409, json={"error": {"message": "No\r\n\x1b[31m"}}))
-    assert str(error).endswith("answered 409: No\\r\\n\\x1b[31m")
+    assert str(error).endswith("returned HTTP 409: No\\r\\n\\x1b[31m")
 
 
 def why_not(call):
@@ -164,4 +164,4 @@ def test_answer_of_anybody_else_is_told_in_a_sentence(body):
     ]
     told = [why for call in calls if (why := why_not(call))]
     assert len(told) >= 4  # some read no more than what happens to be there
-    assert all(why.startswith("http://n") for why in told)
+    assert all("http://n" in why for why in told)

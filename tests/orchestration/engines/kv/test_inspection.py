@@ -206,7 +206,7 @@ def test_nodes_that_want_the_token_are_not_told_to_be_silent():
     control = NodeClient(transport=httpx.MockTransport(refuse))
     with pytest.raises(ClusterError, match=r"^http://n1/admin/status .* CLUSTER_TOKEN") as told:
         inspect(control, ["http://n0", "http://n1"])
-    assert "No node answers" not in str(told.value)
+    assert "No node is reachable" not in str(told.value)
 
 
 def test_nobody_answers():
@@ -216,7 +216,7 @@ def test_nobody_answers():
         raise httpx.ConnectError("refused")
 
     control = NodeClient(transport=httpx.MockTransport(refuse))
-    with pytest.raises(ClusterError, match=r"No node answers at http://n1; .*refused"):
+    with pytest.raises(ClusterError, match=r"No node is reachable at http://n1\. .*refused"):
         inspect(control, ["http://n1"])
 
 
@@ -237,7 +237,7 @@ def test_a_cluster_is_looked_at_in_the_time_of_one_node():
         together.wait()
         raise httpx.ReadTimeout("late", request=request)
 
-    with pytest.raises(ClusterError, match="No node answers"):
+    with pytest.raises(ClusterError, match="No node is reachable"):
         inspect(NodeClient(transport=httpx.MockTransport(silence)), urls)
 
 

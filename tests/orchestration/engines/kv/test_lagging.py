@@ -25,7 +25,7 @@ def test_each_follower_that_is_elsewhere_has_its_reason():
         replace(well, url="http://d", is_connected=False),
     )
     assert lagging(Positions(epoch=1, last_seq=7, stable_seq=7, links=links)) == {
-        "http://b": "stands at 3 of the leader's 7 entries",
-        "http://c": "began without its data, and does not count as a follower yet",
-        "http://d": "not connected to the leader",
+        "http://b": "is behind the leader (position 3 of 7)",
+        "http://c": "started without its data, and is still catching up",
+        "http://d": "is not connected to the leader",
     }

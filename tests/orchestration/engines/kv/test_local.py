@@ -108,7 +108,9 @@ def test_a_stranger_that_answers_is_not_taken_for_the_node(tmp_path, wrong):
     control = NodeClient(transport=httpx.MockTransport(answer))
     [port] = free_ports(1)
     cluster = LocalCluster(ClusterOrder(place="local", followers=0, port=port), tmp_path, control)
-    with pytest.raises(PortTakenError, match=f"Another program answers at http://127.0.0.1:{port}"):
+    with pytest.raises(
+        PortTakenError, match=(f"Another program is already listening at http://127.0.0.1:{port}")
+    ):
         cluster.start()
     assert cluster.nodes == ()
 

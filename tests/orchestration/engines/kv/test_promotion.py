@@ -57,5 +57,5 @@ def test_dry_run_without_an_answer_leaves_nothing_in_doubt():
 
 def test_answer_of_something_else_is_refused_in_a_sentence():
     """It may be any server."""
-    with pytest.raises(RefusedError, match="http://n3 did not say what its promotion would do"):
+    with pytest.raises(RefusedError, match="http://n3 did not return a valid preview"):
         ask(lambda _: httpx.Response(200, json={"nodes": [1]}))

@@ -111,7 +111,7 @@ def test_a_description_tells_of_every_node_also_of_a_dead_one():
     assert (leader["url"], leader["position"], leader["connected"]) == (LEADER, 5, True)
     assert (alive["url"], alive["position"], alive["holes"]) == (FOLLOWER, 4, 1)
     assert (dead["node_id"], dead["connected"]) == ("f2", False)
-    assert "does not answer" in dead["error"]
+    assert "did not respond" in dead["error"]
 
 
 def test_status_with_a_dead_node_is_unknown(monkeypatch, capsys):
@@ -122,7 +122,7 @@ def test_status_with_a_dead_node_is_unknown(monkeypatch, capsys):
     assert cluster_view.status(LEADER, is_json=False) == 2
     told = capsys.readouterr()
     assert "k=1 of 2 followers" in told.out
-    assert "no answer" in told.out
+    assert "unreachable" in told.out
     assert "The leader's link to f2 (http://dead) is down." in told.err
 
 
@@ -140,10 +140,17 @@ def test_status_without_a_leader_shows_who_is_left(monkeypatch, state, capsys):
     keep(state, None)
     monkeypatch.setattr(NodeClient, "from_environment", control)
     for is_json in (False, True):
-        with pytest.raises(ClusterError, match="http://leader does not answer"):
+        with pytest.raises(ClusterError, match="http://leader did not respond"):
             cluster_view.status(None, is_json=is_json)
         told = capsys.readouterr().out
-        assert (FOLLOWER in told, "silent" in told) == (not is_json,) * 2
+        assert (FOLLOWER in told, "unreachable" in told) == (not is_json,) * 2
+
+
+@pytest.mark.usefixtures("state")
+@pytest.mark.parametrize("is_json", [False, True])
+def test_status_without_a_cluster_names_an_option_that_it_has(is_json):
+    with pytest.raises(ClusterError, match=r"No background cluster .* with --attach\.$"):
+        cluster_view.status(None, is_json=is_json)
 
 
 @pytest.mark.parametrize("name", ["rack[a1]", "db:key:1", "n[/b]", "\x1b[2J", "a\nb"])
@@ -189,7 +196,7 @@ def test_status_with_every_link_down_is_unknown(monkeypatch, capsys):
     assert cluster_view.status(LEADER, is_json=True) == 2
     told = capsys.readouterr()
     assert json.loads(told.out)["nodes"][1]["detail"] == "it has the name of another"
-    assert "link to leader (http://known) is down (it has the name of another)" in told.err
+    assert "link to leader (http://known) is down: it has the name of another." in told.err
 
 
 def test_a_frozen_node_is_waited_for_once_and_shortly(monkeypatch, state, capsys):
@@ -220,7 +227,7 @@ def test_a_frozen_node_is_waited_for_once_and_shortly(monkeypatch, state, capsys
     assert cluster_view.parity(None, is_json=False) == 2
     assert waited_s == [LOOK_TIMEOUT_S] * 2
     told = capsys.readouterr().err
-    assert "No answer from http://reached: asking the leader" in told
+    assert "Cannot reach http://reached from this machine. Requesting the data" in told
     assert "could not be compared: http://reached" in told
 
 
@@ -250,8 +257,8 @@ def test_status_at_a_published_port_tells_what_the_leader_knows(
     monkeypatch.setattr(NodeClient, "from_environment", control)
     assert cluster_view.status(LEADER, is_json=False) == code
     told = capsys.readouterr().out
-    assert ("no answer" in told) is (code == 2)
-    assert ("http://known cannot be reached from here" in told) is (code == 0)
+    assert ("unreachable" in told) is (code == 2)
+    assert ("This machine cannot reach http://known" in told) is (code == 0)
     assert cluster_view.status(LEADER, is_json=True) == code
     follower = json.loads(capsys.readouterr().out)["nodes"][1]
     assert (follower["node_id"], follower["position"]) == ("f1", 4)
@@ -318,7 +325,7 @@ def test_a_node_that_still_answers_is_not_forgotten(state):
         return httpx.Response(200, json=body)
 
     client = NodeClient(transport=httpx.MockTransport(alive))
-    with pytest.raises(ClusterError, match="it answers at http://leader"):
+    with pytest.raises(ClusterError, match="it still responds at http://leader"):
         kept.end_kept(client)
     assert state.read() is not None
 
