@@ -1,1 +1,1 @@
-"""Histories of clients' operations, and checkers that judge them, for any store. Pure."""
+"""Histories of client operations, and consistency checkers that work for any store. Pure."""

@@ -50,7 +50,9 @@ def read_edn(text: str) -> tuple[Iterator[Any], bool]:
     become texts, keywords with their colon.
     """
     if "#_" in text and any(token[1] for token in _HIDING.finditer(text)):
-        raise HistoryError("it has a #_, which hides the next value: delete both")
+        raise HistoryError(
+            "the EDN discard marker #_ is not supported. Remove it and the value that follows it"
+        )
     if ";" in text or "#" in text:
         text = _SKIPPED.sub(r"\1", text)
     try:
@@ -141,15 +143,15 @@ def _without_open(text: str) -> str:
         elif token[0] in ")]}":
             at = opened.pop() if opened else None
             if at is None or _CLOSES[text[at]] != token[0]:
-                what = "nothing" if at is None else f"no {text[at]} of line {_line(text, at)}"
-                raise HistoryError(
-                    f"line {_line(text, token.start())} has a {token[0]} that closes {what}"
-                )
+                problem = "has no opening bracket"
+                if at is not None:
+                    problem = f"does not match the {text[at]} on line {_line(text, at)}"
+                raise HistoryError(f"the {token[0]} on line {_line(text, token.start())} {problem}")
     if not opened:
-        raise HistoryError("it is no EDN")
+        raise HistoryError("the file is not valid EDN")
     at = next((at for at in opened if text[at] == "{"), len(text))
     if _LINE_OF_MAP.search(text, at):
-        raise HistoryError(f"line {_line(text, at)} has a {{ that is never closed")
+        raise HistoryError(f"the {{ on line {_line(text, at)} is never closed")
     return text[:at] + "]" * sum(start < at for start in opened)
 
 

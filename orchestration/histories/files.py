@@ -1,4 +1,4 @@
-"""Reads and writes files of histories. When reading, the form is found by the content."""
+"""Reads and writes files of histories. The format of a file is detected from its content."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import msgspec
 
 from orchestration.histories import jepsen
 from orchestration.histories.edn import read_edn
-from orchestration.histories.operation import History, HistoryError, Operation
+from orchestration.histories.operation import History, HistoryError, Operation, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -25,7 +25,7 @@ SCHEMA = 1
 STDIN: Final = Path("-")
 _GZIP = b"\x1f\x8b"
 _GZIP_BITS = 16 + zlib.MAX_WBITS
-CUT = "an operation was cut off, and is left out"
+CUT = "the file contains a truncated operation, which was skipped"
 
 
 def read_history(path: Path) -> list[Operation]:
@@ -38,8 +38,12 @@ def read(path: Path) -> History:
     try:
         data, is_cut = _unzipped(data)
         return _with_cut(parse(data), is_cut=is_cut)
-    except (HistoryError, zlib.error) as error:
-        raise HistoryError(f"{path}: {error}. docs/histories.md describes the format.") from error
+    except zlib.error as error:
+        raise HistoryError(f"Cannot read {path}: its gzip data is damaged ({error}).") from error
+    except HistoryError as error:
+        raise HistoryError(
+            f"Cannot read {path}: {error}. See docs/histories.md for the format."
+        ) from error
 
 
 def _with_cut(history: History, *, is_cut: bool) -> History:
@@ -80,8 +84,8 @@ def parse(data: bytes) -> History:
         raise HistoryError(_NO_UTF8)
     if _ETCD.search(head):
         raise HistoryError(
-            "these are operations of etcd's own tests, transactions that cannot be judged as "
-            "registers: give a history of reads and writes"
+            "the file contains transactions from etcd's own tests. Only histories of reads and "
+            "writes can be checked"
         )
     if _OBJECTS.match(data):
         return _read_records(data.splitlines(), "line")
@@ -95,9 +99,10 @@ def parse(data: bytes) -> History:
     if not _EDN.match(data):
         lines = _COLUMNS.findall(text)
         if not lines:
+            start = (text.split(maxsplit=1) or [text])[0][:40]
             raise HistoryError(
-                f"it begins with {text.split(maxsplit=1)[0][:40]!r}, which no known format does: "
-                "write an operation a line, as JSON"
+                f"the file begins with {start!r}, which matches no supported format. Write one "
+                "JSON object per line"
             )
         events, _ = read_edn("[{}]".format("\n".join(f"[{line}]" for line in lines)))
         is_cut = not text.endswith("\n")  # the last value may be incomplete
@@ -108,7 +113,7 @@ def parse(data: bytes) -> History:
     return _with_cut(jepsen.parse_events(events), is_cut=is_cut)
 
 
-_NO_UTF8 = "it is not UTF-8 text: save it in that encoding"
+_NO_UTF8 = "the file is not valid UTF-8. Convert it to UTF-8"
 
 
 # --------------------------------------------------------------------------------------------------
@@ -117,19 +122,19 @@ _NO_UTF8 = "it is not UTF-8 text: save it in that encoding"
 _JOINT = re.compile(rb"\}\s*\]\s*\[\s*\{")
 _SAMPLE = 1000
 _FIELDS = {field.encode_name: field for field in msgspec.structs.fields(Operation)}
-_VALUE = "a text, a whole number or null"
-_MOMENT = "a whole number of ns from 0 on"
+_VALUE = "a string, an integer or null"
+_MOMENT = "a non-negative integer (nanoseconds)"
 _EXPECTED: Final = {
-    "process": "a number or a text",
+    "process": "an integer or a string",
     "kind": "read, write, delete, cas or append",
-    "outcome": "ok, failed, unknown or under_acknowledged; a timeout is unknown",
+    "outcome": "ok, failed, unknown or under_acknowledged (record a timeout as unknown)",
     "start_ns": _MOMENT,
     "end_ns": _MOMENT,
     "key": _VALUE,
     "value": _VALUE,
     "expected": _VALUE,
-    "position": "a list of whole numbers",
-    "node": "a text",
+    "position": "a list of integers",
+    "node": "a string",
     "final": "true or false",
 }
 
@@ -150,7 +155,9 @@ def _elements(data: bytes) -> tuple[list[msgspec.Raw], str]:
     try:
         return decode(joined), "element"
     except msgspec.DecodeError:
-        raise HistoryError("the array has a fault, or no end: write an operation a line") from None
+        raise HistoryError(
+            "the JSON array is malformed or incomplete. Write one JSON object per line"
+        ) from None
 
 
 def _read_records(records: Sequence[bytes], unit: str) -> History:
@@ -189,7 +196,7 @@ def _events(records: Sequence[bytes], unit: str) -> Iterator[Any]:
             if bytes(record).strip():
                 yield msgspec.json.decode(record)
         except ValueError:
-            raise HistoryError(f"{unit} {number} is no JSON") from None
+            raise HistoryError(f"{unit} {number} is not valid JSON") from None
 
 
 def _object(record: bytes) -> dict[str, Any]:
@@ -210,31 +217,35 @@ def _is_head(record: bytes) -> bool:
     except ValueError:
         return False
     if schema is not None and schema > SCHEMA:
-        raise HistoryError(f"schema {schema} is newer than this program, which knows {SCHEMA}")
+        raise HistoryError(
+            f"the file has schema {schema}, but this version supports only schema {SCHEMA}. "
+            "Upgrade Quorumeter"
+        )
     return schema is not None
 
 
 def _problem(record: bytes, error: ValueError) -> str:
     if isinstance(error, UnicodeDecodeError):
-        return f"shows that {_NO_UTF8}"
+        return "is not valid UTF-8. Convert the file to UTF-8"
     try:
         found = msgspec.json.decode(record)
     except ValueError:
-        return "is no JSON: a line has to be a whole operation, as `jq -c .` writes it"
+        return "is not valid JSON. Each line must be one complete operation, as `jq -c .` writes it"
     if not isinstance(found, dict):
-        return "is no JSON object with the fields of an operation"
-    others = ", ".join(found.keys() - _FIELDS.keys())
+        return "is not a JSON object"
+    others = excerpt(", ".join(sorted(found.keys() - _FIELDS.keys())))
+    unknown = f" (unknown fields: {others})" if others else ""
     for name, field in _FIELDS.items():
         if name not in found:
             if field.required:
-                return f"has no {name}" + (f", but {others}" if others else "")
+                return f"is missing the field {name}{unknown}"
             continue
         try:
             msgspec.convert(found[name], field.type, strict=False)
         except ValueError:
-            given = msgspec.json.encode(found[name]).decode()
-            return f"has the {name} {given}, but it must be {_EXPECTED[name]}"
-    return f"is invalid: {error}" + (f" (fields ignored: {others})" if others else "")
+            given = excerpt(msgspec.json.encode(found[name]).decode())
+            return f"has an invalid {name}, {given}. It must be {_EXPECTED[name]}"
+    return f"is invalid, because {error}{unknown}"
 
 
 def write_history(path: Path, operations: Iterable[Operation]) -> None:

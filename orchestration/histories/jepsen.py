@@ -12,7 +12,14 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from orchestration.histories.edn import MAP, Keyword, dump_edn
-from orchestration.histories.operation import History, HistoryError, Kind, Operation, Outcome
+from orchestration.histories.operation import (
+    History,
+    HistoryError,
+    Kind,
+    Operation,
+    Outcome,
+    excerpt,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -73,7 +80,7 @@ def parse_events(events: Iterable[object]) -> History:
         try:
             reader.take(layouts.read(event))
         except HistoryError as error:
-            raise HistoryError(f"event {number}: {error}") from error
+            raise HistoryError(f"in event {number}, {error}") from error
         except TypeError as error:
             raise HistoryError(f"event {number} has a field of the wrong type") from error
     return reader.end()._replace(ignored=sorted(layouts.names.difference(_FIELDS, _OTHERS)))
@@ -90,14 +97,14 @@ class _Layouts:
         if type(item) is dict:
             item = [MAP, *(part for pair in item.items() for part in pair)]
         if type(item) is not list or item[:1] != [MAP]:
-            raise HistoryError(f"{dump_edn(item)} is no map with :type, :process and :f")
+            raise HistoryError(f"{_edn(item)} is not a map with :type, :process and :f")
         layout = tuple(item[1::2])
         getter = self._getters.get(layout)
         if getter is None:
             names = [str(name).removeprefix(":") for name in layout]
             missing = [f":{name}" for name in _FIELDS[:3] if name not in names]
             if missing:
-                raise HistoryError(f"it has no {' and no '.join(missing)}")
+                raise HistoryError(f"the map has no {' and no '.join(missing)}")
             self.names.update(names)
             # A missing field is read from the last place, for which None is appended below.
             places = [2 * names.index(name) + 2 if name in names else -1 for name in _FIELDS]
@@ -120,7 +127,7 @@ class _Clock:
             time_ns = self._now_ns + 1
         elif type(time_ns) is not int:
             if type(time_ns) is not float or not time_ns.is_integer():
-                raise HistoryError(f"the :time {time_ns} is no whole number of ns")
+                raise HistoryError(f"the :time {_edn(time_ns)} is not an integer (nanoseconds)")
             time_ns = int(time_ns)
         if time_ns < self._now_ns:
             is_next = None not in {index, self._index} and index > self._index
@@ -135,8 +142,8 @@ class _Clock:
         """Refuse a history if neither the times nor the order of events show what came first."""
         if self._goes_back and self._has_gaps:
             raise HistoryError(
-                "some events have no :time, and the others are not in the order of theirs: "
-                "put all in order"
+                "the order of the events is unknown, because some have no :time and the others "
+                "are not sorted by it. Put the events in chronological order"
             )
 
 
@@ -157,8 +164,9 @@ class _Reader:
         if outcome in _INVOKE:
             if call is not None:
                 raise HistoryError(
-                    f"process {process} has not ended its last operation: put events in order, and "
-                    "give each client a process of its own"
+                    f"process {_edn(process)} invokes an operation before its previous one has "
+                    "completed. Put the events in chronological order, and use a separate process "
+                    "for each client"
                 )
             self._running[process] = len(self._found), now_ns, event
             self._found.append(None)
@@ -167,8 +175,8 @@ class _Reader:
             self._found[place] = self._operation(start_ns, invocation, now_ns, event)
         elif _OUTCOMES.get(outcome) is not Outcome.UNKNOWN:
             raise HistoryError(
-                f"process {process} ends what it never began: put events in the order of their "
-                "times"
+                f"process {_edn(process)} completes an operation that it never invoked. Put the "
+                "events in chronological order"
             )
 
     def end(self) -> History:
@@ -179,9 +187,14 @@ class _Reader:
         self._clock.check()
         if self._has_keys and self._learns_keys:
             raise HistoryError(
-                "some calls name a key, and others learn it from the answer: record it in both"
+                "some invocations include their key, while others have it only in the completion. "
+                "Record the key in every invocation"
             )
-        notes = ("the versions in the values are ignored",) if self._has_versions else ()
+        notes = (
+            ("the values contain version numbers, which were ignored",)
+            if self._has_versions
+            else ()
+        )
         return History([op for op in self._found if op is not None], notes)
 
     def _operation(
@@ -189,7 +202,9 @@ class _Reader:
     ) -> Operation:
         outcome = _OUTCOMES.get(completion.type)
         if outcome is None:
-            raise HistoryError(f"there is no event of type {completion.type}")
+            raise HistoryError(
+                f"the :type {excerpt(str(completion.type))} is not :invoke, :ok, :fail or :info"
+            )
         if completion.error == _TOO_FEW:
             outcome = Outcome.UNDER_ACKNOWLEDGED
         kind, key, expected, value = self._arguments(invocation, completion)
@@ -211,11 +226,16 @@ class _Reader:
         name = str(invocation.f).removeprefix(":")
         kind, lock = _KINDS.get(name), _LOCKS.get(name)
         if kind is None:
-            raise HistoryError(f"there is a :{name}, but only {_KNOWN} can be judged")
+            raise HistoryError(
+                f"the operation :{excerpt(name)} is not supported. Use one of {_KNOWN}"
+            )
         asked, value = invocation.value, completion.value
         key = invocation.key if completion.key is None else completion.key
         if key != invocation.key is not None:
-            raise HistoryError(f"the call has the :key {invocation.key}, and the answer {key}")
+            raise HistoryError(
+                f"the invocation has the :key {_edn(invocation.key)}, but the completion has "
+                f"{_edn(key)}"
+            )
         if type(asked) is list:
             key, asked, value = self._without_key(Kind.READ if lock else kind, key, asked, value)
         if lock and asked is None:
@@ -225,7 +245,9 @@ class _Reader:
         expected = None
         if kind is Kind.CAS:
             if type(value) is not list or len(value) != _PAIR:
-                raise HistoryError(f"a :{name} has the value {dump_edn(value)}, which is no pair")
+                raise HistoryError(
+                    f"the value of a :{name} must be a pair [old new], not {_edn(value)}"
+                )
             expected, value = value
         if value == "" and name in _PORCUPINE:
             value = None
@@ -247,8 +269,8 @@ class _Reader:
                 key, self._has_keys = first, True
             else:
                 raise HistoryError(
-                    f"the value is a pair that begins with {dump_edn(first)} in the call and with "
-                    f"{dump_edn(same)} in the answer, so that it is no key"
+                    f"the value is a pair [key value], but its key is {_edn(first)} in the "
+                    f"invocation and {_edn(same)} in the completion"
                 )
         return key, asked, answered
 
@@ -265,8 +287,16 @@ def _scalar(value: Any) -> Value:
     if type(value) in _SCALARS:
         return value  # type: ignore[no-any-return] # it is one of these
     is_pair = _is_pair(Kind.READ, value) and value[0] != MAP
-    hint = ": a key has to be in the call, too" if is_pair else ""
-    raise HistoryError(f"{dump_edn(value)} is no text, whole number or nil{hint}")
+    hint = (
+        ". If it is a pair [key value], the invocation must include the key as well"
+        if is_pair
+        else ""
+    )
+    raise HistoryError(f"{_edn(value)} is not a string, an integer or nil{hint}")
+
+
+def _edn(value: Any) -> str:
+    return excerpt(dump_edn(value))
 
 
 def format_history(operations: Iterable[Operation]) -> str:
@@ -279,9 +309,9 @@ def format_history(operations: Iterable[Operation]) -> str:
             before_ns, before = last.get(operation.process, (-math.inf, 0))
             if time_ns < before_ns:
                 raise HistoryError(
-                    f"process {operation.process} begins an operation before its last one has "
-                    "ended: give each client a process of its own, and a new one after an "
-                    "operation that never ended"
+                    f"Cannot write the history as EDN: process {_edn(operation.process)} starts an "
+                    "operation before its previous one has ended. Use a separate process for each "
+                    "client, and a new process after an operation that never ended."
                 )
             # Events at the same time are concurrent, so all operations begin before any ends; the
             # events of one process keep their order.

@@ -1,4 +1,4 @@
-"""Judges a history by what its store promises: runs the checkers, and returns one verdict."""
+"""Checks a history against a consistency model: runs the checkers, and returns one verdict."""
 
 from __future__ import annotations
 
@@ -8,7 +8,15 @@ import shlex
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from orchestration.histories.operation import START, Kind, Operation, Outcome, Verdict, shown
+from orchestration.histories.operation import (
+    LONGEST_TEXT,
+    START,
+    Kind,
+    Operation,
+    Outcome,
+    Verdict,
+    shown,
+)
 from orchestration.histories.order import OrderFindings, check_order
 from orchestration.histories.register import RegisterFindings, check_register
 from orchestration.histories.sessions import Endings, SessionFindings, check_sessions, find_endings
@@ -23,7 +31,7 @@ _MS = 1_000_000
 
 
 class Model(StrEnum):
-    """The promise of a store."""
+    """The consistency model that a store guarantees."""
 
     LINEARIZABLE = "linearizable"
     SERIALIZABLE = "serializable"
@@ -80,7 +88,7 @@ def judge(
         verdict, reason = Verdict.VIOLATED, lost(endings)
         few = sorted(endings.lost, key=lambda op: op.start_ns)
     elif not operations:
-        verdict, reason = Verdict.UNKNOWN, "the history has no operations"
+        verdict, reason = Verdict.UNKNOWN, "the history contains no operations"
     else:
         verdict, reason = _without_violation(findings, endings)
     return Judgment(verdict, reason, few, findings, endings)
@@ -105,7 +113,14 @@ def _initial_writes(operations: Sequence[Operation], initial: Value) -> list[Ope
 
 
 def lost(endings: Endings) -> str:
-    return f"{len(endings.lost):,} of {endings.judged:,} acknowledged writes were lost"
+    """Return "1 of 30 acknowledged writes was lost"."""
+    verb = "was" if 1 in {len(endings.lost), endings.judged} else "were"
+    return f"{len(endings.lost):,} of {_count(endings.judged, 'acknowledged write')} {verb} lost"
+
+
+def _count(number: int, noun: str) -> str:
+    # Not from `orchestration.text`: this package imports nothing else, so that it can be copied.
+    return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
 def _without_violation(
@@ -113,27 +128,33 @@ def _without_violation(
 ) -> tuple[Verdict, str]:
     compared = findings.compared if isinstance(findings, RegisterFindings) else 0
     if isinstance(findings, RegisterFindings) and findings.undecided:
-        keys = "a key" if len(findings.undecided) == 1 else f"{len(findings.undecided):,} keys"
-        return Verdict.UNKNOWN, f"the search was too short for {keys}"
+        keys = _count(len(findings.undecided), "key")
+        return Verdict.UNKNOWN, f"the search reached its step limit with {keys} still undecided"
     if findings.verdict is Verdict.UNKNOWN:
-        reason = "not all writes and reads have a position, without which this cannot be judged"
-        return Verdict.UNKNOWN, reason
+        return Verdict.UNKNOWN, (
+            "serializability cannot be checked, because some operations have no position in the "
+            "order of writes"
+        )
     if not findings.reads and not compared:
         # There are only final reads, which show that no write was lost.
         if endings.judged:
             return Verdict.VALID, lost(endings)
-        reason = "no read was answered, and writes alone say nothing: record reads, too"
-        return Verdict.UNKNOWN, reason
-    count, noun = (findings.reads, "read") if findings.reads else (compared, "compare-and-set")
-    seen = f"one {noun}" if count == 1 else f"{count:,} {noun}s"
+        return Verdict.UNKNOWN, (
+            "the history contains no successful read, and writes alone cannot be checked. "
+            "Record reads as well"
+        )
+    number, noun = (findings.reads, "read") if findings.reads else (compared, "compare-and-set")
+    checked = f"{_count(number, noun)} checked"
     if isinstance(findings, RegisterFindings):
-        reason = f"each key is linearizable, by {seen}"
+        reason = f"every key is linearizable ({checked})"
     elif isinstance(findings, OrderFindings):
-        left = f"; {findings.unjudged:,} could not be judged" if findings.unjudged else ""
-        reason = f"strictly serializable, by {seen}{left}"
+        skipped = f", {findings.unjudged:,} could not be checked" * bool(findings.unjudged)
+        reason = f"the history is strictly serializable ({checked}{skipped})"
     else:
-        stale = f"{findings.stale:,} of {findings.reads:,} reads were stale"
-        reason = f"no client saw time run backwards, and {stale}"
+        reason = f"read-your-writes and monotonic reads hold for every client ({checked})"
+        if findings.stale:
+            stale = _count(findings.stale, "stale read")
+            reason += f". The history contains {stale}, which the session model allows"
     return Verdict.VALID, reason
 
 
@@ -188,7 +209,7 @@ def parse_value(text: str) -> Value:
 
 
 def hints(operations: Sequence[Operation], witness: Sequence[Operation]) -> list[str]:
-    """Sentences on possible mistakes of the recorder, if these operations show a violation."""
+    """Return clauses on recording mistakes that could explain the violation in `witness`."""
     if twins := _twins(operations, witness):
         return sorted(twins)
     first = witness[0]
@@ -198,8 +219,12 @@ def hints(operations: Sequence[Operation], witness: Sequence[Operation]) -> list
     writes = (op for op in operations if op.is_write and op.key == first.key)
     if any(op.done_by_ns < first.start_ns for op in writes):
         return []
-    text = value if isinstance(value, str) and parse_value(value) == value else shown(value)
-    return [f"if registers begin with {shown(value)}, add --initial {shlex.quote(text)}"]
+    condition = f"if every key starts with the value {shown(value)}"
+    is_plain = isinstance(value, str) and value.isprintable() and parse_value(value) == value
+    argument = str(value) if is_plain else json.dumps(value)
+    if len(argument) > LONGEST_TEXT:
+        return [f"{condition}, pass that value with --initial"]
+    return [f"{condition}, add --initial {shlex.quote(argument)}"]
 
 
 def _twins(operations: Sequence[Operation], witness: Sequence[Operation]) -> set[str]:
@@ -208,7 +233,9 @@ def _twins(operations: Sequence[Operation], witness: Sequence[Operation]) -> set
     values = {(op.key, _folded(value)): value for op in witness for value in op.observed}
     found = set[str]()
     if len({op.key is None for op in operations}) > 1:
-        found.add("some operations have no key, and others have one")
+        found.add(
+            "some operations have a key and others have none, so they use different registers"
+        )
     for op in operations:
         pairs = [("key", op.key, keys.get(_folded(op.key), op.key))]
         if op.is_write:
@@ -223,7 +250,8 @@ def _folded(value: Key | Value) -> str | None:
 
 
 def _alike(name: str, this: Value, that: Value) -> str:
+    first, second = sorted((shown(this), shown(that)))
+    advice = f"If they are the same {name}, record it the same way everywhere"
     if str(this) == str(that):
-        return f"the {name} {this} is a number here and a text there: record both alike"
-    this, that = sorted((shown(this), shown(that)))
-    return f"the {name}s {this} and {that} look like one: then record both alike"
+        return f"the {name}s {first} and {second} differ only in type (string and number). {advice}"
+    return f"the {name}s {first} and {second} differ only in formatting. {advice}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import zlib
 from bisect import bisect_right
 from collections import defaultdict
 from enum import StrEnum
@@ -79,21 +80,21 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, g
     def __post_init__(self) -> None:
         kind, value, end_ns = self.kind, self.value, self.end_ns
         if end_ns is None and self.outcome is not Outcome.UNKNOWN:
-            problem = "an operation that was answered needs end_ns"
+            problem = "end_ns is required unless the outcome is unknown"
         elif end_ns is not None and end_ns < self.start_ns:
             problem = "end_ns is before start_ns"
         elif kind is Kind.WRITE and value is None:
-            problem = 'a write needs a value: what removes one is a "delete"'
+            problem = 'a write requires a value (use the kind "delete" to remove one)'
         elif kind is Kind.APPEND and not isinstance(value, str):
-            problem = "only a text can be appended"
+            problem = "the value of an append must be a string"
         elif kind is Kind.DELETE and value is not None:
-            problem = "a delete has no value"
+            problem = "a delete must not have a value"
         elif kind is Kind.READ and value is not None and not self.is_ok:
-            problem = "a read that was not answered has no value"
+            problem = "a read can have a value only if its outcome is ok"
         elif self.expected is not None and kind is not Kind.CAS:
-            problem = 'only a "cas" has an expected value'
+            problem = 'only an operation of the kind "cas" can have an expected value'
         elif self.is_final and kind is not Kind.READ:
-            problem = "only a read can be final"
+            problem = "only a read can be marked as final"
         else:
             return
         raise HistoryError(problem)
@@ -251,15 +252,6 @@ def in_turn(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Newest
         yield op, newest
 
 
-_DONE = {
-    Kind.READ: "read",
-    Kind.WRITE: "wrote",
-    Kind.DELETE: "deleted",
-    Kind.CAS: "replaced",
-    Kind.APPEND: "appended",
-}
-
-
 class Witness(NamedTuple):
     """The evidence of a violation."""
 
@@ -267,33 +259,84 @@ class Witness(NamedTuple):
     operations: Sequence[Operation]  # the few operations that show it, by their start
 
 
+# --------------------------------------------------------------------------------------------------
+# Describes operations. Their names and values come from a user's file and can be any text.
+
+LONGEST_TEXT = 80
+_KEPT_AT_EACH_END = 16
+
+
+def printable(text: str) -> str:
+    """Escape control characters as JSON does: terminals act on them, and XML forbids them."""
+    return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in text)
+
+
+def excerpt(text: str) -> str:
+    """Return a text that is safe to print and fits in a message.
+
+    A long text loses its middle. Its checksum tells it apart from others with the same ends.
+    """
+    if len(text) <= LONGEST_TEXT:
+        return printable(text)
+    ends = f"{text[:_KEPT_AT_EACH_END]}\N{HORIZONTAL ELLIPSIS}{text[-_KEPT_AT_EACH_END:]}"
+    checksum = zlib.crc32(text.encode(errors="surrogatepass"))
+    return f"{printable(ends)} (shortened, CRC {checksum:08x})"
+
+
 def shown(value: Value) -> str:
-    return "no value" if value is None else json.dumps(value, ensure_ascii=False)
+    return "no value" if value is None else excerpt(json.dumps(value, ensure_ascii=False))
 
 
 def named(key: Key) -> str:
     return "the register" if key is None else f"key {shown(key)}"
 
 
+_OUTCOME_NOTES = {
+    Outcome.OK: "",
+    Outcome.FAILED: " (failed)",
+    Outcome.UNKNOWN: " (outcome unknown)",
+    Outcome.UNDER_ACKNOWLEDGED: " (under-acknowledged)",
+}
+# What an operation did: without its key, and with it.
+_ACTIONS = {
+    Kind.READ: ("read {value}", "read {value} from {key}"),
+    Kind.WRITE: ("wrote {value}", "wrote {value} to {key}"),
+    Kind.DELETE: ("deleted the value", "deleted {key}"),
+    Kind.CAS: ("changed {expected} to {value}", "changed {key} from {expected} to {value}"),
+    Kind.APPEND: ("appended {value}", "appended {value} to {key}"),
+}
+
+
+def _action(operation: Operation, *, has_key: bool) -> str:
+    action = _ACTIONS[operation.kind][has_key].format(
+        value=shown(operation.value), expected=shown(operation.expected), key=named(operation.key)
+    )
+    return action + _OUTCOME_NOTES[operation.outcome]
+
+
 def did(operation: Operation) -> str:
-    """``wrote 3``, or ``wrote 3 (unknown)``."""
-    value = shown(operation.value)
-    if operation.kind is Kind.DELETE:
-        value = "it"
-    elif operation.kind is Kind.CAS:
-        value = f"{shown(operation.expected)} by {value}"
-    outcome = "" if operation.is_ok else f" ({operation.outcome.replace('_', '-')})"
-    return f"{_DONE[operation.kind]} {value}{outcome}"
+    """Return ``wrote 3``, or ``wrote 3 (outcome unknown)``."""
+    return _action(operation, has_key=False)
 
 
 def acted(operation: Operation) -> str:
-    """``process 4 read 3 at key "x"``."""
-    return f"process {operation.process} {did(operation)} at {named(operation.key)}"
+    """Return ``process 4 read 3 from key "x"``."""
+    return f"process {excerpt(str(operation.process))} {_action(operation, has_key=True)}"
+
+
+def unwritten(read: Operation) -> str:
+    """Return ``process 4 read 3 from key "x", but no client had written 3``."""
+    return f"{acted(read)}, but no client had written {shown(read.observed[0])}"
 
 
 def outdated(read: Operation, newer: Operation) -> str:
-    """``process 4 read 3 at key "x" after 5 had replaced it``."""
+    """Describe a read that returned a value which a newer operation had already replaced."""
     if newer.kind is Kind.APPEND:
-        return f"{acted(read)} after {shown(newer.value)} had been appended"
-    by = "a delete" if newer.kind is Kind.DELETE else shown(newer.value)
-    return f"{acted(read)} after {by} had replaced it"
+        change = f"{shown(newer.value)} had already been appended"
+    elif newer.value is None:
+        change = "that value had already been deleted"
+    elif read.value is None:
+        change = f"{shown(newer.value)} had already been written"
+    else:
+        change = f"that value had already been overwritten with {shown(newer.value)}"
+    return f"{acted(read)}, but {change}"

@@ -24,7 +24,15 @@ from collections import Counter, deque
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
-from orchestration.histories.operation import Kind, Operation, Verdict, Witness, acted, by_key
+from orchestration.histories.operation import (
+    Kind,
+    Operation,
+    Verdict,
+    Witness,
+    acted,
+    by_key,
+    unwritten,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -126,7 +134,7 @@ class _Graph:
             if not movable:
                 operations = [self._members[node][0] for node in cycle]
                 read = max(operations, key=lambda op: (not op.is_write, op.start_ns))
-                sentence = f"{acted(read)}, which contradicts the order of versions and of time"
+                sentence = f"{acted(read)}, but no serial order of the operations allows that"
                 raise _ContradictionFound(sentence, *operations)
             had_choice |= len(movable) > 1
             self._move(*movable[0])
@@ -250,7 +258,7 @@ class _Placed:
                 continue
             other = self.writes.get(op.position)
             if other is not None and _batch_of(other) != _batch_of(op):
-                sentence = f"{acted(op)} at a position that another write has"
+                sentence = f"{acted(op)}, but another write has the same position"
                 raise _ContradictionFound(sentence, op, other)
             self.writes[op.position] = op  # if a batch writes a key twice, the later write counts
 
@@ -281,7 +289,7 @@ class _Placed:
                 continue
             known = first.setdefault(position, read)
             if known.value != read.value:
-                raise _ContradictionFound(f"{acted(read)} where {acted(known)}", read, known)
+                raise _ContradictionFound(_same_position(read, known), read, known)
             if read.done_by_ns < known.done_by_ns:
                 first[position] = read
         self.unknown.sort(key=lambda op: op.start_ns)
@@ -290,15 +298,18 @@ class _Placed:
             if position not in self.writes:
                 same = [op for op in self.unknown if op.value == read.value]
                 if not same:
-                    raise _ContradictionFound(f"{acted(read)}, which no client had written", read)
+                    raise _ContradictionFound(unwritten(read), read)
                 doubtful += same[:1] if len(same) > 1 else []
                 self.unknown.remove(same[0])
                 self.writes[position] = same[0]
             write = self.writes[position]
             if write.value != read.value:
-                sentence = f"{acted(read)} at the position of {acted(write)}"
-                raise _ContradictionFound(sentence, write, read)
+                raise _ContradictionFound(_same_position(read, write), write, read)
         return doubtful
+
+
+def _same_position(first: Operation, second: Operation) -> str:
+    return f"{acted(first)}, but {acted(second)} at the same position"
 
 
 def _batch_of(write: Operation) -> tuple[int | str, int]:
@@ -356,4 +367,4 @@ def _complete_batches(keys: Sequence[_Placed]) -> None:
                 raise _UndecidedError
             other = key.writes.setdefault(common, write)
             if _batch_of(other) != _batch_of(write):
-                raise _ContradictionFound(f"{acted(write)} where {acted(other)}", write, other)
+                raise _ContradictionFound(_same_position(write, other), write, other)

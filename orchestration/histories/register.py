@@ -12,7 +12,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from itertools import accumulate, pairwise
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration.histories.operation import (
     Kind,
@@ -25,6 +25,7 @@ from orchestration.histories.operation import (
     acted,
     in_turn,
     outdated,
+    unwritten,
 )
 from orchestration.histories.order import check_order
 
@@ -40,18 +41,29 @@ STEPS_PER_OPERATION = 10
 _SHRINKING_STEPS = 200_000
 
 
-class RegisterFindings(NamedTuple):
-    verdict: Verdict  # violated if one key is, else unknown if one is
-    reads: int  # how many reads were judged
-    compared: int  # how many compare-and-sets succeeded: each saw a value, as a read does
+class _RegisterFields(NamedTuple):
+    verdict: Verdict  # violated if any key is, else unknown if any is
+    reads: int  # how many reads were checked
     violated: Sequence[Key]  # keys that are not linearizable
     undecided: Sequence[Key]  # keys for which the budget was too small
-    steps: int  # the budget
     witness: Witness | None  # why the first violated key is violated
 
 
+class RegisterFindings(_RegisterFields):
+    """The result of `check_register`.
+
+    Released programs unpack it into five values, so further fields are only attributes.
+    """
+
+    compared: int = 0  # how many compare-and-sets succeeded: each saw a value, as a read does
+    steps: int = LEAST_STEPS  # the budget
+
+    def _asdict(self) -> dict[str, Any]:
+        return super()._asdict() | {"compared": self.compared, "steps": self.steps}
+
+
 def check_register(operations: Iterable[Operation], steps: int | None = None) -> RegisterFindings:
-    """Judge each key of a history; `steps` is the budget of the searches for all keys.
+    """Check each key of a history; `steps` is the budget of the searches for all keys.
 
     Only keys with a value that was written twice, deleted or compared need a search.
     """
@@ -77,7 +89,9 @@ def check_register(operations: Iterable[Operation], steps: int | None = None) ->
     violated, undecided = found[Verdict.VIOLATED], found[Verdict.UNKNOWN]
     verdict = Verdict.UNKNOWN if undecided else Verdict.VALID
     verdict = Verdict.VIOLATED if violated else verdict
-    return RegisterFindings(verdict, reads, compared, violated, undecided, steps, first)
+    findings = RegisterFindings(verdict, reads, violated, undecided, first)
+    findings.compared, findings.steps = compared, steps
+    return findings
 
 
 def _judge(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict, Witness | None]:
@@ -107,7 +121,8 @@ def _judge(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict, Wi
     left = Budget(_SHRINKING_STEPS)
     part = _smallest_part(operations, lambda some: find_order(some, left) is Verdict.VIOLATED)
     last = next(op for op in reversed(part) if op.observed)
-    return verdict, Witness(f"{acted(last)}, which no order of the operations explains", part)
+    sentence = f"{acted(last)}, but that is impossible in every valid order of the operations"
+    return verdict, Witness(sentence, part)
 
 
 def _without_unseen(operations: Sequence[Operation]) -> list[Operation]:
@@ -128,7 +143,7 @@ def find_unwritten(operations: Iterable[Operation], versions: Versions) -> Witne
     """Find an operation that saw a value before any client began to write it."""
     for op in operations:
         if op.is_ok and op.observed and versions.seen_by(op) is None:
-            return Witness(f"{acted(op)}, which no client had written", [op])
+            return Witness(unwritten(op), [op])
     return None
 
 

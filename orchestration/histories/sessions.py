@@ -1,4 +1,4 @@
-"""Checks promises other than linearizability: session guarantees, and that no write is lost."""
+"""Checks guarantees other than linearizability: session guarantees, and that no write is lost."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from orchestration.histories.operation import (
     Witness,
     acted,
     by_key,
-    did,
     in_turn,
+    shown,
     written,
 )
 from orchestration.histories.register import find_unwritten
@@ -72,7 +72,7 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
             own_writes_missed += missed_write is not None
             backward += missed_read is not None
             if before := missed_write or missed_read:
-                broken = broken or _behind(op, before)
+                broken = broken or behind(op, before)
     witness = unwritten[0] if unwritten else broken
     verdict = Verdict.VIOLATED if witness else Verdict.VALID
     return SessionFindings(
@@ -80,9 +80,10 @@ def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
     )
 
 
-def _behind(read: Operation, before: Operation) -> Witness:
-    has = "written" if before.is_write else "seen"
-    sentence = f"{acted(read)} after it had {has} something newer: it {did(before)}"
+def behind(read: Operation, before: Operation) -> Witness:
+    """Return the violation of a read that is older than an earlier operation of its process."""
+    earlier = "its own earlier write" if before.is_write else "its earlier read"
+    sentence = f"{acted(read)}, which is older than {earlier} ({shown(before.value)})"
     return Witness(sentence, [before, read])
 
 
@@ -173,4 +174,8 @@ def first_loss(operations: Iterable[Operation], endings: Endings) -> Witness | N
     missing = [*takewhile(lambda read: key.misses(read, write), later)]
     # If a client saw the write after the final reads, one of these is shown: they alone decide.
     read = (missing or [op for op in later if op.is_final])[-1]
-    return Witness(f"{acted(write)}: acknowledged, and gone", [write, read])
+    return lost_write(write, read)
+
+
+def lost_write(write: Operation, read: Operation) -> Witness:
+    return Witness(f"{acted(write)}, and the write was acknowledged but then lost", [write, read])

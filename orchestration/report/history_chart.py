@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS
-from orchestration.histories.operation import Outcome, did, shown
+from orchestration.histories.operation import Outcome, did, printable, shown
 from orchestration.report import charts
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
 from orchestration.text import decimals_apart, fixed
@@ -58,25 +58,38 @@ def draw(
         witness: the operations that contradict each other, if any.
     """
     with charts.style():
-        heading = _cut_words(sentence), _legend(operations, witness)
-        figure = charts.new_figure(*heading, footnote)
+        heading = _cut_words(printable(sentence)), _legend(operations, witness)
+        figure = charts.new_figure(*heading, "\n".join(map(printable, footnote.split("\n"))))
         axes = figure.add_axes((0.09, 0.17, 0.88, 0.68))
         _Picture(axes, operations, witness).draw(spans)
     return figure
 
 
 def _legend(operations: Sequence[Operation], witness: Sequence[Operation]) -> str:
-    keys = {one.key for one in witness or operations}
-    shown = len({*witness} & {*operations})
-    which = f"the last {shown} of {len(witness)} that" if shown < len(witness) else "those that"
-    parts = {
-        "Orange: writes. Blue: reads.": True,
-        f"Strong: {which} contradict each other.": 0 < shown < len(operations),
-        "Grey: other keys.": any(one.key not in keys for one in operations),
-        "Hollow: failed.": any(one.outcome is Outcome.FAILED for one in operations),
-        "Dots: may still happen.": any(one.outcome in OPEN for one in operations),
+    """Explain the kinds of bars that the chart has."""
+    keys = {operation.key for operation in witness or operations}
+    drawn = len({*witness} & {*operations})
+    part = f" (last {drawn} of {len(witness):,})" * (drawn < len(witness))
+    outcomes = {operation.outcome for operation in operations}
+    entries = {
+        "Orange: write. Blue: read.": True,
+        f"Dark: the violation{part}.": 0 < drawn < len(operations),
+        "Gray: other keys.": any(operation.key not in keys for operation in operations),
+        "Hollow: failed.": Outcome.FAILED in outcomes,
+        "Dotted: outcome unknown.": bool(outcomes & OPEN),
     }
-    return " ".join(part for part, applies in parts.items() if applies)
+    return " ".join(entry for entry, applies in entries.items() if applies)
+
+
+def has_missing_glyphs(figure: Figure) -> bool:
+    """Whether a PNG would show some characters as boxes. An SVG uses its reader's fonts."""
+    from matplotlib.font_manager import findfont, get_font  # noqa: PLC0415 - slow to import
+    from matplotlib.text import Text  # noqa: PLC0415 - as above
+
+    characters = {char for text in figure.findobj(Text) for char in text.get_text()} - {"\n"}
+    with charts.style():
+        font = get_font(findfont(Text().get_fontproperties()))
+    return not all(font.get_char_index(ord(char)) for char in characters)
 
 
 def _cut(text: str, longest: int) -> str:
@@ -90,7 +103,7 @@ def _cut_words(text: str) -> str:
 
 
 class _Picture:
-    """Draws the bars. All begins and ends are one step apart, whatever time lay between them."""
+    """Draws the bars. All starts and ends are one step apart, whatever time lay between them."""
 
     def __init__(
         self, axes: Axes, operations: Sequence[Operation], witness: Sequence[Operation]
@@ -114,10 +127,10 @@ class _Picture:
         axes, last = self._axes, len(self._lines) - 1
         axes.set_xlim(-0.5, self._right)
         axes.set_ylim(last + 0.6, -0.8)
-        names = [_cut(str(process), LONGEST_NAME) for process in self._lines]
+        names = [_cut(printable(str(process)), LONGEST_NAME) for process in self._lines]
         axes.set_yticks(range(last + 1), names, size=9)
         axes.annotate(
-            "process",
+            "Process",
             (0, 1),
             (-5, 0),
             xycoords="axes fraction",
@@ -131,7 +144,7 @@ class _Picture:
         times_ms = ((self._events_ns[ticks] - self._events_ns[0]) / NS_PER_MS).tolist()
         decimals = decimals_apart(times_ms, least=1)
         axes.set_xticks(ticks, [fixed(one, decimals) for one in times_ms], size=10)
-        axes.set_xlabel("ms, not to scale: one step from each begin or end to the next")
+        axes.set_xlabel("Time in ms (not to scale: starts and ends are evenly spaced)")
         for span in spans:
             self._shade(span)
         for one in self._operations:

@@ -98,24 +98,24 @@ def test_whole_numbers_may_be_written_with_a_point(tmp_path):
 @pytest.mark.parametrize(
     ("bad", "words"),
     [
-        (b"no json", "is no JSON: a line has to be a whole operation"),
-        (b"[1]", "is no JSON object with the fields of an operation"),
-        (b"{}", "has no process"),
-        (GOOD.replace("kind", "Kind").encode(), "has no kind, but Kind"),
-        (line(kind="swap"), 'has the kind "swap", but it must be read, write, delete, cas or'),
-        (line(outcome="timeout"), "or under_acknowledged; a timeout is unknown"),
-        (line(start_ns=-1), "has the start_ns -1, but it must be a whole number of ns from 0 on"),
-        (line(process=None), "has the process null, but it must be a number or a text"),
-        (line(value=1.5), "has the value 1.5, but it must be a text, a whole number or null"),
-        (line(key="Zoé").decode().encode("latin-1"), "is not UTF-8 text: save it in that encoding"),
-        (line(end_ns=None), "needs end_ns"),
+        (b"no json", "is not valid JSON. Each line must be one complete operation"),
+        (b"[1]", "is not a JSON object"),
+        (b"{}", "is missing the field process"),
+        (GOOD.replace("kind", "Kind").encode(), "is missing the field kind (unknown fields: Kind)"),
+        (line(kind="swap"), 'invalid kind, "swap". It must be read, write, delete, cas or'),
+        (line(outcome="timeout"), "or under_acknowledged (record a timeout as unknown)"),
+        (line(start_ns=-1), "invalid start_ns, -1. It must be a non-negative integer"),
+        (line(process=None), "invalid process, null. It must be an integer or a string"),
+        (line(value=1.5), "invalid value, 1.5. It must be a string, an integer or null"),
+        (line(key="Zoé").decode().encode("latin-1"), "is not valid UTF-8. Convert the file"),
+        (line(end_ns=None), "end_ns is required"),
         (line(end_ns=0), "end_ns is before start_ns"),
-        (line(outcome="failed", value=1), "not answered has no value"),
-        (line(kind="write", val=1), 'what removes one is a "delete" (fields ignored: val)'),
-        (line(kind="append", value=1), "only a text can be appended"),
-        (line(kind="delete", value=1), "a delete has no value"),
-        (line(expected=1), 'only a "cas" has an expected value'),
-        (line(kind="delete", final=True), "only a read can be final"),
+        (line(outcome="failed", value=1), "a value only if its outcome is ok"),
+        (line(kind="write", val=1), '"delete" to remove one) (unknown fields: val)'),
+        (line(kind="append", value=1), "the value of an append must be a string"),
+        (line(kind="delete", value=1), "a delete must not have a value"),
+        (line(expected=1), 'the kind "cas" can have an expected value'),
+        (line(kind="delete", final=True), "only a read can be marked as final"),
     ],
 )
 def test_bad_line_is_named_with_what_is_wrong(bad, words, tmp_path):
@@ -125,14 +125,14 @@ def test_bad_line_is_named_with_what_is_wrong(bad, words, tmp_path):
     with pytest.raises(HistoryError) as found:
         read_history(path)
     told = str(found.value)
-    assert told.startswith(f"{path}: line 4 ")
+    assert told.startswith(f"Cannot read {path}: line 4 ")
     assert words in told
-    assert told.endswith("docs/histories.md describes the format.")
+    assert told.endswith("See docs/histories.md for the format.")
 
 
 def test_file_of_a_newer_program_is_refused():
     """Its operations may mean something else."""
-    with pytest.raises(HistoryError, match="schema 2 is newer than this program, which knows 1"):
+    with pytest.raises(HistoryError, match="has schema 2, but this version supports only schema 1"):
         parse(b'{"schema": 2}')
 
 
@@ -213,12 +213,13 @@ def test_appended_gzip_files_are_all_read(tmp_path):
 @pytest.mark.parametrize(
     ("data", "words"),
     [
-        (LINES.decode().encode("utf-16"), "not UTF-8 text: save it in that encoding"),
-        (EDN.replace("sym", "Zoé").encode("latin-1"), "not UTF-8 text: save it in that encoding"),
+        (LINES.decode().encode("utf-16"), "not valid UTF-8. Convert it to UTF-8"),
+        (EDN.replace("sym", "Zoé").encode("latin-1"), "not valid UTF-8. Convert it to UTF-8"),
         (b'{"ClientId": 1,\n "Input": {"Type": "txn"},\n "Call": 1}', "etcd's own tests"),
         (b"process,kind\n1,read", "begins with 'process,kind'"),
-        (b'[{"process": 1,]', "the array has a fault"),
-        (b'{"f": "read", "type": "info", "process": 1}\n{]\n{}', "line 2 is no JSON"),
+        ("\N{NO-BREAK SPACE}".encode(), "matches no supported format"),
+        (b'[{"process": 1,]', "the JSON array is malformed"),
+        (b'{"f": "read", "type": "info", "process": 1}\n{]\n{}', "line 2 is not valid JSON"),
     ],
 )
 def test_other_forms_are_refused_with_what_to_do(data, words):
@@ -329,42 +330,42 @@ def test_what_never_ended_is_unknown():
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("[{:f :read}]", "event 1: it has no :process and no :type"),
-        ("[1]", "event 1: 1 is no map with :type, :process and :f"),
+        ("[{:f :read}]", "in event 1, the map has no :process and no :type"),
+        ("[1]", "in event 1, 1 is not a map with :type, :process and :f"),
         ("{[1] 2}", "event 1 has a field of the wrong type"),
         (events("[1] invoke read nil"), "event 1 has a field of the wrong type"),
-        (events("1 invoke write [[1 2] 3]", "1 ok write [[1 2] 3]"), "[1 2] is no text"),
+        (events("1 invoke write [[1 2] 3]", "1 ok write [[1 2] 3]"), "[1 2] is not a string"),
         (
             events("1 invoke read nil :key 1", "1 ok read 3 :key 2"),
-            "has the :key 1, and the answer 2",
+            "has the :key 1, but the completion has 2",
         ),
-        (events("1 ok read 3"), "process 1 ends what it never began"),
-        (events("1 invoke read nil") * 2, "event 2: process 1 has not ended its last operation"),
-        (events("1 invoke txn []", "1 ok txn []"), "there is a :txn, but only :read"),
-        (events("1 invoke cas 3"), "has the value 3, which is no pair"),
-        (events("1 invoke write [1 2 3]"), "[1 2 3] is no text, whole number or nil"),
-        (events("1 invoke write 1.5"), "1.5 is no text, whole number or nil"),
-        (events("1 invoke write {:a [1 true]}"), '{":a" [1 true]} is no text'),
-        (events("1 invoke read nil", "1 done read 3"), "no event of type :done"),
-        (events("1 invoke read nil :time 1.5"), "the :time 1.5 is no whole number of ns"),
-        (events("1 invoke read nil", "1 ok read [1 2]"), "a key has to be in the call, too"),
+        (events("1 ok read 3"), "process 1 completes an operation that it never invoked"),
+        (events("1 invoke read nil") * 2, "event 2, process 1 invokes an operation before"),
+        (events("1 invoke txn []", "1 ok txn []"), ":txn is not supported. Use one of :read"),
+        (events("1 invoke cas 3"), "must be a pair [old new], not 3"),
+        (events("1 invoke write [1 2 3]"), "[1 2 3] is not a string, an integer or nil"),
+        (events("1 invoke write 1.5"), "1.5 is not a string, an integer or nil"),
+        (events("1 invoke write {:a [1 true]}"), '{":a" [1 true]} is not a string'),
+        (events("1 invoke read nil", "1 done read 3"), "the :type :done is not :invoke"),
+        (events("1 invoke read nil :time 1.5"), "the :time 1.5 is not an integer"),
+        (events("1 invoke read nil", "1 ok read [1 2]"), "must include the key as well"),
         (
             events("1 invoke read [1 nil]", "1 ok read [2 3]"),
-            "begins with 1 in the call and with 2",
+            "its key is 1 in the invocation and 2 in the completion",
         ),
         (
             events("1 invoke read [1 nil]", "2 invoke write [nil 3]", "2 ok write [1 3]"),
-            "some calls name a key, and others learn it",
+            "some invocations include their key, while others",
         ),
         (
             events("1 invoke read nil :time 5", "2 invoke read nil :time 3", "3 invoke read nil"),
-            "some events have no :time",
+            "some have no :time",
         ),
-        ("[\n]}", "line 2 has a } that closes nothing"),
-        ("[{:a 1\n{:b 2}]", "line 2 has a ] that closes no { of line 1"),
-        ("{:a 1\n{:b 2}", "line 1 has a { that is never closed"),
-        ('{:a "\\q"}', "it is no EDN"),
-        ("#_{:a 1}", "delete both"),
+        ("[\n]}", "the } on line 2 has no opening bracket"),
+        ("[{:a 1\n{:b 2}]", "the ] on line 2 does not match the { on line 1"),
+        ("{:a 1\n{:b 2}", "the { on line 1 is never closed"),
+        ('{:a "\\q"}', "is not valid EDN"),
+        ("#_{:a 1}", "Remove it and the value"),
     ],
 )
 def test_bad_history_of_jepsen_is_refused(text, words):
@@ -377,7 +378,7 @@ def test_bad_history_of_jepsen_is_refused(text, words):
 def test_process_that_does_two_things_at_once_has_no_form_in_jepsen(first_end):
     """The message says how clients are numbered there."""
     history = [did("write", 1, 0, first_end, outcome="unknown"), did("read", None, 3, 6)]
-    with pytest.raises(HistoryError, match="give each client a process of its own"):
+    with pytest.raises(HistoryError, match="Use a separate process for each client"):
         format_history(history)
 
 

@@ -34,21 +34,31 @@ LOCK = [did("cas", "a", 0, 1), did("cas", "b", 2, 3, expected="a")]
 @pytest.mark.parametrize(
     ("history", "model", "verdict", "reason"),
     [
-        (STALE, "linearizable", "violated", "process 3 read 1 at the register after 2 had"),
-        (STALE, "session", "valid", "no client saw time run backwards, and 1 of 1 reads were"),
-        ([*STALE[:2], LOST], "session", "violated", "1 of 1 acknowledged writes were lost"),
-        ([*STALE[:2], LEFT], "linearizable", "valid", "0 of 1 acknowledged writes were lost"),
-        (STALE[:2], "linearizable", "unknown", "no read was answered"),
-        ([STALE[0], did("read", 1, 5, 6)], "linearizable", "valid", "each key is linearizable"),
-        ([], "linearizable", "unknown", "the history has no operations"),
-        (LOCK, "linearizable", "valid", "each key is linearizable, by 2 compare-and-sets"),
-        (LOCK[:1], "linearizable", "valid", "each key is linearizable, by one compare-and-set"),
-        (LOCK + LOCK[1:], "linearizable", "violated", 'process 0 replaced "a" by "b" at the'),
-        ([did("append", "", 0, 1), did("read", None, 2, 3)], "linearizable", "valid", "each key"),
-        (HARD, "linearizable", "unknown", "the search was too short for a key"),
-        (STALE, "serializable", "unknown", "not all writes and reads have a position"),
-        (PLACED, "serializable", "valid", "strictly serializable, by one read"),
-        ([*PLACED, *FORGOTTEN], "serializable", "valid", "strictly serializable, by one read; 1"),
+        (STALE, "linearizable", "violated", "process 3 read 1 from the register, but that value"),
+        (STALE, "session", "valid", "read-your-writes and monotonic reads hold for every"),
+        ([*STALE[:2], LOST], "session", "violated", "1 of 1 acknowledged write was lost"),
+        ([*STALE[:2], LEFT], "linearizable", "valid", "0 of 1 acknowledged write was lost"),
+        (STALE[:2], "linearizable", "unknown", "the history contains no successful read"),
+        ([STALE[0], did("read", 1, 5, 6)], "linearizable", "valid", "every key is linearizable"),
+        ([], "linearizable", "unknown", "the history contains no operations"),
+        (LOCK, "linearizable", "valid", "every key is linearizable (2 compare-and-sets checked)"),
+        (
+            LOCK[:1],
+            "linearizable",
+            "valid",
+            "every key is linearizable (1 compare-and-set checked)",
+        ),
+        (LOCK + LOCK[1:], "linearizable", "violated", 'process 0 changed the register from "a" to'),
+        ([did("append", "", 0, 1), did("read", None, 2, 3)], "linearizable", "valid", "every key"),
+        (HARD, "linearizable", "unknown", "the search reached its step limit with 1 key still"),
+        (STALE, "serializable", "unknown", "serializability cannot be checked, because some"),
+        (PLACED, "serializable", "valid", "the history is strictly serializable (1 read checked)"),
+        (
+            [*PLACED, *FORGOTTEN],
+            "serializable",
+            "valid",
+            "the history is strictly serializable (1 read checked, 1 could not be checked)",
+        ),
     ],
 )
 def test_verdict_is_of_all_checkers(history, model, verdict, reason):
@@ -65,9 +75,9 @@ def test_verdict_is_of_all_checkers(history, model, verdict, reason):
         (did("write", "a b", 0, 1, outcome="failed"), 'wrote "a b" (failed)'),
         (
             did("delete", None, 0, 1, outcome="under_acknowledged"),
-            "deleted it (under-acknowledged)",
+            "deleted the value (under-acknowledged)",
         ),
-        (did("cas", 2, 0, None, expected=1, outcome="unknown"), "replaced 1 by 2 (unknown)"),
+        (did("cas", 2, 0, None, expected=1, outcome="unknown"), "changed 1 to 2 (outcome unknown)"),
     ],
 )
 def test_operation_has_its_words(operation, words):
@@ -87,11 +97,12 @@ def test_command_tells_the_verdict_and_its_witness(file, capsys):
     assert run(["check", str(file)]) == 1
     told = capsys.readouterr()
     assert told.err == (
-        "quorumeter: Violated: process 3 read 1 at the register after 2 had replaced it.\n"
+        "quorumeter: Violated: process 3 read 1 from the register, but that value had already "
+        "been overwritten with 2.\n"
     )
     assert "wrote 2" in told.out
-    assert "0 of 1 acknowledged writes were lost" in told.out
-    assert "outcome: 0 happened, 0 left no trace, and 1 may have happened." in told.out
+    assert "0 of 1 acknowledged write was lost" in told.out
+    assert "0 took effect, 0 did not appear in the final reads, and 1 could not be" in told.out
 
 
 def test_command_is_quiet_if_asked(file, capsys):
@@ -108,10 +119,11 @@ def test_command_says_how_to_search_longer(file, capsys):
     write_history(file, HARD)
     assert run(["check", "--steps", "1", str(file)]) == 2
     assert capsys.readouterr().err == (
-        "quorumeter: Unknown: the search was too short for a key; --steps 10 searches longer.\n"
+        "quorumeter: Unknown: the search reached its step limit with 1 key still undecided. "
+        "To search longer, pass --steps 10.\n"
     )
     assert run(["check", str(file)]) == 0
-    assert capsys.readouterr().out == "Valid: each key is linearizable, by 2 reads.\n"
+    assert capsys.readouterr().out == "Valid: every key is linearizable (2 reads checked).\n"
 
 
 def test_command_has_a_form_for_programs(file, capsys):
@@ -142,7 +154,7 @@ def test_command_draws_the_contradiction(name, start, file):
 def test_chart_of_another_form_is_refused(file, capsys):
     """Before the history is judged."""
     assert run(["check", "--chart", "a.pdf", str(file)]) == 64
-    assert "it must be a file that ends in .png or .svg" in capsys.readouterr().err
+    assert ".png or .svg" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("model", list(Model))
@@ -159,32 +171,39 @@ def test_register_may_begin_with_a_value(model):
     assert (found.verdict, found.endings.judged) == ("valid", 1)
 
 
+SAME = "If they are the same {}, record it the same way everywhere."
 TEA = did("write", "tea", 0, 1, key="cart")
 
 
 @pytest.mark.parametrize(
     ("history", "note"),
     [
-        ([did("read", 0, 0, 1)], "If registers begin with 0, add --initial 0."),
-        ([did("read", "", 0, 1)], "If registers begin with \"\", add --initial ''."),
-        ([did("read", "0", 0, 1)], 'If registers begin with "0", add --initial \'"0"\'.'),
-        ([did("cas", 1, 0, 1, expected=0)], "If registers begin with 0, add --initial 0."),
+        ([did("read", 0, 0, 1)], "If every key starts with the value 0, add --initial 0."),
+        ([did("read", "", 0, 1)], "If every key starts with the value \"\", add --initial ''."),
+        (
+            [did("read", "0", 0, 1)],
+            'If every key starts with the value "0", add --initial \'"0"\'.',
+        ),
+        (
+            [did("cas", 1, 0, 1, expected=0)],
+            "If every key starts with the value 0, add --initial 0.",
+        ),
         ([did("write", 1, 0, 1), did("read", 0, 2, 3)], ""),
         (
             [did("write", 1, 0, 1), did("read", "1", 2, 3)],
-            "The value 1 is a number here and a text there: record both alike.",
+            f'The values "1" and 1 differ only in type (string and number). {SAME.format("value")}',
         ),
         (
             [did("write", 1, 0, 1, key=7), did("read", 1, 2, 3, key="7")],
-            "The key 7 is a number here and a text there: record both alike.",
+            f'The keys "7" and 7 differ only in type (string and number). {SAME.format("key")}',
         ),
         (
             [TEA, did("read", "tea\n", 2, 3, key="cart")],
-            'The values "tea" and "tea\\n" look like one: then record both alike.',
+            'The values "tea" and "tea\\n" differ only in formatting. ' + SAME.format("value"),
         ),
         (
             [did("write", 1, 0, 1, key=7), did("read", 1, 2, 3)],
-            "Some operations have no key, and others have one.",
+            "Some operations have a key and others have none, so they use different registers.",
         ),
         ([*STALE[:2], LOST], ""),
     ],
@@ -205,14 +224,16 @@ def test_command_names_fields_that_it_ignored(file, capsys):
     lines = [{**json.loads(line), "Key": 1} for line in file.read_text().splitlines()]
     file.write_text("\n".join(map(json.dumps, lines)))
     assert run(["check", str(file), "--json"]) == 1
-    assert json.loads(capsys.readouterr().out)["notes"] == ["fields ignored: Key"]
+    assert json.loads(capsys.readouterr().out)["notes"] == ["these fields were ignored: Key"]
 
 
 def test_command_tells_what_was_cut_off(file, capsys):
     """Unless it is to be quiet, and all is well."""
     file.write_text(file.read_text() + '{"process": 1, "ki')
     assert run(["check", "--model", "session", str(file)]) == 0
-    assert capsys.readouterr().err == ("quorumeter: An operation was cut off, and is left out.\n")
+    assert capsys.readouterr().err == (
+        "quorumeter: The file contains a truncated operation, which was skipped.\n"
+    )
     assert run(["check", "--model", "session", "--quiet", str(file)]) == 0
     assert capsys.readouterr().err == ""
 
@@ -230,7 +251,7 @@ def test_final_read_of_an_unwritten_value_is_a_violation(model):
     final = did("read", 1, 5, 6, is_final=True)
     found = judge([failed, final], model)
     assert (found.verdict, found.witness) == ("violated", [final])
-    assert found.reason.endswith("read 1 at the register, which no client had written")
+    assert found.reason.endswith("read 1 from the register, but no client had written 1")
 
 
 def test_lost_writes_are_shown_by_the_time_at_which_they_began():

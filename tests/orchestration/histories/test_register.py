@@ -73,8 +73,11 @@ def test_witness_of_a_stale_read_is_three_operations():
         found = check_register([*noise, *stale, *after]).witness
         assert found is not None
         assert found.operations == stale
-        assert found.sentence.startswith("process 0 read 1 at the register, which no order") or (
-            found.sentence == "process 0 read 1 at the register after 2 had replaced it"
+        assert found.sentence.startswith(
+            "process 0 read 1 from the register, but that is impossible"
+        ) or (
+            found.sentence == "process 0 read 1 from the register, but that value had already been "
+            "overwritten with 2"
         )
 
 
@@ -103,7 +106,8 @@ def test_witness_of_a_search_ends_with_what_is_not_explained():
     assert found is not None
     assert found.operations == history
     assert found.sentence == (
-        "process 0 read 1 at the register, which no order of the operations explains"
+        "process 0 read 1 from the register, but that is impossible in every valid order "
+        "of the operations"
     )
 
 
@@ -125,7 +129,9 @@ def test_value_that_comes_back_after_its_deletion_needs_no_search():
     found = check_register([*history, did("read", None, 6, 7)], steps=0).witness
     assert found is not None
     assert found.operations == history
-    assert found.sentence == "process 0 read 1 at the register after a delete had replaced it"
+    assert found.sentence == (
+        "process 0 read 1 from the register, but that value had already been deleted"
+    )
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ def test_a_stale_read_breaks_no_session():
     found = check_sessions([write, did("read", None, 2, 3, process=1)])
     assert found.witness is not None
     assert found.witness.sentence == (
-        "process 1 read no value at the register after it had written something newer: it wrote 1"
+        "process 1 read no value from the register, which is older than its own earlier write (1)"
     )
 
 

@@ -77,7 +77,9 @@ def test_lost_write_is_shown_with_the_read_from_which_on_it_was_gone():
     found = first_loss(history, find_endings(history))
     assert found is not None
     assert found.operations == [write, reads[2]]
-    assert found.sentence == 'process a wrote 1 at key "x": acknowledged, and gone'
+    assert found.sentence == (
+        'process a wrote 1 to key "x", and the write was acknowledged but then lost'
+    )
     assert first_loss(reads, find_endings(reads)) is None
 
 

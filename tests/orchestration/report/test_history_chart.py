@@ -39,9 +39,9 @@ def test_those_that_contradict_each_other_stand_out():
     assert same_color(colours[0], report_charts.VERMILLION)
     assert same_color(colours[3], report_charts.BLUE)
     assert same_color(colours[1], report_charts.faded(report_charts.GREY, 0.8))
-    assert all(words in texts for words in ('wrote "a"', 'wrote "b"', 'read "a"', "Grey: other"))
+    assert all(words in texts for words in ('wrote "a"', 'wrote "b"', 'read "a"', "Gray: other"))
     assert '"c"' not in texts
-    assert "Dots" not in texts
+    assert "Dotted" not in texts
 
 
 def test_failed_write_is_hollow():
@@ -55,11 +55,12 @@ def test_failed_write_is_hollow():
     ]
 
 
-def test_long_sentence_takes_two_lines_that_can_be_read():
+def test_long_sentence_is_wrapped_into_lines_that_can_be_read():
     """It would else shrink to a hairline."""
     figure = history_chart.draw([OLD], [], "Process 3 read what was replaced long ago. " * 9)
     heading = figure.texts[0]
-    assert heading.get_text().count("\n") == 1
+    assert heading.get_text().count("\n") >= 1
+    assert heading.get_text().split().count("Process") == 9
     assert heading.get_fontsize() == report_charts.LEAST_TITLE_SIZE
     assert heading.get_window_extent().x1 <= figure.bbox.x1
 
@@ -101,5 +102,5 @@ def test_any_history_can_be_drawn(history):
     history.sort(key=lambda one: one.start_ns)
     axes, texts = drawn(history, [])
     assert len(axes.patches) == len(history)
-    assert ("Dots" in texts) == any(one.outcome in history_chart.OPEN for one in history)
+    assert ("Dotted" in texts) == any(one.outcome in history_chart.OPEN for one in history)
     assert ("Hollow" in texts) == any(one.outcome == "failed" for one in history)

@@ -1,0 +1,1 @@
+"""The former location of `orchestration.histories.files`, kept for released programs."""
