@@ -17,6 +17,7 @@ from orchestration.engines.state import replace_file, state_folder
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
+from orchestration.text import count
 
 Fault = Literal[
     "crash",
@@ -36,18 +37,25 @@ LONG_ISOLATE_S: Final = 12.0
 PARTITIONS: Final = frozenset({"isolate", "long-isolate"})
 
 FAULTS: Final[tuple[Fault, ...]] = get_args(Fault)
+# Templates for the engine's own words for {leader} and {follower}, and {followers}.
 MEANINGS: Final[Mapping[Fault, str]] = {
-    "crash": "its process is killed (SIGKILL); what it held in memory is gone",
-    "isolate": "no byte passes between it and other nodes, while clients still reach it",
-    "pause": "its process is frozen, and goes on later as if nothing had happened",
-    "wipe": "its process is killed, and its data on disk are gone too",
-    "full-disk": "its files cannot grow any more, as on a full disk, and it ends by itself",
-    "zone": "it and the followers of its zone are cut off and killed; what they had sent is lost",
-    "crash-server": "its server is killed; the agent that looks after it goes on, and notices",
-    "long-isolate": f"as isolate, but clients keep writing to it for {LONG_ISOLATE_S:g} s, so that "
-    "any timeout after which it acknowledges writes alone expires",
-    "silent-follower": "the leader stays, and its first follower stops responding without closing "
-    "its connection",
+    "crash": "The {leader}'s process is killed with SIGKILL. Data that was only in its memory is "
+    "lost.",
+    "isolate": "The {leader} cannot communicate with any other node, but clients can still reach "
+    "it.",
+    "pause": "The {leader}'s process is frozen. It resumes after the failover, unaware that time "
+    "has passed.",
+    "wipe": "The {leader}'s process is killed, and its data on disk is deleted.",
+    "full-disk": "The {leader}'s files can no longer grow, so it exits at its next write.",
+    "zone": "The {leader} and any {followers} in its zone are disconnected and killed. Messages "
+    "that they had sent and that are still in transit are lost.",
+    "crash-server": "The {leader}'s database server is killed. The agent that manages the server "
+    "keeps running and detects the crash.",
+    "long-isolate": "The {leader} cannot communicate with any other node, and clients keep writing "
+    f"to it for {LONG_ISOLATE_S:.0f} s. That is long enough for a default timeout to expire, after "
+    "which some databases acknowledge writes without replicating them.",
+    "silent-follower": "The first {follower} stops responding but keeps its connection open. The "
+    "{leader} keeps running, so there is no failover.",
 }
 STANDARD: Final = frozenset({1, 2})  # the file descriptors of stdout and stderr
 # These end the node's process.
@@ -102,7 +110,9 @@ def _cut_off_and_kill(found: Sequence[psutil.Process], cluster: Cluster, node: N
         cluster.isolate(node.node_id, is_on=True)
     else:
         found[0].send_signal(node.unplug_signal)
-        wait_until(lambda: found[0].status() in processes.INACTIVE, f"{node.node_id} still runs")
+        wait_until(
+            lambda: found[0].status() in processes.INACTIVE, f"{node.node_id} is still running"
+        )
     processes.kill(found)
 
 
@@ -123,7 +133,10 @@ def _fill_disk(process: psutil.Process) -> None:
     process.rlimit(psutil.RLIMIT_FSIZE, (limit, psutil.RLIM_INFINITY))
     _, alive = psutil.wait_procs([process], FULL_DISK_TIMEOUT_S)
     if alive:
-        raise ClusterError(f"Process {process.pid} still runs although its disk is full.")
+        raise ClusterError(
+            f"The full-disk fault had no effect: process {process.pid} is still running after "
+            f"{FULL_DISK_TIMEOUT_S:.0f} s. It exits only when it writes, so try a higher --rate."
+        )
 
 
 def end(fault: Fault, cluster: Cluster, node: Node) -> None:
@@ -143,7 +156,10 @@ def _processes_of(node: Node, *, is_whole: bool = True) -> list[psutil.Process]:
     mark = node.process if is_whole else node.server
     found = processes.find(mark) if mark is not None else None
     if found is None:
-        raise ClusterError(f"{node.node_id} does not run as a process of this machine.")
+        raise ClusterError(
+            f"Cannot inject a fault into {node.node_id}, because it is not running as a process on "
+            "this machine."
+        )
     return processes.family(found, node.pid_file)
 
 
@@ -184,7 +200,7 @@ def forget_fault() -> None:
 
 
 def mend_leftovers(folder: Path | None = None) -> list[str]:
-    """End nodes and faults that killed runs have left; return a sentence on each."""
+    """Stop the nodes and heal the partitions that killed runs left behind; return messages."""
     messages: list[str] = []
     for path in (folder or state_folder()).glob(PATTERN):
         try:
@@ -194,7 +210,9 @@ def mend_leftovers(folder: Path | None = None) -> list[str]:
         if processes.find_own(found.owner) is not None:
             continue
         if ended := _end(found.nodes):
-            messages.append(f"ended {ended} nodes that a killed run with faults had left.")
+            messages.append(
+                f"Stopped {count(ended, 'node')} left behind by a chaos run that was killed."
+            )
         silent = _reconnect(found.urls, messages) if found.urls else {}
         if silent:
             replace_file(path, msgspec.json.encode(_Note(found.owner, [], silent)))
@@ -229,11 +247,15 @@ def _reconnect(urls: Mapping[str, str], messages: list[str]) -> dict[str, str]:
                     continue
                 control.isolate(url, is_on=False)
                 messages.append(
-                    f"{name} was cut off by a killed run, and reaches other nodes again."
+                    f"Reconnected {name}, which was left partitioned by a chaos run that was "
+                    "killed."
                 )
             except ClusterError as problem:
                 silent[name] = url
-                messages.append(f"{name} may still be cut off by a killed run: {problem}")
+                messages.append(
+                    f"{name} may still be partitioned by a chaos run that was killed. It could not "
+                    f"be reconnected: {problem}"
+                )
     return silent
 
 

@@ -1,4 +1,4 @@
-"""Known failures of stores, each shown by one command."""
+"""Known failure modes of replicated databases, each reproduced by one command."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from orchestration.spec import limits
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, print_json, print_whole, tell
+from orchestration.text import count, fixed, ms
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -51,7 +52,7 @@ def show(*, is_json: bool) -> int:
         ]
         print_json(to_json(shown).decode())
         return ExitCode.OK
-    table = Table("name", "needs", "what happens", box=None, pad_edge=False)
+    table = Table("name", "engine", "what happens", box=None, pad_edge=False)
     for one in STORIES.values():
         table.add_row(one.name, one.engine, one.title)
     print_whole(make_console(), table)
@@ -70,7 +71,7 @@ def reproduce(names: Iterable[str], out: Path, *, is_quiet: bool, is_json: bool)
             try:
                 codes.append(_reproduce(story, out, guard, is_quiet=is_quiet, is_json=is_json))
             except ClusterError as problem:
-                tell(f"{story.name} could not be shown: {problem}")
+                tell(f"Could not reproduce {story.name}. {problem}")
                 codes.append(problem.exit_code)
     return worst(codes)
 
@@ -79,8 +80,8 @@ def _find(name: str) -> Story:
     if name in STORIES:
         return STORIES[name]
     close = get_close_matches(name, STORIES, n=1)
-    hint = f"did you mean {close[0]!r}?" if close else "`quorumeter reproduce` lists all."
-    raise UsageError(f"There is no known failure {name!r}: {hint}")
+    hint = f"Did you mean {close[0]!r}?" if close else "Run `quorumeter reproduce` to list them."
+    raise UsageError(f"{name!r} is not one of the known failures. {hint}")
 
 
 def _reproduce(
@@ -100,13 +101,14 @@ def _reproduce(
         for text in (
             story.title,
             *(f"  {one}" for one in found.seen),
-            f"What is promised: {story.promise} ({story.source})",
-            f"Instead: {story.instead}",
+            f"Documented behavior: {story.promise}",
+            f"Source: {story.source}",
+            f"How to avoid it: {story.instead}",
         ):
             make_console().print(text, soft_wrap=True)
     if found.has_occurred:
         return ExitCode.OK
-    tell(f"The failure did not occur this time. Logs are in {run.path}.")
+    tell(f"The failure did not occur this time. The logs are in {run.path}.")
     return ExitCode.VIOLATED
 
 
@@ -145,7 +147,7 @@ class Story:
 
 
 # --------------------------------------------------------------------------------------------------
-# Failures other than a lost leader, each on a small cluster of its own.
+# Failures that need no load, each on a small cluster of its own.
 
 # Links with a delay go through a relay, which can also cut them.
 DELAY_MS = (0.0, 1.0)
@@ -186,6 +188,10 @@ def _leader(cluster: Cluster) -> Node:
     return next(node for node in cluster.nodes if node.url == cluster.leader_url)
 
 
+def _has(value: str | None) -> str:
+    return "does not have the write" if value is None else f"has the write ({value!r})"
+
+
 def any_replica(scene: Scene) -> Observation:
     """Valkey: one of two replicas has the write, and the other one is promoted."""
     with _cluster("valkey", scene, followers=2) as cluster:
@@ -199,8 +205,10 @@ def any_replica(scene: Scene) -> Observation:
     return Observation(
         acks == 1 and new == behind.url and left is None,
         [
-            f"One replica cannot be reached. WAIT 1 after a SET: {acks} replica has it.",
-            f"The primary dies, the other replica leads, and has {left!r}.",
+            "One of the two replicas is partitioned from the primary.",
+            f"After a SET, WAIT 1 reports that the write reached {count(acks, 'replica')}.",
+            "The primary crashes, and the first reachable replica is promoted.",
+            f"The new primary {_has(left)}.",
         ],
     )
 
@@ -221,11 +229,9 @@ def wait_in_multi(scene: Scene) -> Observation:
     return Observation(
         inside_ms < WAIT_MS / 4 < outside_ms and inside[-1] == 0,
         [
-            (
-                f"No replica can be reached. WAIT 1 {WAIT_MS} after a SET: {outside[-1]} replicas, "
-                f"after {outside_ms:.0f} ms."
-            ),
-            f"The same between MULTI and EXEC: {inside[-1]} replicas, after {inside_ms:.1f} ms.",
+            "The primary is partitioned from its replica.",
+            f"After a SET, WAIT 1 {WAIT_MS} returns {outside[-1]} after {ms(outside_ms)}.",
+            f"Between MULTI and EXEC, the same WAIT returns {inside[-1]} after {ms(inside_ms)}.",
         ],
     )
 
@@ -251,12 +257,11 @@ def cancelled_wait(scene: Scene) -> Observation:
     return Observation(
         (status, seen, left) == ("INSERT 0 1", VALUE, None),
         [
-            (
-                "No standby can be reached. A commit waits for one, and its client cancels after "
-                f"{WAIT_MS} ms: {status!r}, with the warning {' '.join(warnings)!r}."
-            ),
-            f"Another session reads {seen!r}.",
-            f"The primary dies, the standby leads, and reads {left!r}.",
+            "The primary is partitioned from its standby, so a commit waits.",
+            f"The client cancels the wait after {WAIT_MS} ms.",
+            f"The server returns {status!r} with the warning {' '.join(warnings)!r}.",
+            f"Another session finds that the primary {_has(seen)}.",
+            f"The primary crashes, and the standby is promoted. It {_has(left)}.",
         ],
     )
 
@@ -278,8 +283,8 @@ def promoted_without(scene: Scene) -> Observation:
     return Observation(
         (status, left) == ("INSERT 0 1", None),
         [
-            f"The primary loses its network, commits a row ({status!r}), and dies.",
-            f"After {took_s:.0f} s Patroni promotes the standby, which reads {left!r}.",
+            f"The primary is partitioned, commits a row ({status!r}), and crashes.",
+            f"Patroni promotes the standby after {took_s:.0f} s. It {_has(left)}.",
         ],
     )
 
@@ -300,7 +305,7 @@ def rolled_back(scene: Scene) -> Observation:
             done = client.quorumeter.kv.insert_one({"_id": KEY, "value": VALUE})
         cluster.promote(OWN_RULE)
         cluster.restart(old.node_id)
-        wait_until(cluster.is_whole, "the old primary does not follow")
+        wait_until(cluster.is_whole, "the old primary has not rejoined as a secondary")
         left = [cluster.contents(node.url).get(KEY) for node in cluster.nodes]
         folder = scene.run.path / "data" / "servers"
         files = {
@@ -310,9 +315,10 @@ def rolled_back(scene: Scene) -> Observation:
     return Observation(
         done.acknowledged and not any(left) and bool(files),
         [
-            "The primary is cut off from both secondaries, and acknowledges a write with w=1.",
-            f"They elect another. The old one comes back, and the three members read {left}.",
-            *(f"The write is in the file {path}: {found}." for path, found in files.items()),
+            "The primary is partitioned from both secondaries. It acknowledges a write with w=1.",
+            "The secondaries elect a new primary, and the old primary rejoins.",
+            f"The write is now on {sum(map(bool, left))} of the {len(left)} members.",
+            *(f"The rollback file {path} contains {saved}." for path, saved in files.items()),
         ],
     )
 
@@ -332,17 +338,19 @@ def silent_fallback(scene: Scene, engine: str = "mariadb") -> Observation:
             warnings = client.show_warnings()  # type: ignore[no-untyped-call] # of pymysql
         unconfirmed = cluster.unconfirmed() or 0
         faults.begin("crash", cluster, old)
-        wait_until(lambda: cluster.contents(replica) is not None, f"{replica} does not answer")
+        wait_until(lambda: cluster.contents(replica) is not None, f"{replica} is unreachable")
         left = cluster.contents(replica)
+    leader = find(engine).leader_noun
     return Observation(
         times_s[1] < times_s[0] / 4 and not warnings and unconfirmed > 0 and not left,
         [
+            f"The {leader} is partitioned from its replica.",
             (
-                f"The replica cannot be reached. The first commit takes {times_s[0]:.1f} s, "
-                f"the second {1_000 * times_s[1]:.0f} ms; neither warns."
+                f"The first commit takes {fixed(times_s[0], 1)} s, and the second takes "
+                f"{ms(1_000 * times_s[1])}. The client receives {count(len(warnings), 'warning')}."
             ),
-            f"Only a status variable shows it: {unconfirmed} commits without an acknowledgment.",
-            f"The primary dies. The replica has {len(left)} of the 2 rows.",
+            f"Only a status variable shows the {count(unconfirmed, 'unreplicated commit')}.",
+            f"The {leader} crashes. The replica has {len(left)} of the 2 rows.",
         ],
     )
 
@@ -360,8 +368,8 @@ def _insert(client: Any, key: str) -> float:
 
 FAULTS = 4
 _ASYNCHRONOUS = (
-    "Set k to 1 or more: then a write is answered once another node has it. `quorumeter advise` "
-    "says what that costs."
+    "Use a write quorum of k=1 or more, so that a write is acknowledged only after another node "
+    "has it. `quorumeter sweep` measures the added latency."
 )
 
 
@@ -378,7 +386,7 @@ def _lose_leaders(
     delay_ms: tuple[float, float],
     followers: int | None = None,
 ) -> Observation:
-    """Lose leaders under load, and look for the acknowledged writes."""
+    """Fail over under load, and check for lost writes."""
     request = ChaosRequest(
         engine=engine,
         followers=followers,
@@ -393,8 +401,8 @@ def _lose_leaders(
     lose_leaders(scene.run, manifest, scene.guard, is_quiet=scene.is_quiet)
     (goods,) = summarise(chaos_results.read(scene.run.path)).goods
     seen = (
-        f"k={k}: {goods.losing} of {goods.faults} lost leaders took acknowledged writes with them, "
-        f"{goods.lost:,} of {goods.acknowledged:,}."
+        f"At k={k}, {goods.losing} of {count(goods.faults, 'failover')} lost data "
+        f"({goods.lost:,} of {count(goods.acknowledged, 'acknowledged write')})."
     )
     return Observation(goods.losing > 0, [seen])
 
@@ -406,7 +414,7 @@ def _asynchronous(engine: str, title: str, promise: str, source: str) -> Story:
     )
     return Story(
         name=f"asynchronous-{engine}",
-        title=f"{title} acknowledges alone (k=0), dies, and takes writes with it.",
+        title=f"{title} with asynchronous replication (k=0) loses data in a failover.",
         promise=promise,
         source=source,
         engine=engine,
@@ -418,77 +426,82 @@ def _asynchronous(engine: str, title: str, promise: str, source: str) -> Story:
 _STORIES = (
     Story(
         name="most-advanced-follower",
-        title="The follower that is furthest ahead is promoted, and lacks acknowledged writes.",
-        promise="None: many operators do this by hand. Links are independent here, so it can be "
-        "that no follower has all acknowledged writes.",
+        title="Promoting the most advanced follower loses acknowledged writes.",
+        promise="This common manual procedure comes with no guarantee. In this test, each write is "
+        "delayed independently, so there may be no follower that has every acknowledged write.",
         source="docs/store/protocol.md",
         engine="kv",
         play=partial(_lose_leaders, engine="kv", k=1, rule="most-received", delay_ms=(0.0, 500.0)),
-        instead="Merge what enough nodes hold, as `quorumeter failover` does.",
+        instead="Merge the writes of enough nodes before you promote one, as `quorumeter failover` "
+        "does.",
     ),
     Story(
         name="wait-and-any-replica",
-        title="WAIT 1 says that a replica has the write, and another replica is promoted.",
-        promise="WAIT does not make the store strongly consistent: a failover may promote a "
-        "replica that lacks the write.",
+        title="A write that WAIT 1 confirmed is lost when a different replica is promoted.",
+        promise="WAIT does not make the store strongly consistent. A failover can promote a "
+        "replica that is missing the write.",
         source="https://valkey.io/commands/wait/",
         engine="valkey",
         play=any_replica,
-        instead="Promote the replica that has received most, out of at least n - k + 1.",
+        instead="With n replicas and WAIT k, compare at least n - k + 1 replicas, and promote the "
+        "one that has received the most writes.",
     ),
     Story(
         name="wait-in-multi",
         title="WAIT inside a transaction does not wait.",
-        promise="Inside MULTI the command returns at once with the number of replicas so far.",
+        promise="Inside MULTI, WAIT returns immediately with the number of replicas that have "
+        "acknowledged so far.",
         source="https://valkey.io/commands/wait/",
         engine="valkey",
         play=wait_in_multi,
-        instead="Send WAIT behind EXEC.",
+        instead="Send WAIT after EXEC.",
     ),
     Story(
         name="cancelled-wait",
-        title="A commit that stopped waiting is seen by others, and lost with the primary.",
-        promise="If a wait is cancelled, the transaction is committed on the primary, and may not "
-        "have been replicated: a warning says so.",
+        title="A commit whose wait is canceled becomes visible, and is then lost in a failover.",
+        promise="If the wait is canceled, the transaction is already committed on the primary but "
+        "may not have been replicated. The server sends a warning.",
         source="https://www.postgresql.org/docs/current/warm-standby.html#SYNCHRONOUS-REPLICATION-HA",
         engine="postgres",
         play=cancelled_wait,
-        instead="Read the warning, and treat the outcome as unknown.",
+        instead="Check for the warning, and treat the outcome of that commit as unknown.",
     ),
     Story(
         name="silent-fallback",
-        title="Semi-synchronous replication becomes asynchronous after a timeout, in silence.",
-        promise="After rpl_semi_sync_master_timeout the primary goes on asynchronously.",
+        title="MariaDB silently falls back to asynchronous replication after a timeout.",
+        promise="After rpl_semi_sync_master_timeout, the primary reverts to asynchronous "
+        "replication.",
         source="https://mariadb.com/kb/en/semisynchronous-replication/",
         engine="mariadb",
         play=silent_fallback,
-        instead="Watch Rpl_semi_sync_master_no_tx, and raise the timeout.",
+        instead="Monitor Rpl_semi_sync_master_no_tx, and raise the timeout.",
     ),
     Story(
         name="silent-fallback-mysql",
-        title="MySQL waits for its replica until a timeout, and then for none, in silence.",
-        promise="After rpl_semi_sync_source_timeout the source reverts to asynchronous "
+        title="MySQL silently falls back to asynchronous replication after a timeout.",
+        promise="After rpl_semi_sync_source_timeout, the source reverts to asynchronous "
         "replication.",
         source="https://dev.mysql.com/doc/mysql-replication-excerpt/8.0/en/replication-semisync.html",
         engine="mysql",
         play=partial(silent_fallback, engine="mysql"),
-        instead="Watch Rpl_semi_sync_source_no_tx, and raise the timeout.",
+        instead="Monitor Rpl_semi_sync_source_no_tx, and raise the timeout.",
     ),
     Story(
         name="patroni-as-it-comes",
-        title="Patroni promotes a standby that lacks the last commits.",
-        promise="By default replication is asynchronous, and a failover may lose committed "
+        title="Patroni with default settings promotes a standby that is missing recent commits.",
+        promise="By default, replication is asynchronous, and a failover may lose committed "
         "transactions.",
         source="https://patroni.readthedocs.io/en/latest/replication_modes.html",
         engine="patroni",
         play=promoted_without,
-        instead="Set synchronous_mode, and synchronous_mode_strict if commits must never go alone.",
+        instead="Enable synchronous_mode. Also enable synchronous_mode_strict if commits must wait "
+        "even when no standby is available.",
     ),
     Story(
         name="rolled-back",
-        title="MongoDB acknowledges a write with w=1, and rolls it back after an election.",
+        title="MongoDB acknowledges a write with w=1, then rolls it back after an election.",
         promise="A write that has not reached the secondaries when the primary steps down is "
-        "rolled back, and saved in a file.",
+        "rolled back and saved in a rollback file.",
         source="https://www.mongodb.com/docs/manual/core/replica-set-rollbacks/",
         engine="mongodb",
         play=rolled_back,
@@ -496,34 +509,34 @@ _STORIES = (
     ),
     _asynchronous(
         "kv",
-        "Our own store",
-        "With k=0 acknowledged writes may be lost with the leader.",
+        "The built-in store",
+        "With k=0, acknowledged writes can be lost when the leader fails.",
         "docs/store/semantics.md",
     ),
     _asynchronous(
         "valkey",
         "Valkey",
-        "Replication is asynchronous: acknowledged writes can be lost.",
+        "Replication is asynchronous, so acknowledged writes can be lost.",
         "https://valkey.io/topics/replication/",
     ),
     _asynchronous(
         "redis",
         "Redis",
-        "Replication is asynchronous: acknowledged writes can be lost.",
+        "Replication is asynchronous, so acknowledged writes can be lost.",
         "https://redis.io/docs/latest/operate/oss_and_stack/management/replication/",
     ),
     _asynchronous(
         "postgres",
         "PostgreSQL",
-        "Streaming replication is asynchronous by default: a crash of the primary may lose "
-        "transactions that were committed and not yet replicated.",
+        "Streaming replication is asynchronous by default. If the primary crashes, transactions "
+        "that were committed but not yet replicated can be lost.",
         "https://www.postgresql.org/docs/current/warm-standby.html#SYNCHRONOUS-REPLICATION",
     ),
     _asynchronous(
         "mariadb",
         "MariaDB",
-        "Standard replication is asynchronous: the primary does not wait for a replica to confirm "
-        "what it has received.",
+        "Standard replication is asynchronous. The primary does not wait for a replica to "
+        "acknowledge a transaction.",
         "https://mariadb.com/kb/en/semisynchronous-replication/",
     ),
 )

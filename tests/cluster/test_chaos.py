@@ -74,9 +74,7 @@ def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_
     more = tool.run("chaos", "--resume", run_folder(tmp_path), "--kills", "1", "--quiet", "--json")
     assert json.loads(more.stdout)["goods"][0]["faults"] == 3, more.stderr
     assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
-    assert (
-        "The leader crashes: response times" in (run_folder(tmp_path) / "report.html").read_text()
-    )
+    assert "Write latency: crash" in (run_folder(tmp_path) / "report.html").read_text()
     tool.assert_nothing_left()
 
 
@@ -84,7 +82,7 @@ def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
     """At k=1, whether its data are gone or it cannot write any more; nor do followers that lag."""
     faults = ("wipe", "full-disk") if sys.platform == "linux" else ("wipe",)
     options = ("--k", "1", "--ack", "fsync", "--faults", ",".join(faults), "--lagging", "1")
-    done = tool.run("chaos", *options, *SHORT, "--aimed", "--out", tmp_path)
+    done = tool.run("chaos", *options, *SHORT, "--after-ack", "--out", tmp_path)
     assert done.returncode == 0, done.stderr
     (goods,) = summary_of(tmp_path)["goods"]
     # On a busy machine one may come too late after an acknowledgment, and does not count.
@@ -127,9 +125,9 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     (goods,) = json.loads(done.stdout)["goods"]
     assert (goods["losing"], goods["forced"]) == (2, 2)
     assert goods["lost"] > 0
-    assert "Losing the leader cost acknowledged writes at k=0" in done.stderr
+    assert "Failovers lost data at k=0" in done.stderr
     run = run_folder(tmp_path)
-    assert "acknowledged, and gone" in (run / "contradiction.svg").read_text()
+    assert "acknowledged but then lost" in (run / "contradiction.svg").read_text()
     assert not [*run.glob("*data*")]
 
 
@@ -138,7 +136,7 @@ def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
     options = ("--k", "1,2", "--kills", "1", "--faults", "zone", "--quiet")
     done = tool.run("chaos", *options, "--delay", "a=5,b=400:500,c=400:500", "--out", tmp_path)
     assert done.returncode == 1, done.stderr
-    assert "k=1 loses writes, as expected; k=2 kept all" in done.stdout
+    assert "data loss at k=1 (expected), none observed at k=2" in done.stdout
     one, two = summary_of(tmp_path)["goods"]
     assert (one["losing"], one["refused"]) == (1, 1)
     assert (two["lost"], two["refused"]) == (0, 0)
@@ -162,7 +160,7 @@ def test_writes_that_stay_blocked_after_a_zone_failure_are_no_downtime(
     require_server("postgres")
     _, outcome, printed = one_fault(tool, tmp_path, "postgres", "zone", "--delay", "a=1,b=5")
     assert outcome["outages"]["zone"]["blocked"] == 1
-    assert "needs an operator" in printed
+    assert "until repaired" in printed
     assert "did not resume until the failed nodes were restored" in printed
 
 
@@ -193,7 +191,7 @@ def test_silent_follower_of_a_full_quorum_blocks_writes(tool, tmp_path):
     page = (run_folder(tmp_path) / "report.html").read_text(encoding="utf-8")
     assert "only because the run restored" in page
     assert not re.search(
-        "lost with the leader|is promoted|another node led|until the failover", page
+        "failovers with data loss|forced promotion|each failover|to the promotion", page
     )
 
 
@@ -222,7 +220,7 @@ def test_data_of_nodes_that_lost_what_they_had_promised_are_kept(tool, tmp_path)
     run = run_folder(tmp_path)
     kept = {path.name for path in (run / "violated_data" / "k1-0").iterdir()}
     assert kept == {"leader", "follower1", "follower2"}
-    assert "is kept in violated_data/k1-0" in (run / "report.md").read_text()
+    assert "was saved in violated_data/k1-0" in (run / "report.html").read_text()
 
 
 def test_what_a_killed_run_leaves_is_ended_by_the_next_command(tool, tmp_path):
@@ -236,8 +234,8 @@ def test_what_a_killed_run_leaves_is_ended_by_the_next_command(tool, tmp_path):
         run.kill()
         run.wait()
     found = tool.run("node", "freeze", "leader")
-    assert "No cluster is kept" in found.stderr
-    assert "a killed run with faults had left" in found.stderr
+    assert "No background cluster is running" in found.stderr
+    assert "left behind by a chaos run that was killed" in found.stderr
     tool.assert_nothing_left()
 
 
@@ -246,8 +244,8 @@ def test_interrupted_run_heals_and_reports_what_it_has(tool, tmp_path):
     with tool.started("chaos", *ENDLESS, "--faults", "crash", "--out", tmp_path) as run:
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
         log = run_folder(tmp_path) / "nodes" / "k1-0" / "leader.log"
-        wait_until(lambda: "follows" in log.read_text(), "a leader was lost, and follows", 40)
-        wait_until(lambda: log.read_text().count("follows") > 1, "and another one", 40)
+        wait_until(lambda: "is following" in log.read_text(), "a leader was lost, and follows", 40)
+        wait_until(lambda: log.read_text().count("is following") > 1, "and another one", 40)
         run.send_signal(signal.SIGINT)
         told, _ = run.communicate(timeout=60)
     assert run.returncode == 130, told
@@ -256,12 +254,34 @@ def test_interrupted_run_heals_and_reports_what_it_has(tool, tmp_path):
     tool.assert_nothing_left()
 
 
+def test_partition_that_is_interrupted_counts_as_a_failover_with_data_loss(tool, tmp_path):
+    """The run can then be resumed with the command that it prints."""
+    options = ("--k", "0", "--followers", "2", "--kills", "1", "--faults", "isolate")
+    with tool.started("chaos", *options, "--rate", "100", "--out", tmp_path) as run:
+        wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
+        log = run_folder(tmp_path) / "nodes" / "k0-0" / "leader.log"
+        wait_until(lambda: "isolated" in log.read_text(), "the leader is partitioned", 40)
+        run.send_signal(signal.SIGINT)
+        printed, _ = run.communicate(timeout=60)
+    assert run.returncode == 130, printed
+    (outcome,) = summary_of(tmp_path)["goods"]
+    assert (outcome["losing"], outcome["faults"], outcome["outages"]) == (1, 1, {})
+    assert outcome["lost_in_a_fault"] == [outcome["lost"]]
+    assert "the run stopped during a fault" in " ".join(printed.split())
+    (folder,) = re.findall(r"quorumeter chaos --resume ([^\s`]+)", printed)
+    resumed = tool.run("chaos", "--resume", folder, "--json")
+    (outcome,) = json.loads(resumed.stdout)["goods"]
+    assert (outcome["losing"], outcome["faults"]) == (2, 2), resumed.stderr
+    assert outcome["outages"]["isolate"]["faults"] == 2
+    tool.assert_nothing_left()
+
+
 def test_second_ctrl_c_leaves_out_the_last_checks(tool, tmp_path):
     """What they would have found is unknown then; nothing is left running all the same."""
     with tool.started("chaos", *ENDLESS, "--faults", "crash", "--out", tmp_path) as run:
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
         log = run_folder(tmp_path) / "nodes" / "k1-0" / "leader.log"
-        wait_until(lambda: log.read_text().count("follows") > 1, "a leader was lost", 40)
+        wait_until(lambda: log.read_text().count("is following") > 1, "a leader was lost", 40)
         run.send_signal(signal.SIGINT)
         assert run.stdout is not None
         while "Ctrl-C again" not in run.stdout.readline():
@@ -301,7 +321,7 @@ def test_running_cluster_keeps_its_data_and_its_quorum(tool, kept, tmp_path):
     assert done.returncode == 0, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]
     assert (goods["faults"], goods["lost"], goods["history"]) == (1, 0, "valid")
-    (back,) = re.findall("To have leader lead again: quorumeter (.*)", done.stderr)
+    (back,) = re.findall("switch back to the node leader, run: quorumeter (.*)", done.stderr)
     assert tool.run(*back.split(), "--yes").returncode == 0
     assert kept.client.get(f"{kept.urls[0]}/dump").json() == theirs
     assert kept.client.get(f"{kept.urls[0]}/admin/quorum").json()["write_quorum"] == 2
@@ -324,7 +344,7 @@ def test_isolation_that_a_killed_run_leaves_is_ended_by_the_next_command(tool, k
         run.wait()
     assert kept.isolated()
     found = tool.run("engines")
-    assert "was cut off by a killed run, and reaches other nodes again" in found.stderr
+    assert "which was left partitioned by a chaos run that was killed" in found.stderr
     assert not kept.isolated()
     assert tool.run("engines").stderr == ""
 
@@ -347,11 +367,11 @@ def test_nodes_are_injured_by_hand(tool):
                 address = urlsplit(json.loads(up.stdout)["follower_urls"][0])
                 with socket.create_server((str(address.hostname), address.port or 0)):
                     taken = tool.run("node", cure, "follower1")
-                assert (taken.returncode, "did not start" in taken.stderr) == (2, True)
+                assert (taken.returncode, "failed to start" in taken.stderr) == (2, True)
             assert tool.run("node", cure, "follower1").returncode == 0
             wait_until(is_well, f"follower1 is well after {cure}")
         twice = tool.run("node", "start", "follower1")
-        assert (twice.returncode, "runs already" in twice.stderr) == (2, True)
+        assert (twice.returncode, "is already running" in twice.stderr) == (2, True)
         unknown = tool.run("node", "freeze", "follower9")
         assert (unknown.returncode, "follower1, follower2" in unknown.stderr) == (64, True)
     finally:

@@ -1,4 +1,4 @@
-"""Makes the leader of one cluster fail again and again under load, and looks for lost writes."""
+"""Injects faults into one cluster under load, fails over, and checks for lost writes."""
 
 from __future__ import annotations
 
@@ -93,10 +93,16 @@ class FinalState:
 
 
 class Campaign:
-    """A context manager that runs one cluster and its clients."""
+    """A context manager that runs one cluster and its clients.
+
+    Attributes:
+        rounds: a record of each fault so far. A leader's fault is recorded as interrupted until
+            it is complete, because it can lose writes from the moment it is injected.
+    """
 
     def __init__(self, stage: Stage) -> None:
         self._stage = stage
+        self.rounds: list[Round] = []
         plan, engine = stage.plan, find(stage.plan.engine)
         secret = password_of(engine, "local")
         self._logs = stage.run.node_logs / stage.name
@@ -142,7 +148,7 @@ class Campaign:
     def histories(self) -> list[str]:
         return [str(clients.history) for clients in self._clients]
 
-    def strike(self, strike: Strike) -> Round:
+    def strike(self, strike: Strike) -> None:
         """Make the leader fail, promote another node, and read the acknowledged writes again.
 
         Raises:
@@ -153,7 +159,8 @@ class Campaign:
         old, cluster = self._leader(), self._cluster
         others = [node for node in cluster.nodes if node.node_id != old.node_id]
         if strike.fault == faults.SILENT_FOLLOWER:
-            return self._silence(others[0])
+            self.rounds.append(self._silence(others[0]))
+            return
         further = [others[number] for number in strike.followers]
         self._cut_off([others[number] for number in strike.lagging])
         began_ns, aim_ms = self._inject(strike.fault, old, further)
@@ -162,7 +169,7 @@ class Campaign:
             # An operator promotes after all that was sent has arrived.
             _sleep_until(began_ns, self._stage.plan.delay_ms[1] / 1_000)
         is_refused = self._promote()
-        led_ns = time.perf_counter_ns()
+        led_ns = self._record_promotion(is_forced=is_refused)
         new = self._leader()
         movers, stayers = self._clients
         movers.move(new)
@@ -184,7 +191,15 @@ class Campaign:
             self._move_all()
         self._current_fault = None
         measured = self._round(strike.fault, old, began_ns, led_ns, is_blocked=is_blocked)
-        return replace(measured, aim_ms=aim_ms, is_refused=is_refused)
+        self.rounds[-1] = replace(measured, aim_ms=aim_ms, is_refused=is_refused)
+
+    def _record_promotion(self, *, is_forced: bool) -> int:
+        """Add the promotion to the record of the current fault, and return its time in ns."""
+        led_ns, current = time.perf_counter_ns(), self.rounds[-1]
+        self.rounds[-1] = replace(
+            current, led_ns=led_ns, whole_ns=led_ns, is_refused=current.is_refused or is_forced
+        )
+        return led_ns
 
     def _silence(self, follower: Node) -> Round:
         """Freeze a follower until writes resume without it, or turn out to be blocked."""
@@ -248,8 +263,25 @@ class Campaign:
         aimed_ns = (
             self._clients[0].await_write(RESUME_LIMIT_S) if self._stage.plan.is_aimed else None
         )
-        self._current_fault = fault, leader
         began_ns = time.perf_counter_ns()
+        self.rounds.append(
+            Round(
+                k=self._stage.k,
+                part=self._stage.part,
+                fault=fault,
+                node=leader.node_id,
+                began_ns=began_ns,
+                led_ns=began_ns,
+                whole_ns=began_ns,
+                checked=0,
+                lost=[],
+                survived=0,
+                vanished=0,
+                is_blocked=False,
+                is_interrupted=True,
+            )
+        )
+        self._current_fault = fault, leader
         for inject in injections:
             inject()
         return began_ns, None if aimed_ns is None else (began_ns - aimed_ns) / 1e6
@@ -282,7 +314,7 @@ class Campaign:
         # A second promotion completes an interrupted one. Members that elect their leader
         # need none: they may keep the old one, now that its fault has ended.
         if self._leader().node_id == old.node_id and self._stage.plan.rule != OWN_RULE:
-            self._promote()
+            self._record_promotion(is_forced=self._promote())
         for node in cluster.nodes:
             if node.process is None or processes.find(node.process) is None or node == old:
                 cluster.restart(node.node_id)
@@ -341,10 +373,10 @@ class Campaign:
     def _wait_whole(self) -> None:
         hint = f"their logs are in {self._logs}"
         if self._stage.plan.attached:
-            hint = f"see quorumeter status --attach {self._cluster.leader_url}"
-        wait_until(
-            self._cluster.is_whole, f"not all nodes follow the leader; {hint}", WHOLE_LIMIT_S
-        )
+            hint = f"check them with `quorumeter status --attach {self._cluster.leader_url}`"
+        leader = find(self._stage.plan.engine).leader_noun
+        problem = f"some nodes are not replicating from the {leader} ({hint})"
+        wait_until(self._cluster.is_whole, problem, WHOLE_LIMIT_S)
         faults.note_fault(self._cluster.nodes)
 
     def _plan_of(self, group: str) -> ClientsPlan:
@@ -409,10 +441,10 @@ def attached_order(url: str, reached_urls: tuple[str, ...], tag: str = "") -> Cl
 def promises_linearizability(plan: ChaosPlan, k: int) -> bool:
     """Whether reads have to be linearizable.
 
-    Not if a fault takes all nodes that surely had a write. And at k = 0 a leader asks no follower:
-    it acknowledges writes even after another one was promoted.
+    They do not if a fault can take down every copy of a write. That includes k=0, where a leader
+    keeps acknowledging writes even after another node was promoted.
     """
-    return find(plan.engine).has_linearizable_reads and k > plan.most_taken
+    return find(plan.engine).has_linearizable_reads and plan.keeps_writes(k)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -482,7 +514,8 @@ class Writes:
 
         A fault counts until the next one: if all are followed within 4 s, later steps are empty.
         """
-        led_s = max(one.led_ns - one.began_ns for one in rounds if one.fault == fault) / NS_PER_S
+        shown = [one for one in rounds if one.fault == fault and not one.is_interrupted]
+        led_s = max(one.led_ns - one.began_ns for one in shown) / NS_PER_S
         until_s = max(SHOWN_S[1], led_s + SHOWN_AFTER_S)
         edges = np.round(np.arange(SHOWN_S[0], until_s, STEP_S) * NS_PER_S).astype(np.int64)
         last_ns = int(self.acked_ns[-1]) if self.acked_ns.size else 0
@@ -491,7 +524,9 @@ class Writes:
             [
                 self._took_ms[slice(*self.acked_ns.searchsorted(one.began_ns + step))].tolist()
                 for one, end_ns in zip(rounds, ends_ns, strict=True)
-                if one.fault == fault and one.began_ns + step[1] <= end_ns
+                if one.fault == fault
+                and not one.is_interrupted
+                and one.began_ns + step[1] <= end_ns
             ]
             for step in map(np.array, pairwise(edges))
         ]
@@ -512,6 +547,7 @@ def judge_part(
     is_linearizable = promises_linearizability(stage.plan, stage.k)
     found = judge([*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION)
     writes = Writes(operations)
+    rounds = _with_final_losses(rounds, found.endings.lost)
     rounds = [*map(writes.measure, rounds, [0, *(one.whole_ns for one in rounds)])]
     name = f"{HISTORIES}/{stage.name}.jsonl.gz"
     write_history(stage.run.path / name, [*operations, *final])
@@ -524,8 +560,8 @@ def judge_part(
     reason = witness.sentence if witness else ""
     if state is None:
         # Killed clients left out some writes: a read of one would look like an error of the store.
-        verdict, reason, witness = Verdict.UNKNOWN, "the history is not whole", None
-    kinds = dict.fromkeys(one.fault for one in rounds)
+        verdict, reason, witness = Verdict.UNKNOWN, "the history is incomplete", None
+    kinds = dict.fromkeys(one.fault for one in rounds if not one.is_interrupted)
     part = Part(
         part=stage.part,
         k=stage.k,
@@ -547,6 +583,21 @@ def judge_part(
         response_ms={fault: writes.response_ms(rounds, fault) for fault in kinds},
     )
     return rounds, part
+
+
+def _with_final_losses(rounds: Sequence[Round], lost: Sequence[Operation]) -> Sequence[Round]:
+    """Attribute to an interrupted fault the losses that only the final reads have found.
+
+    A write that was acknowledged before the previous fault may have been lost by any later one,
+    and so stays unattributed.
+    """
+    if not rounds or not rounds[-1].is_interrupted:
+        return rounds
+    *complete, interrupted = rounds
+    known = {key for earlier in complete for key in earlier.lost}
+    since_ns = complete[-1].began_ns if complete else 0
+    keys = [str(op.key) for op in lost if op.key not in known and op.done_by_ns > since_ns]
+    return [*complete, replace(interrupted, lost=keys)]
 
 
 def _contradiction(operations: Sequence[Operation], found: Judgment) -> Contradiction | None:
@@ -649,6 +700,6 @@ class Clients:
         finally:
             timer.cancel()
         raise ClusterError(
-            f"The clients do not answer {words[0]!r}. Their last lines:\n"
+            f"The client process did not respond to the command {words[0]!r}. Its log ends with:\n"
             f"{processes.tail(self._log_path)}"
         )

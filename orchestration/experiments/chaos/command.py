@@ -1,7 +1,8 @@
-"""Runs ``quorumeter chaos``: faults on one cluster after the other, then the report."""
+"""Runs ``quorumeter chaos``: injects faults into one cluster after another, then reports."""
 
 from __future__ import annotations
 
+import shlex
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -21,25 +22,33 @@ from orchestration.experiments.chaos.plan import (
     make_attached_plan,
     make_plan,
 )
+from orchestration.experiments.chaos.report import describe_cluster, promotion_rule
 from orchestration.experiments.chaos.results import (
     PARTS_FILE,
     ROUNDS_FILE,
     ChaosManifest,
     append,
+    counting_condition,
+    fault_name,
     read,
     violations,
 )
 from orchestration.experiments.index import write_index
 from orchestration.experiments.measuring import Ending
-from orchestration.experiments.progress import Progress, make_progress
-from orchestration.experiments.session import OutputOptions, confirm, report_run
+from orchestration.experiments.progress import Progress, announcement, make_progress
+from orchestration.experiments.session import (
+    OutputOptions,
+    check_same_environment,
+    confirm,
+    report_run,
+)
 from orchestration.runs.folder import CHAOS, RunFolder, create_run_folder, timestamp, to_json
 from orchestration.system import processes
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.machine import machine, versions
 from orchestration.system.terminal import make_console, print_json, tell
-from orchestration.text import count
+from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,8 +65,9 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     check_place(request)
     if request.rate_per_s is not None and request.rate_per_s < LEAST_RATE_PER_S:
         tell(
-            f"--rate {request.rate_per_s:g}: most faults will hit no write, and will not count. "
-            f"Give at least {LEAST_RATE_PER_S:g}."
+            f"At --rate {exact(request.rate_per_s)}, most faults occur while no write is in "
+            "flight, and such faults are not counted. Use a rate of at least "
+            f"{exact(LEAST_RATE_PER_S)}."
         )
     if request.attach_url is None:
         return make_plan(request, fresh_seed=fresh_seed)
@@ -88,14 +98,17 @@ def _confirm(plan: ChaosPlan, *, is_confirmed: bool) -> None:
     found, cluster = _find(plan.attached.url, plan.attached.reached_urls)
     if found.nodes != plan.attached.nodes:
         raise ClusterError(
-            f"The cluster at {found.url} has other nodes than the run began with: begin a new run."
+            f"The nodes of the cluster at {found.url} have changed since this run started. Start a "
+            "new run."
         )
     warnings = [cluster.warning()]
     if plan.quorums != (cluster.quorum().k,):
-        quorums = ", then ".join(map(str, plan.quorums))
-        warnings.append(f"During the run k is {quorums}; at the end it is restored.")
+        quorums = ", then to ".join(map(str, plan.quorums))
+        warnings.append(
+            f"The run sets the write quorum k to {quorums}, and restores it at the end."
+        )
     if 0 in plan.quorums or plan.rule != "quorum":
-        warnings.append("Acknowledged writes can be lost, also those of other clients.")
+        warnings.append("Acknowledged writes can be lost, including those of other clients.")
     confirm(" ".join(warnings), is_confirmed=is_confirmed)
 
 
@@ -104,19 +117,20 @@ def _print_leader(before: Attached) -> None:
     try:
         now, cluster = _find(before.url, before.reached_urls)
     except ClusterError as problem:
-        tell(f"The cluster's leader is not known now: {problem}")
+        tell(f"Could not determine the cluster's current leader. {problem}")
         return
     if now.leader != before.leader:
         urls = [node.url for node in cluster.nodes] if before.reached_urls else [before.url]
-        nodes = " ".join(f"--node {url}" for url in urls)
+        nodes = [word for url in urls for word in ("--node", url)]
+        command = shlex.join(["quorumeter", "failover", *nodes, "--to", before.leader])
         tell(
-            f"{now.leader} leads the cluster now. To have {before.leader} lead again: "
-            f"quorumeter failover {nodes} --to {before.leader}"
+            f"The node {now.leader} is now the leader. To switch back to the node {before.leader}, "
+            f"run: {command}"
         )
 
 
 def _duration(plan: ChaosPlan) -> str:
-    return f"About {max(1, round(plan.expected_s / 60))} min in all."
+    return announcement(count(plan.kills * len(plan.quorums), "fault"), plan.expected_s)
 
 
 def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
@@ -125,16 +139,18 @@ def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
         found = {"plan": plan, "expected_duration_s": round(plan.expected_s)}
         print_json(to_json(found).decode())
         return 0
-    moment = "in the moment after an acknowledgment" if plan.is_aimed else "at random moments"
-    failover = f" After a leader failure, the rule {plan.rule!r} chooses the next leader."
-    make_console().print(
-        f"{plan.engine}, {plan.followers} followers, seed {plan.seed}. At each k of "
-        f"{', '.join(map(str, plan.quorums))}: {count(plan.kills, 'fault')} "
-        f"({', '.join(plan.faults)}) {moment}.{failover * bool(plan.leader_faults)} "
-        f"Link delays are {plan.delay_ms[0]:g} to {plan.delay_ms[1]:g} ms.\n"
-        f"{_duration(plan)}",
-        soft_wrap=True,
-    )
+    engine = find(plan.engine)
+    faults = ", ".join(dict.fromkeys(fault_name(fault, engine) for fault in plan.faults))
+    moment = "just after an acknowledgment" if plan.is_aimed else "at a random moment"
+    lines = [
+        f"Cluster: {describe_cluster(plan)}.",
+        f"Write quorums: {series(f'k={k}' for k in plan.quorums)}.",
+        f"Faults: {plan.kills:,} per write quorum ({faults}), each injected {moment}.",
+        *[f"Failover: {promotion_rule(plan)}."] * bool(plan.leader_faults),
+        f"Seed: {plan.seed}.",
+        _duration(plan),
+    ]
+    make_console().print("\n".join(lines), soft_wrap=True)
     return 0
 
 
@@ -148,13 +164,17 @@ def chaos(
     is_json: bool,
 ) -> int:
     """Carry out a plan, write its report in any case, and return the exit code."""
-    if why_not := availability(find(plan.engine)).why_not:
-        raise ClusterError(why_not)
+    _check_engine(plan)
     _confirm(plan, is_confirmed=is_confirmed)
     run = create_run_folder(out.resolve(), CHAOS, datetime.now(UTC))
     manifest = make_manifest(run, plan)
     manifest.label = label
     return _carry_out(run, manifest, OutputOptions(is_quiet=is_quiet, is_json=is_json))
+
+
+def _check_engine(plan: ChaosPlan) -> None:
+    if why_not := availability(find(plan.engine)).why_not:
+        raise ClusterError(why_not)
 
 
 def make_manifest(run: RunFolder, plan: ChaosPlan) -> ChaosManifest:
@@ -179,13 +199,15 @@ def resume(
     is_quiet: bool,
     is_json: bool,
 ) -> int:
-    """Add further faults to a run; its figures then cover all faults."""
+    """Add more faults to a run; its report then covers all of them."""
     path = folder.resolve()
     manifest = read(path).manifest
     if kills is not None:
         manifest.plan = replace(manifest.plan, kills=kills)
     if is_dry_run:
         return dry_run(manifest.plan, is_json=is_json)
+    check_same_environment(folder, manifest.machine | manifest.versions)
+    _check_engine(manifest.plan)
     _confirm(manifest.plan, is_confirmed=is_confirmed)
     run = RunFolder(path, path.parents[1])
     return _carry_out(run, manifest, OutputOptions(is_quiet=is_quiet, is_json=is_json))
@@ -203,8 +225,10 @@ def _carry_out(run: RunFolder, manifest: ChaosManifest, output: OutputOptions) -
             if read(run.path).parts:
                 code = report_run(run.path, ending, output, root=run.root)
             else:
-                logs = f"Logs are in {run.node_logs}."
-                tell(f"{ending.message} No fault had completed. {logs}".strip())
+                tell(
+                    f"{ending.message} There is no report, because no fault was completed. The "
+                    f"logs are in {run.node_logs}.".strip()
+                )
                 write_index(run.root)
                 code = code or ExitCode.OK
             if manifest.plan.attached is not None:
@@ -226,7 +250,10 @@ def lose_leaders(
     progress = make_progress(make_console(stderr=True), is_quiet=is_quiet)
     progress.say(_duration(plan))
     try:
-        with processes.no_child_left(), progress.running(plan.kills * len(plan.quorums)):
+        with (
+            processes.no_child_left(),
+            progress.running(plan.kills * len(plan.quorums), expected_s=plan.expected_s),
+        ):
             for part, (k, kills) in enumerate(plan.clusters(), done):
                 stage = Stage(plan, run, part, k, guard)
                 _on_cluster(stage, plan.strikes(k, part, kills), manifest, progress)
@@ -246,52 +273,80 @@ def lose_leaders(
 def _on_cluster(
     stage: Stage, strikes: Sequence[Strike], manifest: ChaosManifest, progress: Progress
 ) -> None:
-    """Carry out the faults of one cluster, judge them, and record the result, however it ends."""
-    rounds: list[Round] = []
-    left: FinalState | None = None
+    """Inject the faults of one cluster, check them, and record the result, however it ends."""
+    engine = find(stage.plan.engine)
+    rounds: Sequence[Round] = ()
+    final_state: FinalState | None = None
     histories: Sequence[str] = ()
+    is_complete = False
     try:
-        progress.show(f"k={stage.k}: starting")
+        progress.show(f"k={stage.k}: starting the cluster")
         with Campaign(stage) as campaign:
             histories = campaign.histories
             try:
                 for strike in strikes:
-                    progress.show(f"k={stage.k}: {strike.fault}")
-                    rounds.append(campaign.strike(strike))
+                    progress.show(f"k={stage.k}: {fault_name(strike.fault, engine)}")
+                    campaign.strike(strike)
                     progress.show(f"k={stage.k}", advance=1)
             except Interrupted:
                 progress.say(
-                    "Stopping. The remaining data are checked first; Ctrl-C again skips that."
+                    "Stopping after a final check for lost writes. Press Ctrl-C again to skip it."
                 )
                 raise
             finally:
+                rounds = campaign.rounds
                 with stage.guard.held_once():
-                    progress.show(f"k={stage.k}: checking")
+                    progress.show(f"k={stage.k}: checking for lost writes")
                     campaign.heal()
-                    left = campaign.finish()
-                    manifest.engine_version = left.version
+                    final_state = campaign.finish()
+                    manifest.engine_version = final_state.version
+        is_complete = True
     finally:
         with stage.guard.held():
-            if rounds:
-                progress.show(f"k={stage.k}: judging")
-                progress.say(_keep(stage, *judge_part(stage, rounds, histories, left)))
+            # Without the final state, nothing is known about an interrupted fault.
+            if any(final_state is not None or not fault.is_interrupted for fault in rounds):
+                progress.show(f"k={stage.k}: checking the history")
+                rounds, part = judge_part(stage, rounds, histories, final_state)
+                _record(stage, rounds, part)
+                left = f" ({progress.time_left()})" * (is_complete and bool(progress.time_left()))
+                progress.say(_describe_part(stage, rounds, part) + left, is_result=True)
             stage.run.remove_node_data()
 
 
-def _keep(stage: Stage, rounds: Sequence[Round], part: Part) -> str:
-    """Record the results of a cluster, and return them as a line."""
-    # A loss of nodes that had a write is expected to cost it, and needs no investigation.
-    if stage.k > stage.plan.most_taken and violations(rounds, [part]):
+def _record(stage: Stage, rounds: Sequence[Round], part: Part) -> None:
+    # A loss that k does not protect against is expected, and needs no investigation.
+    if stage.plan.keeps_writes(stage.k) and violations(rounds, [part]):
         part.data = stage.run.keep_node_data(stage.name)
-    for one in rounds:
-        append(stage.run.path / ROUNDS_FILE, one)
+    for fault in rounds:
+        append(stage.run.path / ROUNDS_FILE, fault)
     append(stage.run.path / PARTS_FILE, part)
-    lost = sum(len(one.lost) for one in rounds) + len(part.lost_unseen)
-    return (
-        f"k={stage.k}: {lost:,} of {part.acknowledged:,} acknowledged writes lost in "
-        f"{count(len(rounds), 'fault')}, reads {part.verdict}, replicas {part.replicas}"
-        + (f"; its nodes' data are in {stage.run.path / part.data}" if part.data else "")
-    )
+
+
+_READ_PROBLEMS = {
+    "violated": "Some reads violated the consistency model.",
+    "unknown": "The reads could not be checked.",
+}
+_REPLICA_PROBLEMS = {
+    "mismatch": "The replicas held different data at the end.",
+    "error": "The replicas could not be compared.",
+}
+
+
+def _describe_part(stage: Stage, rounds: Sequence[Round], part: Part) -> str:
+    """Return the results of one cluster as a line."""
+    lost = sum(len(fault.lost) for fault in rounds) + len(part.lost_unseen)
+    acknowledged = count(part.acknowledged, "acknowledged write")
+    sentences = [f"k={stage.k}: {count(len(rounds), 'fault')}, {lost:,} of {acknowledged} lost."]
+    uncounted = [fault for fault in rounds if not fault.counts and not fault.lost]
+    if idle := sum(not fault.is_interrupted for fault in uncounted):
+        condition = counting_condition(is_aimed=stage.plan.is_aimed)
+        sentences.append(f"Not counted: {count(idle, 'fault')} that did not occur {condition}.")
+    if idle < len(uncounted):
+        sentences.append("The last fault was interrupted and is not counted.")
+    sentences += [_READ_PROBLEMS.get(part.verdict, ""), _REPLICA_PROBLEMS.get(part.replicas, "")]
+    if part.data:
+        sentences.append(f"The nodes' data was saved in {stage.run.path / part.data}.")
+    return " ".join(filter(None, sentences))
 
 
 def _write(run: RunFolder, manifest: ChaosManifest) -> None:

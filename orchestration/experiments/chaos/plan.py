@@ -1,12 +1,14 @@
-"""What a run with faults does: which faults, when, at which write quorums. Pure and seeded."""
+"""The plan of a chaos run: which faults, when, and at which write quorums. Pure and seeded."""
 
 from __future__ import annotations
 
 import random
+import shlex
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from orchestration.analysis.links import Link, each_of, leaders_zone, same_links
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.links import Link, each_of, leaders_zone, same_links, zones_of_nodes
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.engines.faults import SILENT_FOLLOWER, Fault, injectable
@@ -25,7 +27,7 @@ from orchestration.spec import limits
 from orchestration.spec.links import delays_of, followers_of
 from orchestration.spec.request import check_quorums
 from orchestration.spec.target import engine_of
-from orchestration.text import count
+from orchestration.text import count, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
 
 DEFAULT_FAULTS: tuple[Fault, ...] = ("crash", "isolate")
 DEFAULT_KILLS = 10
+_NEEDS_DELAY = "Only delayed links can be partitioned, so pass a --delay above 0."
 # Other engines have relays only if there are delays, and only a relay can cut a link.
 OTHERS_DELAY_MS = (0.0, 5.0)
 NO_DELAY_MS = (0.0, 0.0)
@@ -129,13 +132,25 @@ class ChaosPlan:
 
     @property
     def most_taken(self) -> int:
-        """How many followers a fault takes with the leader; acknowledged writes need one more."""
+        """The most followers that fail together with the leader."""
         return self.further + len(self.neighbours) * ("zone" in self.faults)
 
     @property
     def leader_faults(self) -> list[Fault]:
         """The faults that are followed by a failover."""
         return [fault for fault in self.faults if fault != SILENT_FOLLOWER]
+
+    @property
+    def layout(self) -> Layout:
+        return Layout(
+            zones=[link.zone for link in self.links] or [""] * self.followers,
+            leader_zone=leaders_zone(self.links)[0],
+            needs_majority=find(self.engine).needs_majority,
+        )
+
+    def keeps_writes(self, k: int) -> bool:
+        """Whether k guarantees that acknowledged writes survive every fault of this plan."""
+        return guarantees(self.layout, k).failures_without_loss > self.most_taken
 
     def followers_left(self, fault: str) -> int:
         """How many followers the leader has after a fault, until the failed nodes are restored."""
@@ -153,14 +168,6 @@ class ChaosPlan:
         return exposed_ms(links, k, survivors, spacing_ms)
 
     @property
-    def lost_nodes(self) -> str:
-        """Return "the leader and 1 follower"."""
-        if self.faults == ("zone",):
-            return "the leader's zone"
-        others = f" and {count(self.further, 'follower')}" if self.further else ""
-        return f"the leader{others}"
-
-    @property
     def expected_s(self) -> float:
         election_s = find(self.engine).election_s
         rounds_s = [
@@ -171,8 +178,13 @@ class ChaosPlan:
 
     @property
     def most_kills(self) -> int:
-        """How many faults a cluster gets: one if links differ, for they are the first leader's."""
-        return 1 if len({*self.links}) > 1 and self.attached is None else MOST_KILLS
+        """How many faults a cluster gets.
+
+        Links and zones describe the first leader. If they differ between nodes, they no longer
+        apply after a failover, so each fault needs a new cluster.
+        """
+        is_uniform = len({*self.links}) <= 1 and len({*zones_of_nodes(self.links).values()}) <= 1
+        return MOST_KILLS if is_uniform or self.attached is not None else 1
 
     def clusters(self) -> list[tuple[int, int]]:
         """The k and the number of faults of each cluster, in order."""
@@ -223,8 +235,8 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     engine = promoted_by(request.engine, request.promoter)
     settings_of(engine, request.settings)
     if not engine.promotes:
-        can = ", ".join(name for name, one in ENGINES.items() if one.promotes)
-        raise UsageError(f"--engine {engine.name}: `chaos` does not support it, only {can}.")
+        supported = series((name for name, other in ENGINES.items() if other.promotes), "or")
+        raise UsageError(f"chaos cannot fail over {engine.name}. Use --engine with {supported}.")
     ack, (delay_ms, links) = _ack(request.ack, engine), delays_of(request.links)
     delay_ms = _delay_ms(delay_ms, engine)
     followers, quorums = _quorums(request, engine)
@@ -253,7 +265,7 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
 def _delay_ms(wanted: tuple[float, float] | None, engine: Engine) -> tuple[float, float]:
     if engine.delay_ms is None:
         if wanted is not None:
-            raise UsageError(f"--delay: {engine.name} injects none; leave it out.")
+            raise UsageError(f"Link delays are not supported for {engine.name}. Remove --delay.")
         return NO_DELAY_MS
     return wanted or (engine.delay_ms if engine.is_own else OTHERS_DELAY_MS)
 
@@ -261,13 +273,22 @@ def _delay_ms(wanted: tuple[float, float] | None, engine: Engine) -> tuple[float
 def _quorums(request: ChaosRequest, engine: Engine) -> tuple[int, tuple[int, ...]]:
     """The number of followers, and the k to try."""
     if request.followers == 0:
-        raise UsageError("Without a follower no other node can lead: chaos needs at least one.")
+        raise UsageError(
+            f"A failover requires a {engine.follower_noun} to promote. Set --followers to 1 or "
+            "more."
+        )
     if engine.axis == "size":
         followers = followers_of(request.links, request.followers, DEFAULT_SIZE - 1)
-        if request.quorums is not None or followers % 2:
+        if request.quorums is not None:
             raise UsageError(
-                f"--k and --followers: a majority of {engine.name}'s members acknowledges; leave "
-                "--k out, and give an even number of followers, such as 2 or 4."
+                f"The write quorum of {engine.name} cannot be chosen, because it is always a "
+                "majority of the members. Remove --k, and set the cluster size with --followers."
+            )
+        if followers % 2:
+            raise UsageError(
+                f"chaos tests {engine.name} only with an odd number of members, including the "
+                f"{engine.leader_noun}. Use an even number of {plural(engine.follower_noun)}, such "
+                "as 2 or 4."
             )
         return followers, (followers // 2,)
     followers = followers_of(request.links, request.followers, DEFAULT_FOLLOWERS)
@@ -278,6 +299,11 @@ def _quorums(request: ChaosRequest, engine: Engine) -> tuple[int, tuple[int, ...
     return followers, quorums
 
 
+def further_failures(followers: int, k: int) -> int:
+    """How many followers can fail together with the leader without data loss; 0 at k=0, too."""
+    return max(guarantees(Layout([""] * followers), k).failures_without_loss - 1, 0)
+
+
 def further_losses(engine: Engine, followers: int, k: int) -> int:
     """How many followers may be lost with the leader if another node is to lead without force.
 
@@ -285,9 +311,9 @@ def further_losses(engine: Engine, followers: int, k: int) -> int:
     the electors, and the lost leader may be one of them.
     """
     if not engine.is_own:
-        return max(k - 1, 0)
+        return further_failures(followers, k)
     electors = followers + (followers % 2 == 0)  # all, or all but the first leader
-    return max(min(k - 1, electors // 2 - 1), 0)
+    return max(min(further_failures(followers, k), electors // 2 - 1), 0)
 
 
 def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
@@ -298,12 +324,22 @@ def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
     elif engine.promotes == (OWN_RULE,):  # a majority of all members has to be left to elect
         most = plan.followers // 2 - 1
         if most < 0:
-            raise UsageError(f"--followers: {engine.name} needs 2 at least to elect a leader.")
+            raise UsageError(
+                f"{engine.name} needs a majority of its members to elect a new "
+                f"{engine.leader_noun}. Set --followers to 2 or more."
+            )
     if plan.most_taken > most:
+        leader, follower = engine.leader_noun, engine.follower_noun
+        remedies = {
+            "lower --follower-failures": plan.further,
+            "lower --lagging": plan.lagging and not engine.agent_of,
+            f"put fewer {plural(follower)} in the {leader}'s zone": plan.most_taken > plan.further,
+            "raise --k" if engine.agent_of else f"add {plural(follower)}": True,
+        }
         raise UsageError(
-            f"The faults take {count(plan.most_taken, 'follower')} with the leader, and at most "
-            f"{max(most, 0)} may go if another node is to lead: choose a smaller --further, or "
-            "more followers."
+            f"These faults take down {count(plan.most_taken, follower)} together with the "
+            f"{leader}, but a failover is possible only with at most {max(most, 0)} down. "
+            f"To fix this, {series((text for text, helps in remedies.items() if helps), 'or')}."
         )
 
 
@@ -317,44 +353,54 @@ def _lagging(
     wanted, most = request.lagging or 0, followers - quorums[-1] - (request.further or 0)
     if wanted and wanted > most:
         raise UsageError(
-            f"--lagging {wanted}: writes at k={quorums[-1]} wait for the other followers, so at "
-            f"most {max(most, 0)} may be cut off; choose a smaller --k."
+            f"--lagging {wanted} is too high. At k={quorums[-1]}, at most "
+            f"{count(max(most, 0), engine.follower_noun)} can lag, because writes wait for the "
+            "others. Lower --lagging or --k."
         )
     if wanted and engine.delay_ms is None:
-        raise UsageError(f"--lagging {wanted}: members of {engine.name} cannot be cut off.")
+        raise UsageError(
+            f"--lagging requires network partitions, which are not supported for {engine.name}. "
+            "Remove the option."
+        )
     if wanted and "isolate" not in injectable(engine, "", has_relays=bool(max(delay_ms))):
-        raise UsageError(f"--lagging {wanted}: to cut followers off, the links need a --delay.")
+        raise UsageError(f"--lagging requires network partitions. {_NEEDS_DELAY}")
     return wanted
 
 
 def _faults(
     text: str | None, engine: Engine, ack: Ack, delay_ms: tuple[float, float]
 ) -> tuple[Fault, ...]:
-    there = injectable(engine, ack, has_relays=bool(max(delay_ms)))
+    available = injectable(engine, ack, has_relays=bool(max(delay_ms)))
     if text is None:
-        return tuple(fault for fault in DEFAULT_FAULTS if fault in there)
-    found = text.replace(" ", "").split(",")
-    chosen = tuple(fault for name in found for fault in there if fault == name)
-    if len(chosen) != len(found):
-        more = ""
-        if engine.is_own and ack != "fsync":
-            more = "; with --ack fsync also wipe and, on Linux, full-disk"
-        elif engine.delay_ms is not None and "isolate" not in there:
-            more = "; to cut a leader off, the links need a --delay"
-        raise UsageError(f"--faults {text}: there are {', '.join(there)}{more}.")
-    return chosen
+        return tuple(fault for fault in DEFAULT_FAULTS if fault in available)
+    names = text.replace(" ", "").split(",")
+    if unavailable := [name for name in names if name not in available]:
+        name, remedy = unavailable[0], ""
+        if name in injectable(engine, "fsync", has_relays=bool(max(delay_ms))):
+            remedy = " It requires --ack fsync."
+        elif engine.delay_ms is not None and name in injectable(engine, ack, has_relays=True):
+            remedy = f" {_NEEDS_DELAY}"
+        raise UsageError(
+            f"The fault {name!r} is not available.{remedy} With the current options, --faults "
+            f"accepts {series(available)}."
+        )
+    return tuple(fault for name in names for fault in available if fault == name)
 
 
 def _ack(name: str | None, engine: Engine) -> Ack:
     found = next((ack for ack in engine.acks if name in {None, ack}), None)
     if found is None:
-        raise UsageError(f"--ack {name}: {engine.name} has {', '.join(engine.acks)}.")
+        raise UsageError(
+            f"{engine.name} does not support --ack {name}. Use {series(engine.acks, 'or')}."
+        )
     return found
 
 
 def _rule(name: str | None, engine: Engine) -> str:
     if name not in {None, *engine.promotes}:
-        raise UsageError(f"--rule {name}: {engine.name} has {', '.join(engine.promotes)}.")
+        raise UsageError(
+            f"{engine.name} does not support --rule {name}. Use {series(engine.promotes, 'or')}."
+        )
     return name or engine.promotes[0]
 
 
@@ -363,26 +409,30 @@ def check_place(request: ChaosRequest) -> None:
     if request.attach_url is None:
         if request.reached_urls or request.allowed is not None:
             raise UsageError(
-                "--follower and --allow-faults are for an existing cluster: name it with --attach."
+                "--follower and --allow-faults apply only to an existing cluster. Pass its URL "
+                "with --attach, or remove these options."
             )
         return
     asked = promoted_by(request.engine, request.promoter)
     engine = asked if not asked.is_own else engine_of(request.attach_url) or asked
     if not engine.is_own:
         raise UsageError(
-            f"--attach: a leader of {engine.name} cannot be cut off from here, only one of kv; "
-            "leave --attach out, and a cluster is started."
+            f"chaos cannot inject faults into an existing {engine.name} cluster. --attach works "
+            "only with the built-in store. To test a local cluster instead, replace --attach with "
+            f"--engine {engine.name}."
         )
     had = {"--followers": request.followers, "--ack": request.ack, "--delay": request.links}
     if given := [name for name, value in had.items() if value is not None]:
         raise UsageError(
-            f"{given[0]} cannot be chosen with --attach: the cluster has what it was started with."
+            f"{given[0]} cannot be used with --attach, because an existing cluster keeps its own "
+            f"settings. Remove {given[0]}."
         )
     if request.faults not in {None, "isolate"} or request.further:
-        name = f"--further {request.further}" if request.further else f"--faults {request.faults}"
+        option = "--follower-failures" if request.further else f"--faults {request.faults}"
         raise UsageError(
-            f"{name}: processes of an existing cluster cannot be ended or frozen from here. "
-            "Its leaders are cut off (isolate), and followers with --lagging."
+            f"{option} cannot be used with --attach, because chaos cannot kill or freeze the "
+            "processes of an existing cluster. It can only partition the leader (--faults isolate) "
+            "and followers (--lagging)."
         )
 
 
@@ -406,10 +456,13 @@ def make_attached_plan(
 def _check_allowed(allowed: str | None, nodes: Sequence[str]) -> None:
     named = [name.strip() for name in (allowed or "").split(",") if name.strip()]
     if unknown := [name for name in named if name not in nodes]:
-        raise UsageError(f"--allow-faults {unknown[0]}: the cluster has {', '.join(nodes)}.")
+        raise UsageError(
+            f"--allow-faults names {unknown[0]!r}, which is not in the cluster. Its nodes are "
+            f"{series(nodes)}."
+        )
     if missing := [name for name in nodes if name not in named]:
         raise UsageError(
-            f"--allow-faults lacks {', '.join(missing)}: each leader is cut off, and after a fault "
-            "any node may lead. If the whole cluster may be disturbed, give --allow-faults "
-            f"{','.join(nodes)}."
+            f"--allow-faults does not include {series(missing)}. It must list every node, because "
+            "any node can become the leader and then be partitioned. To allow that, pass "
+            f"--allow-faults {shlex.quote(','.join(nodes))}."
         )

@@ -1,4 +1,4 @@
-"""The results of a run with faults: its records, ``summary.json``, and its sentences.
+"""The results of a chaos run: its records, ``summary.json``, and its sentences.
 
 docs/reports.md explains each field of the files.
 """
@@ -12,17 +12,20 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from msgspec.structs import replace
 
+from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import greatest_share
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.engines.registry import OWN_RULE, find
 from orchestration.errors import UsageError
-from orchestration.experiments.chaos.plan import ChaosPlan, further_losses
-from orchestration.histories.operation import Operation
+from orchestration.experiments.chaos.plan import ChaosPlan, further_failures, further_losses
+from orchestration.histories.operation import Operation, unwritten
+from orchestration.histories.register import check_register
+from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.runs.folder import RunStatus
 from orchestration.spec.limits import format_quorums
-from orchestration.text import ABSENT, count, fixed
+from orchestration.text import ABSENT, count, exact, fixed, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -31,7 +34,7 @@ if TYPE_CHECKING:
 
 
 # --------------------------------------------------------------------------------------------------
-# The records of a run with faults: a line for each lost leader, one for each cluster.
+# The records of a run with faults: a line for each fault, and one for each cluster.
 
 ROUNDS_FILE = "rounds.jsonl"
 PARTS_FILE = "parts.jsonl"
@@ -46,7 +49,7 @@ STEP_S = 0.1
 
 
 class Round(msgspec.Struct, kw_only=True):
-    """One lost leader, and what that did. Times are in ns on the clock of the history."""
+    """One fault and its effects. Times are in ns on the clock of the history."""
 
     k: int
     part: int
@@ -68,7 +71,9 @@ class Round(msgspec.Struct, kw_only=True):
     """Whether writes did not resume until the failed nodes were restored; None in older runs."""
     writes_per_s: float | None = None
     lost_late: int = 0
-    """Of the lost writes, those that the old leader acknowledged when another one led already."""
+    """Of the lost writes, those that the old leader acknowledged after the promotion."""
+    is_interrupted: bool = False
+    """Whether the run stopped during this fault. Its losses count, but its times mean nothing."""
 
     @property
     def counts(self) -> bool:
@@ -76,6 +81,8 @@ class Round(msgspec.Struct, kw_only=True):
 
         An aimed fault has to come within `MOST_AIM_MS` after an acknowledgment.
         """
+        if self.is_interrupted:
+            return False
         if self.aim_ms is not None:
             return self.aim_ms <= MOST_AIM_MS
         return bool(self.in_flight and self.recent)
@@ -144,11 +151,14 @@ def read(run_dir: Path) -> ChaosRun:
     try:
         manifest = msgspec.json.decode((run_dir / "manifest.json").read_bytes(), type=ChaosManifest)
     except (OSError, msgspec.MsgspecError) as problem:
-        raise UsageError(f"{run_dir} holds no run of `quorumeter chaos`: {problem}.") from problem
+        raise UsageError(
+            f"{run_dir} is not the folder of a chaos run, or its manifest.json cannot be read "
+            f"({problem}). To list your runs, use `quorumeter runs`."
+        ) from problem
     return ChaosRun(
         manifest=manifest,
         rounds=[_completed(one, manifest.plan) for one in _lines(run_dir / ROUNDS_FILE, Round)],
-        parts=_lines(run_dir / PARTS_FILE, Part),
+        parts=[_reworded(part) for part in _lines(run_dir / PARTS_FILE, Part)],
     )
 
 
@@ -166,6 +176,23 @@ def _completed(one: Round, plan: ChaosPlan) -> Round:
         is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
         is_blocked=is_short and find(plan.engine).fallback_s is None,
     )
+
+
+def _reworded(part: Part) -> Part:
+    """Describe a cluster's violations from their operations, whichever version recorded them."""
+    witness, reason = msgspec.convert(part.witness, list[Operation]), part.reason
+    if len(witness) == 1:
+        reason = unwritten(witness[0])
+    elif witness and part.model == "session":
+        reason = behind(witness[-1], witness[0]).sentence
+    elif again := check_register(witness).witness:
+        reason = again.sentence
+    drawn = part.contradiction
+    if drawn is not None:
+        # The chart shows the same violation, or else a lost write.
+        text = reason if drawn.witness == witness else lost_write(*drawn.witness).sentence
+        drawn = replace(drawn, sentence=text)
+    return replace(part, reason=reason, contradiction=drawn)
 
 
 def append(path: Path, record: Round | Part) -> None:
@@ -236,18 +263,23 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
     forecast: float | None = None
     lost_late: int = 0
 
+    @property
+    def unattributed(self) -> int:
+        """How many lost writes only the final check found, so that their fault is unknown."""
+        return self.lost - sum(self.lost_in_a_fault)
+
     def is_split_brain(self, fault: str) -> bool:
         """Whether the old leader kept acknowledging writes, so that clients saw no downtime."""
         return self.k == 0 and fault in LEADS_ON
 
     def outage_in_words(self, fault: str) -> str:
-        """Return the median time without an acknowledged write: "0.52 s"."""
+        """Return the median write downtime for a table cell: "0.52 s", or "until repaired"."""
         if fault not in self.outages:
             return ABSENT
         if self.is_split_brain(fault):
-            return "writes are lost"
+            return "none (split brain)"
         if self.outages[fault].blocked:
-            return "needs an operator"
+            return "until repaired"
         return f"{fixed(self.outages[fault].median_ms / MS_PER_S, 2)} s"
 
 
@@ -268,6 +300,7 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     delay_ms: tuple[float, float]
     seed: int
     most_taken: int = 0
+    is_loss_expected: bool = False
     settings: tuple[str, ...] = ()
     zones: dict[str, str] = {}
     goods: list[QuorumOutcome]
@@ -290,13 +323,13 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         parts = [one for one in run.parts if one.k == k]
         if parts:
             exposed_ms = manifest.forecast_ms.get(k)
-            goods.append(_outcome_at(k, engine, plan.followers, rounds, parts, exposed_ms))
+            goods.append(_outcome_at(k, plan, rounds, parts, exposed_ms))
     verdict = _worst(one.verdict for one in goods)
     if len(goods) < len(plan.quorums) and verdict == "valid":
         verdict = "unknown"
     return ChaosSummary(
         run=manifest.run,
-        sentence=sentence(goods, plan.lost_nodes),
+        sentence=sentence(goods, plan),
         verdict=verdict,
         status=manifest.status,
         engine=plan.engine,
@@ -308,10 +341,19 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         delay_ms=plan.delay_ms,
         seed=plan.seed,
         most_taken=plan.most_taken,
+        is_loss_expected=_is_loss_expected(goods, plan),
         settings=plan.settings,
         zones=zones_of_nodes(plan.links or ()),
         goods=goods,
         command=manifest.command,
+    )
+
+
+def _is_loss_expected(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> bool:
+    """Whether data was lost only where k does not protect it, while the other k were valid."""
+    failed = [outcome for outcome in goods if outcome.verdict != "valid"]
+    return 0 < len(failed) < len(goods) and all(
+        outcome.lost and not plan.keeps_writes(outcome.k) for outcome in failed
     )
 
 
@@ -322,12 +364,13 @@ def _worst(verdicts: Iterable[str]) -> str:
 
 def _outcome_at(
     k: int,
-    engine: Engine,
-    followers: int,
+    plan: ChaosPlan,
     rounds: Sequence[Round],
     parts: Sequence[Part],
     exposed_ms: float | None,
 ) -> QuorumOutcome:
+    # An interrupted fault can prove a loss, but cannot prove that there would have been none.
+    rounds = [one for one in rounds if one.lost or not one.is_interrupted]
     counted = [one for one in rounds if one.counts or one.lost]
     failovers = [one for one in counted if one.fault != SILENT_FOLLOWER or one.lost]
     losing = [one for one in counted if one.lost]
@@ -350,7 +393,10 @@ def _outcome_at(
         writes_per_s=writes_per_s,
         lost=unseen + sum(len(one.lost) for one in losing),
         lost_in_a_fault=sorted(len(one.lost) for one in losing),
-        outages={fault: _outage(counted, fault) for fault in _kinds(counted)},
+        outages={
+            fault: _outage(counted, fault)
+            for fault in _kinds([one for one in counted if not one.is_interrupted])
+        },
         survived=sum(one.survived for one in rounds),
         vanished=sum(one.vanished for one in rounds),
         unknown=sum(part.unknown for part in parts),
@@ -358,9 +404,9 @@ def _outcome_at(
         history=_worst(part.verdict for part in parts),
         reads=sum(part.reads for part in parts),
         stale=sum(stale) if stale else None,
-        followers_may_fail=engine.tolerated_failures(followers, k),
-        further_losses=max(k - 1, 0),
-        losses_without_force=further_losses(engine, followers, k),
+        followers_may_fail=guarantees(plan.layout, k).failures_without_blocking,
+        further_losses=further_failures(plan.followers, k),
+        losses_without_force=further_losses(find(plan.engine), plan.followers, k),
         lost_by_fault={
             fault: sorted(len(one.lost) for one in losing if one.fault == fault)
             for fault in _kinds(losing)
@@ -373,31 +419,37 @@ def _outcome_at(
 
 
 def violations(rounds: Sequence[Round], parts: Sequence[Part]) -> list[str]:
-    """Return how clusters of one k broke their promise, as clauses."""
-    found = []
-    if losing := sum(bool(one.lost) for one in rounds):
-        found.append(f"{losing} of {len(rounds)} faults cost acknowledged writes")
+    """Return a clause for each kind of violation in the clusters of one k."""
+    clauses = []
+    if losing := sum(bool(fault.lost) for fault in rounds):
+        clauses.append(f"{losing:,} of {count(len(rounds), 'fault')} caused data loss")
     if unseen := sum(len(part.lost_unseen) for part in parts):
-        found.append(f"{unseen} acknowledged writes are gone at the end")
-    # Only the first contradiction: the table of operations has those of all clusters.
-    found += [part.reason for part in parts if part.verdict == "violated"][:1]
+        clauses.append(
+            f"the final check found {count(unseen, 'lost write')} that could not be attributed "
+            "to a fault"
+        )
+    # Only the first violation: the report's table has those of all clusters.
+    clauses += [part.reason for part in parts if part.verdict == "violated"][:1]
     if any(part.replicas == "mismatch" for part in parts):
-        found.append("the replicas differ at the end")
-    return found
+        clauses.append("the replicas held different data at the end")
+    return clauses
 
 
 def _doubts(rounds: Sequence[Round], counted: Sequence[Round], parts: Sequence[Part]) -> list[str]:
-    found = []
-    if not counted or len(counted) < LEAST_SHARE * len(rounds):
-        is_aimed = any(one.aim_ms is not None for one in rounds)
-        met = f"came within {MOST_AIM_MS:g} ms of an acknowledgment"
-        what = met if is_aimed else "hit writes under way"
-        found.append(f"only {len(counted)} of {len(rounds)} faults {what}")
+    clauses = []
+    if not rounds:
+        clauses.append("no fault was completed")
+    elif len(counted) < LEAST_SHARE * len(rounds):
+        is_aimed = any(fault.aim_ms is not None for fault in rounds)
+        clauses.append(
+            f"{'only ' * bool(counted)}{len(counted):,} of {count(len(rounds), 'fault')} occurred "
+            f"{counting_condition(is_aimed=is_aimed)}"
+        )
     if any(part.verdict == "unknown" for part in parts):
-        found.append("the history could not be judged")
+        clauses.append("the history of client operations could not be checked")
     if any(part.replicas == "error" for part in parts):
-        found.append("the replicas could not be compared at the end")
-    return found
+        clauses.append("the replicas could not be compared at the end")
+    return clauses
 
 
 def _kinds(rounds: Sequence[Round]) -> list[str]:
@@ -405,14 +457,15 @@ def _kinds(rounds: Sequence[Round]) -> list[str]:
 
 
 def _outage(rounds: Sequence[Round], fault: str) -> Outage:
-    found = [one for one in rounds if one.fault == fault]
-    outages = [one.outage_ms for one in found]
+    of_kind = [one for one in rounds if one.fault == fault]
+    timed = [one for one in of_kind if not one.is_interrupted]
+    outages_ms = [one.outage_ms for one in timed]
     return Outage(
-        faults=len(found),
-        median_ms=round(statistics.median(outages), 1),
-        longest_ms=round(max(outages), 1),
-        cycle_s=round(statistics.median((one.whole_ns - one.began_ns) / 1e9 for one in found), 2),
-        blocked=sum(bool(one.is_blocked) for one in found),
+        faults=len(of_kind),
+        median_ms=round(statistics.median(outages_ms), 1),
+        longest_ms=round(max(outages_ms), 1),
+        cycle_s=round(statistics.median((one.whole_ns - one.began_ns) / 1e9 for one in timed), 2),
+        blocked=sum(bool(one.is_blocked) for one in timed),
     )
 
 
@@ -420,83 +473,135 @@ def _outage(rounds: Sequence[Round], fault: str) -> Outage:
 # The results of a run with faults, in sentences.
 
 TWO_DIGITS = 10
-SCOPE = (
-    "Leaders were lost one at a time, by faults of their process, its links or its disk. This "
-    "does not cover power cuts, or several nodes that fail for one reason."
-)
+# Templates for `in_own_words`.
+FAULT_NAMES = {
+    "crash": "crash",
+    "isolate": "network partition",
+    "pause": "process pause",
+    "wipe": "disk loss",
+    "full-disk": "full disk",
+    "zone": "zone failure",
+    "crash-server": "server crash",
+    "long-isolate": "long network partition",
+    "silent-follower": "unresponsive {follower}",
+}
 
 
-def sentence(goods: Sequence[QuorumOutcome], lost_nodes: str) -> str:
-    """Return which k lost acknowledged writes with these nodes, and which did not."""
-    losing = [one for one in goods if one.lost]
-    safe = [one for one in goods if not one.lost and one.faults]
-    clauses = []
+def in_own_words(template: str, engine: Engine) -> str:
+    """Fill in the engine's words for {leader}, {follower} and {followers}."""
+    follower = engine.follower_noun
+    return template.format(leader=engine.leader_noun, follower=follower, followers=plural(follower))
+
+
+def fault_name(fault: str, engine: Engine) -> str:
+    """Return "network partition" for "isolate"."""
+    return in_own_words(FAULT_NAMES[fault], engine) if fault in FAULT_NAMES else fault
+
+
+def counting_condition(*, is_aimed: bool) -> str:
+    """Return when a fault has to occur in order to be counted; see `Round.counts`."""
+    if is_aimed:
+        return f"within {exact(MOST_AIM_MS)} ms of an acknowledgment"
+    return "while writes were in flight"
+
+
+def sentence(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
+    """Return the headline: at which k failovers lost data, and at which they did not."""
+    engine = find(plan.engine)
+    losing = [outcome for outcome in goods if outcome.lost]
+    safe = [outcome for outcome in goods if not outcome.lost and outcome.faults]
+    sentences = []
     if losing:
-        ks = ", ".join(
-            f"k={one.k} (in {one.losing} of {one.faults} faults)"
-            if one.losing
-            else f"k={one.k} (they were missing at the end)"
-            for one in losing
-        )
-        clauses.append(f"losing {lost_nodes} cost acknowledged writes at {ks}")
+        sentences.append(f"Failovers lost data at {series(map(_loss_at, losing))}.")
     if safe:
-        numbers = {one.faults for one in safe}
-        most = max(one.losing_share_at_most or 0.0 for one in safe)
-        faults = "at least " if len(numbers) > 1 else ""
-        faults += count(min(numbers), "fault") + (" each" if len(safe) > 1 else "")
-        lead = "it cost none" if losing else f"losing {lost_nodes} cost no acknowledged write"
-        clauses.append(
-            f"{lead} at k={format_quorums(one.k for one in safe)} in {faults}, so that the true "
-            f"share of such faults is at most {share(most)} (95% confidence)"
+        sentences += _no_loss(safe, plan)
+    if sentences and plan.faults == ("zone",):
+        sentences.append(f"Each fault took down the {engine.leader_noun}'s whole zone.")
+    if sentences and plan.further:
+        others = count(
+            plan.further, f"{'additional ' * ('zone' in plan.faults)}{engine.follower_noun}"
         )
-    if not clauses and any(SILENT_FOLLOWER in one.outages for one in goods):
-        downtimes = (f"{one.outage_in_words(SILENT_FOLLOWER)} at k={one.k}" for one in goods)
-        return f"Write downtime with a silent follower: {', '.join(downtimes)}."
-    if not clauses:
-        return "No fault hit writes under way, so that nothing is known."
-    text = "; ".join(clauses)
-    return f"{text[0].upper()}{text[1:]}."
+        sentences.append(f"Each time, {others} crashed together with the {engine.leader_noun}.")
+    if sentences:
+        return " ".join(sentences)
+    if silenced := [outcome for outcome in goods if SILENT_FOLLOWER in outcome.outages]:
+        effects = series(map(_silence_at, silenced))
+        return f"With an {fault_name(SILENT_FOLLOWER, engine)}, writes {effects}."
+    if not any(outcome.idle for outcome in goods):
+        return "The result is unknown, because no fault was completed."
+    condition = counting_condition(is_aimed=plan.is_aimed)
+    return f"The result is unknown, because no fault occurred {condition}."
+
+
+def _loss_at(outcome: QuorumOutcome) -> str:
+    if not outcome.losing:
+        return f"k={outcome.k} ({count(outcome.lost, 'write')} missing at the end)"
+    return f"k={outcome.k} ({failovers_with_loss(outcome)})"
+
+
+def _no_loss(safe: Sequence[QuorumOutcome], plan: ChaosPlan) -> list[str]:
+    numbers = {outcome.faults for outcome in safe}
+    failovers = "at least " * (len(numbers) > 1) + count(min(numbers), "failover")
+    bound = max(outcome.losing_share_at_most or 0.0 for outcome in safe)
+    quorums = series((f"k={outcome.k}" for outcome in safe), "or")
+    observed = f"No data was lost at {quorums} in {failovers}{' each' * (len(safe) > 1)}"
+    sentences = [f"{observed} (95% upper bound: {share(bound)} per failover)."]
+    if exposed := series(f"k={outcome.k}" for outcome in safe if not plan.keeps_writes(outcome.k)):
+        sentences.append(
+            f"Data loss is still possible at {exposed}, because these faults can take down every "
+            "copy of a write."
+        )
+    return sentences
+
+
+def _silence_at(outcome: QuorumOutcome) -> str:
+    if outcome.outages[SILENT_FOLLOWER].blocked:
+        return f"were blocked at k={outcome.k}"
+    return f"paused for {outcome.outage_in_words(SILENT_FOLLOWER)} at k={outcome.k}"
 
 
 def verdict_in_words(summary: ChaosSummary) -> str:
-    """Return the verdict, or a clause if writes were lost only with all nodes that had them."""
-    losing = [one.k for one in summary.goods if one.verdict != "valid"]
-    others = [one.k for one in summary.goods if one.k not in losing]
-    if summary.verdict != "violated" or max(losing) > summary.most_taken or not others:
+    """Return the verdict, or a phrase if data was lost only where k does not protect it."""
+    if not summary.is_loss_expected:
         return summary.verdict
-    loses = "loses" if len(losing) == 1 else "lose"
-    return (
-        f"k={format_quorums(losing)} {loses} writes, as expected; k={format_quorums(others)} kept "
-        "all"
-    )
+    losing = format_quorums(outcome.k for outcome in summary.goods if outcome.lost)
+    others = format_quorums(outcome.k for outcome in summary.goods if not outcome.lost)
+    return f"data loss at k={losing} (expected), none observed at k={others}"
 
 
 def share(value: float | None) -> str:
-    """Return a share in two digits: 0.95%, 1.0% or 26%."""
+    """Return a fraction as a percentage with two digits: 0.95%, 1.0% or 26%."""
     if value is None:
         return "unknown"
     percent = 100 * value
     return f"{percent:.{2 if percent < 1 else 1 if percent < TWO_DIGITS else 0}f}%"
 
 
-def losses_in_words(one: QuorumOutcome) -> str:
-    """Return how many faults cost a write: "0 of 20 (at most 14%)"."""
-    if one.losing_share_at_most is None:
-        return "not known"
-    if one.losing == one.faults:
-        return f"{one.losing} of {one.faults}"
-    return f"{one.losing} of {one.faults} (at most {share(one.losing_share_at_most)})"
+def failovers_with_loss(outcome: QuorumOutcome) -> str:
+    """Return "0 of 20". Writes that were lost in an unknown fault never pass for no loss."""
+    if not outcome.faults or (outcome.unattributed and not outcome.losing):
+        return "unknown"
+    is_lower_bound = outcome.unattributed and outcome.losing < outcome.faults
+    return f"{'at least ' if is_lower_bound else ''}{outcome.losing:,} of {outcome.faults:,}"
 
 
-def forecast_in_words(one: QuorumOutcome) -> str:
-    """Return how many writes a lost zone cost, and was expected to: "14.0 (13.1)"."""
-    zones = one.outages.get("zone")
-    found = sum(one.lost_by_fault.get("zone", ())) / zones.faults if zones else None
-    return f"{fixed(found, 1)} ({fixed(one.forecast, 1)})"
+def loss_bound(outcome: QuorumOutcome) -> float | None:
+    """Return the 95% upper bound on the probability that a failover loses data, if it is known."""
+    return None if outcome.unattributed else outcome.losing_share_at_most
 
 
-def reads_in_words(one: QuorumOutcome) -> str:
-    if one.model == "linearizable":
-        texts = {"valid": "linearizable", "violated": "not linearizable", "unknown": "not judged"}
-        return f"{texts[one.history]} ({one.reads:,})"
-    return f"{one.stale or 0:,} of {one.reads:,} stale"
+def losses_in_words(outcome: QuorumOutcome) -> str:
+    """Return the failovers with data loss and their upper bound: "0 of 20 (at most 14%)"."""
+    bound = loss_bound(outcome)
+    if bound is None or outcome.losing == outcome.faults:
+        return failovers_with_loss(outcome)
+    return f"{failovers_with_loss(outcome)} (at most {share(bound)})"
+
+
+def downtimes_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
+    """Return all downtimes for one table cell: "crash: 0.28 s; network partition: 3.11 s"."""
+    downtimes = (
+        f"{fault_name(fault, engine)}: {outcome.outage_in_words(fault)}"
+        for fault in outcome.outages
+    )
+    return "; ".join(downtimes) or ABSENT

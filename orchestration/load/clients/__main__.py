@@ -46,7 +46,7 @@ def _listen(orders: deque[bytes | None]) -> None:
 
 def _obey(group: Group, line: bytes | None) -> None:
     if line is None:
-        sys.exit("the process that sent orders has ended")
+        sys.exit("The clients are stopping, because their parent process has exited.")
     match msgspec.json.decode(line):
         case [int(number), "move", url, node]:
             group.move(url, node)
@@ -58,7 +58,7 @@ def _obey(group: Group, line: bytes | None) -> None:
         case [int(number), "end"]:
             group.end(partial(_answer, number))
         case unknown:
-            sys.exit(f"unknown order: {unknown}")
+            sys.exit(f"The clients received an unknown command: {unknown}")
 
 
 def _answer(number: int, found: Look | int | None) -> None:

@@ -30,11 +30,10 @@ from orchestration.experiments.chaos.plan import (
     make_attached_plan,
     make_plan,
 )
-from orchestration.experiments.chaos.report import TITLES, conclude, document, files
+from orchestration.experiments.chaos.report import conclude, document, files
 from orchestration.experiments.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
 from orchestration.histories.operation import Kind, Operation, Outcome
 from orchestration.load.contract.clients import ClientsPlan
-from orchestration.report.document import Table
 from orchestration.runs.folder import RunFolder
 from orchestration.spec.links import parse_links
 from orchestration.system.interrupt import SignalGuard
@@ -93,18 +92,25 @@ def run_of(rounds, *parts):
     return ChaosRun(manifest=manifest, rounds=rounds, parts=list(parts or (cluster(),)))
 
 
-def test_unlike_runs_have_unlike_test_cases():
-    """Else a CI system takes them for one. How many faults there are is no difference."""
+def table_of(run, heading):
+    (table,) = (table for table in document(run, summarise(run)).tables if table.heading == heading)
+    return table
 
-    def class_of(**options):
+
+def test_junit_tells_runs_apart_by_their_settings():
+    """The class name stays the same. The number of faults and the seed are no difference."""
+
+    def settings_of(**options):
         run = run_of([lost_leader()])
         run.manifest.plan = make_plan(ChaosRequest(quorums="1", **options), fresh_seed=1)
-        return re.search(b'classname="(.*?)"', files(run, summarise(run))["junit.xml"])[1].decode()
+        xml = files(run, summarise(run))["junit.xml"].decode()
+        assert 'classname="quorumeter.chaos.quorums"' in xml
+        return re.findall('name="settings" value="(.*?)"', xml)[0]
 
-    assert class_of() == class_of(kills=3, seed=5) == "quorumeter.chaos.quorums"
-    assert class_of(engine="valkey") == "quorumeter.chaos.engine=valkey.quorums"
+    assert settings_of() == settings_of(kills=3, seed=5) == ""
+    assert settings_of(engine="valkey") == "engine=valkey"
     several = [{}, {"rule": "most-received"}, {"followers": 3}, {"ack": "fsync"}]
-    assert len({class_of(**options) for options in several}) == len(several)
+    assert len({settings_of(**options) for options in several}) == len(several)
 
 
 def test_seed_gives_the_same_faults_again():
@@ -127,45 +133,51 @@ def test_many_faults_are_spread_over_several_clusters(kills):
 @pytest.mark.parametrize(
     ("request_", "hint"),
     [
-        (ChaosRequest(engine="fixed"), "only kv, valkey, redis, postgres, etcd, nats, mariadb"),
-        (ChaosRequest(engine="mysql", promoter="patroni"), "patroni is for postgres"),
+        (ChaosRequest(engine="fixed"), "Use --engine with kv, valkey, redis, postgres, etcd, nats"),
+        (ChaosRequest(engine="mysql", promoter="patroni"), "patroni works only with postgres"),
         (
             ChaosRequest(engine="patroni", settings=("synchronous_mode=no",)),
-            "quorum or quorum-strict or",
+            "quorum, quorum-strict, on or strict",
         ),
         (
             ChaosRequest(engine="postgres", faults="crash-server"),
-            "pause, zone, long-isolate, silent-follower.$",
+            "pause, zone, long-isolate and silent-follower.$",
         ),
-        (ChaosRequest(engine="mongodb", followers=1), "2 at least to elect"),
+        (ChaosRequest(engine="mongodb", followers=1), "Set --followers to 2 or more"),
         (ChaosRequest(engine="mongodb", followers=2, further=1), "at most 0"),
-        (ChaosRequest(engine="mongodb", ack="majority", quorums="1"), "the leader and k=3"),
-        (ChaosRequest(engine="etcd", quorums="1"), "a majority of etcd's members acknowledges"),
+        (ChaosRequest(engine="mongodb", ack="majority", quorums="1"), "--k must be 3"),
+        (ChaosRequest(engine="etcd", quorums="1"), "always a majority of the members"),
         (ChaosRequest(engine="etcd", followers=3), "an even number of followers"),
-        (ChaosRequest(engine="plain", links=same_links(1, (0.0, 5.0))), "plain injects none"),
+        (ChaosRequest(engine="plain", links=same_links(1, (0.0, 5.0))), "not supported for plain"),
         (
             ChaosRequest(engine="plain", faults="isolate"),
-            "there are crash, pause, silent-follower.$",
+            "accepts crash, pause and silent-follower.$",
         ),
-        (ChaosRequest(engine="mariadb", quorums="0-2"), "waits for 1 follower at most"),
-        (ChaosRequest(faults="crash,flood"), "crash, isolate, pause"),
+        (ChaosRequest(engine="mariadb", quorums="0-2"), "at most 1 replica"),
+        (ChaosRequest(faults="crash,flood"), "'flood' is not available.* crash, isolate, pause"),
         (ChaosRequest(engine="mongodb", followers=7), "at most 6 voting"),
-        (ChaosRequest(followers=0), "chaos needs at least one"),
-        (ChaosRequest(engine="plain", lagging=1), "members of plain cannot be cut off"),
-        (ChaosRequest(faults="wipe"), "with --ack fsync also wipe"),
-        (ChaosRequest(followers=3, quorums="2", lagging=2), "at most 1 may be cut off"),
-        (ChaosRequest(quorums="3", further=1, lagging=2), "at most 1 may be cut off"),
+        (ChaosRequest(followers=0), "Set --followers to 1 or more"),
+        (ChaosRequest(engine="plain", lagging=1), "partitions, which are not supported for plain"),
+        (ChaosRequest(faults="wipe"), "It requires --ack fsync"),
+        (ChaosRequest(followers=3, quorums="2", lagging=2), "at most 1 follower can lag"),
+        (ChaosRequest(quorums="3", further=1, lagging=2), "at most 1 follower can lag"),
         (ChaosRequest(engine="valkey", links=same_links(1, (0.0, 0.0)), lagging=1), "--delay"),
         (
             ChaosRequest(engine="valkey", links=same_links(1, (0.0, 0.0)), faults="isolate"),
             "--delay",
         ),
-        (ChaosRequest(ack="apply"), "kv has memory, fsync"),
-        (ChaosRequest(rule="luck"), "kv has quorum, most-received"),
+        (ChaosRequest(ack="apply"), "Use memory or fsync"),
+        (ChaosRequest(rule="luck"), "--rule luck. Use quorum.* most-received"),
         (ChaosRequest(followers=3, quorums="4"), "0-3"),
-        (ChaosRequest(quorums="2-3", further=5), "take 5 followers .* at most 4"),
-        (ChaosRequest(engine="etcd", further=2), "take 2 followers .* at most 1"),
-        (ChaosRequest(faults="zone", links=parse_links("a=1,a=2", "--delay")), "at most 1"),
+        (
+            ChaosRequest(quorums="2-3", further=5),
+            "take down 5 followers .* at most 4 .*lower --follower-failures",
+        ),
+        (ChaosRequest(engine="etcd", further=2), "take down 2 followers .* at most 1"),
+        (
+            ChaosRequest(faults="zone", links=parse_links("a=1,a=2", "--delay")),
+            "at most 1 down. To fix this, put fewer followers in the leader's zone or add",
+        ),
     ],
 )
 def test_what_is_not_possible_is_refused_before_anything_starts(request_, hint, monkeypatch):
@@ -184,13 +196,13 @@ ATTACHED = Attached(url="http://a", reached_urls=(), nodes=("f1", "f2", "l"), le
     [
         ({"attach_url": None, "allowed": "l"}, "with --attach"),
         ({"attach_url": None, "reached_urls": ("http://b",)}, "with --attach"),
-        ({"attach_url": "postgresql://u@a/b"}, "leader of postgres cannot be cut off"),
-        ({"engine": "valkey"}, "leader of valkey cannot be cut off"),
-        ({"followers": 3}, "--followers cannot be chosen"),
-        ({"ack": "fsync"}, "--ack cannot be chosen"),
-        ({"links": same_links(1, (0.0, 0.0))}, "--delay cannot be chosen"),
-        ({"faults": "crash"}, "--faults crash: .*--lagging"),
-        ({"further": 1}, "--further 1: .*--lagging"),
+        ({"attach_url": "postgresql://u@a/b"}, "an existing postgres cluster"),
+        ({"engine": "valkey"}, "an existing valkey cluster"),
+        ({"followers": 3}, "--followers cannot be used with --attach"),
+        ({"ack": "fsync"}, "--ack cannot be used with --attach"),
+        ({"links": same_links(1, (0.0, 0.0))}, "--delay cannot be used with --attach"),
+        ({"faults": "crash"}, "--faults crash cannot .*--lagging"),
+        ({"further": 1}, "--follower-failures cannot .*--lagging"),
     ],
 )
 def test_what_a_running_cluster_cannot_suffer_is_refused(options, hint):
@@ -203,9 +215,12 @@ def test_what_a_running_cluster_cannot_suffer_is_refused(options, hint):
 @pytest.mark.parametrize(
     ("allowed", "hint"),
     [
-        (None, "lacks f1, f2, l: .* any node may lead.* --allow-faults f1,f2,l"),
-        ("l, f1", "lacks f2: "),
-        ("l,f1,f2,f3", "f3: the cluster has f1, f2, l"),
+        (
+            None,
+            "not include f1, f2 and l. .* any node can become the leader.* --allow-faults f1,f2,l",
+        ),
+        ("l, f1", "not include f2. "),
+        ("l,f1,f2,f3", "'f3', which is not in the cluster. Its nodes are f1, f2 and l"),
     ],
 )
 def test_faults_have_to_be_allowed_on_all_nodes(allowed, hint):
@@ -251,9 +266,8 @@ def test_forecast_of_a_lost_zone_follows_from_its_links():
     assert alone.forecast_ms(1) == 0
     run = run_of([lost_leader(fault="zone", lost=["a"] * 4)], cluster(timeline={}))
     run.manifest.plan, run.manifest.forecast_ms = plan, {1: 30.0}
-    (goods,) = summarise(run).goods
-    # Two thirds of 200 writes/s are looked for.
-    assert chaos_results.forecast_in_words(goods) == "4.0 (4.0)"
+    # Two thirds of 200 writes/s are checked.
+    assert table_of(run, "Lost writes per zone failure").rows == [("1", "4.0", "4.0")]
 
 
 def test_followers_that_lag_are_others_than_those_that_crash():
@@ -274,7 +288,9 @@ def test_aims_that_were_not_met_leave_the_verdict_unknown(late_ms, verdict):
     assert goods.verdict == verdict
     assert (goods.faults, goods.idle) == ((11, 0) if verdict == "valid" else (5, 6))
     assert goods.why == (
-        [] if verdict == "valid" else ["only 5 of 11 faults came within 5 ms of an acknowledgment"]
+        []
+        if verdict == "valid"
+        else ["only 5 of 11 faults occurred within 5 ms of an acknowledgment"]
     )
 
 
@@ -290,13 +306,8 @@ def test_only_those_that_are_promoted_have_to_be_noticed_first():
     promoted = run_of([lost_leader()])
     chosen = run_of([lost_leader()])
     chosen.manifest.plan = make_plan(ChaosRequest(engine="etcd", followers=2), fresh_seed=1)
-    captions = []
-    for run in (promoted, chosen):
-        table = document(run, summarise(run)).blocks[0]
-        assert isinstance(table, Table)
-        assert callable(table.caption)
-        captions.append(table.caption(table.columns))
-    assert ["add the time until you notice" in one for one in captions] == [True, False]
+    captions = [table_of(run, "Write downtime (RTO)").caption([]) for run in (promoted, chosen)]
+    assert ["to detect a failure" in caption for caption in captions] == [True, False]
 
 
 def test_no_loss_is_told_with_its_bound():
@@ -318,18 +329,21 @@ def test_faults_that_hit_no_writes_leave_the_verdict_unknown(idle):
     assert (summary.verdict, summary.goods[0].faults, summary.goods[0].idle) == ("unknown", 1, 6)
     assert conclude(summary)[0] is ExitCode.UNKNOWN
     none = summarise(run_of(rounds[:6]))
-    assert none.sentence == "No fault hit writes under way, so that nothing is known."
-    assert chaos_results.losses_in_words(none.goods[0]) == "not known"
+    assert (
+        none.sentence
+        == "The result is unknown, because no fault occurred while writes were in flight."
+    )
+    assert chaos_results.losses_in_words(none.goods[0]) == "unknown"
 
 
 @pytest.mark.parametrize(
     ("rounds", "part", "why"),
     [
-        ([lost_leader(lost=["once-a-1", "once-a-2"])], {}, "1 of 1 faults cost acknowledged"),
+        ([lost_leader(lost=["once-a-1", "once-a-2"])], {}, "1 of 1 fault caused data loss"),
         # A write that an idle moment's fault has cost counts all the same.
-        ([lost_leader(lost=["once-a-1"], in_flight=0)], {}, "1 of 1 faults cost acknowledged"),
-        ([lost_leader()], {"lost_unseen": ["once-a-7"]}, "1 acknowledged writes are gone"),
-        ([lost_leader()], {"replicas": "mismatch"}, "the replicas differ"),
+        ([lost_leader(lost=["once-a-1"], in_flight=0)], {}, "1 of 1 fault caused data loss"),
+        ([lost_leader()], {"lost_unseen": ["once-a-7"]}, "found 1 lost write that"),
+        ([lost_leader()], {"replicas": "mismatch"}, "the replicas held different data"),
         (
             [lost_leader()],
             {"verdict": "violated", "reason": "process 3 read 1 after 2 had replaced it"},
@@ -345,14 +359,14 @@ def test_broken_promise_is_a_violation(rounds, part, why):
     assert why in summary.goods[0].why[0]
     code, reason = conclude(summary)
     assert code is ExitCode.VIOLATED
-    assert (why if not summary.goods[0].lost else "cost acknowledged writes at k=1") in reason
+    assert (why if not summary.goods[0].lost else "Failovers lost data at k=1") in reason
     assert b"<failure" in files(run, summary)["junit.xml"]
-    assert why in document(run, summary).notes[0]
+    assert summary.goods[0].losing or why in document(run, summary).notes[0]
 
 
 def test_loss_that_no_fault_showed_is_not_told_as_none_of_them():
     run = run_of([lost_leader()], cluster(lost_unseen=["once-a-7"]))
-    assert "at k=1 (they were missing at the end)" in summarise(run).sentence
+    assert "at k=1 (1 write missing at the end)" in summarise(run).sentence
 
 
 def test_run_that_lacks_a_write_quorum_is_not_valid():
@@ -405,7 +419,7 @@ def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms,
     found = Writes([write(990, end_ms)]).measure(lost_leader(1, lost=["once-a"]))
     run = run_of([found], cluster())
     notes = " ".join(document(run, summarise(run)).notes)
-    assert (found.lost_late, "an old leader acknowledged 1 of" in notes) == (late, bool(late))
+    assert (found.lost_late, "the old leader acknowledged 1 of" in notes) == (late, bool(late))
 
 
 def test_promoter_is_the_engine_that_has_it():
@@ -422,7 +436,7 @@ def test_settings_of_an_engine_reach_its_clusters(tmp_path):
 
 
 def test_each_fault_has_its_words_and_its_time():
-    assert [*TITLES] == [*MEANINGS] == [*ROUND_S] == [*FAULTS]
+    assert [*chaos_results.FAULT_NAMES] == [*MEANINGS] == [*ROUND_S] == [*FAULTS]
 
 
 def test_writes_around_a_fault_count_where_they_were_acknowledged():

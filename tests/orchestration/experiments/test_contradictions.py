@@ -38,9 +38,9 @@ def test_picture_is_of_the_largest_k_at_which_something_went_wrong():
     [_, chart] = document(run, summarise(run)).charts
     texts = [text.get_text() for text in chart.draw().findobj(Text) if isinstance(text, Text)]
     assert chart.name == "contradiction"
-    assert "k=2: a scandal." in texts
+    assert "At k=2, a scandal." in texts
     assert " crash" in texts
-    assert " isolate" not in texts
+    assert " network partition" not in texts
 
 
 def test_fewest_faults_are_told_where_write_quorums_had_different_numbers():
@@ -50,7 +50,7 @@ def test_fewest_faults_are_told_where_write_quorums_had_different_numbers():
     ]
     run = run_of(rounds, cluster(part=1), cluster(k=2, part=2))
     run.manifest.plan = make_plan(ChaosRequest(quorums="1,2"), fresh_seed=1)
-    assert "at k=1-2 in at least 5 faults each" in summarise(run).sentence
+    assert "at k=1 or k=2 in at least 5 failovers each" in summarise(run).sentence
 
 
 def test_run_without_contradictions_has_no_picture_of_one():
@@ -91,5 +91,5 @@ def test_failed_write_that_is_there_at_the_end_is_a_violation(tmp_path):
     left = FinalState(contents={"once-a": "a"}, replicas="match", version="")
     _, part = judge_part(stage, [], [str(tmp_path / "clients.jsonl")], left)
     assert part.verdict == "violated"
-    assert part.reason.endswith("which no client had written")
+    assert part.reason.endswith('but no client had written "a"')
     assert part.contradiction is not None

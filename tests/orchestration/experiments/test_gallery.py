@@ -81,5 +81,5 @@ def test_ctrl_c_ends_all_of_them(reproduce, capsys):
 def test_a_wrong_name_is_refused_before_anything_starts(tmp_path, capsys):
     names = ["asynchronous-kv", "wait-in-mult"]
     assert run(["reproduce", *names, "--out", str(tmp_path)]) == 64
-    assert "did you mean 'wait-in-multi'?" in capsys.readouterr().err
+    assert "Did you mean 'wait-in-multi'?" in capsys.readouterr().err
     assert not [*tmp_path.iterdir()]
