@@ -14,7 +14,7 @@ from rich import box
 from rich.table import Table
 
 from orchestration.analysis.stats import RUNS_NEEDED, Calibrated, percent_of
-from orchestration.engines.registry import DEFAULT_FOLLOWERS
+from orchestration.engines.registry import DEFAULT_FOLLOWERS, find
 from orchestration.errors import ExitCode
 from orchestration.experiments.compare.results import (
     CALIBRATION_FOLDER,
@@ -27,6 +27,7 @@ from orchestration.experiments.compare.results import (
     values_of,
 )
 from orchestration.experiments.index import write_index
+from orchestration.experiments.progress import announcement
 from orchestration.experiments.session import print_plan, resolve
 from orchestration.experiments.sweep.command import sweep_all
 from orchestration.findings.threshold_results import foreseen
@@ -39,8 +40,8 @@ from orchestration.spec.request import DEFAULT_OUT, SweepRequest
 from orchestration.spec.scenario import expected_duration_s
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, print_json, tell
-from orchestration.text import ABSENT, count, fixed
+from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import ABSENT, count, exact, fixed, series
 
 DEFAULT_RUNS = 10
 
@@ -90,27 +91,33 @@ def dry_run(calibration: Calibration, *, is_json: bool) -> int:
     for sentence in foreseen(scenario):
         tell(sentence)
     total_s = calibration.runs * expected_duration_s(scenario)
-    found = {
+    content = {
         "scenario": scenario.as_dict(),
         "runs": calibration.runs,
         "seed": calibration.seed,
         "expected_duration_s": round(total_s, 1),
     }
+    followers = count(scenario.followers, find(scenario.engine).follower_noun)
     text = (
-        f"{count(calibration.runs, 'run')} of {scenario.workload}, {scenario.followers} followers, "
-        f"{scenario.rate_per_s:g} requests/s, k={limits.format_quorums(scenario.quorums)}, "
-        f"{count(scenario.trials, 'trial')} of {scenario.duration_s:g} s each, "
-        f"seed {calibration.seed}; about {format_duration(total_s)} in all"
+        f"The calibration repeats one sweep {calibration.runs} times, with seed "
+        f"{calibration.seed}. Each sweep runs the {scenario.workload} workload at "
+        f"{exact(scenario.rate_per_s or 0)} requests/s with {followers}. It measures "
+        f"k={limits.format_quorums(scenario.quorums)} in {count(scenario.trials, 'trial')} of "
+        f"{exact(scenario.duration_s or 0)} s per k. The calibration will take about "
+        f"{format_duration(total_s)}."
     )
-    return print_plan(found, text, is_json=is_json)
+    return print_plan(content, text, is_json=is_json)
 
 
 def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int:
     """Run the sweeps, store the noise floor of the completed ones, and print it."""
-    stderr = make_console(stderr=True)
+    if not is_quiet:
+        sweep_s = expected_duration_s(resolve(calibration.sweeps()[0], fresh_seed=0))
+        subject = f"the noise floor in {count(calibration.runs, 'sweep')}"
+        print_note(announcement(subject, calibration.runs * sweep_s))
     with SignalGuard(watch_parent=True) as guard:
         sweeps = {
-            f"Run {index} of {calibration.runs}": request
+            f"Sweep {index} of {calibration.runs}": request
             for index, request in enumerate(calibration.sweeps(), 1)
         }
         # The report of each sweep is in its folder: stdout is for the noise floor.
@@ -123,27 +130,30 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
             write_index(calibration.out)
             floor = noise_floor_of(runs, calibration.seed) if len(runs) >= RUNS_NEEDED else None
             for line in without_floor(runs):
-                stderr.print(line, markup=False, soft_wrap=True)
+                print_note(line)
             if floor is None or not floor.deviation:
                 tell(
-                    f"No noise floor was written: {count(len(runs), 'run')} finished, but it needs "
-                    f"{RUNS_NEEDED} with valid figures."
+                    f"No noise floor was written. It requires at least {RUNS_NEEDED} complete "
+                    "sweeps, and a k with valid results in all of them. "
+                    f"{count(len(runs), 'sweep')} completed. Run `quorumeter calibrate` again, "
+                    "with a lower --rate if the results were not valid."
                 )
                 return code or ExitCode.UNKNOWN
             path = calibration.out / FILE_NAME
             replace_file(path, _to_json(floor))
             _print(floor, is_json=is_json)
             if not is_quiet:
-                stderr.print(f"Noise floor: {path}", markup=False, emoji=False, soft_wrap=True)
+                print_note(f"Noise floor: {path}")
             if code != ExitCode.OK:
                 tell(
-                    f"{path} covers {count(len(runs), 'run')}, but some sweeps failed (see above)."
+                    f"The noise floor in {path} is based on {count(len(runs), 'complete sweep')}. "
+                    "At least one sweep was stopped or reported a problem (see above)."
                 )
     return code
 
 
 def without_floor(runs: Sequence[Run]) -> list[str]:
-    """Return a sentence for each k without valid figures in one of the runs."""
+    """Return a sentence for each k without valid results in one of the runs."""
     reasons: dict[int, list[str]] = {}
     for run in runs:
         for key, trials in trials_by_cell(run).items():
@@ -151,7 +161,10 @@ def without_floor(runs: Sequence[Run]) -> list[str]:
             if not any(figure.values for figure in figures):
                 reason = f"{run.manifest.run} {figures[0].reason}"
                 reasons.setdefault(key.k, []).append(reason)
-    return [f"k={k} has no noise floor: {'; '.join(why)}." for k, why in sorted(reasons.items())]
+    return [
+        f"There is no noise floor for k={k}, because {series(why)}."
+        for k, why in sorted(reasons.items())
+    ]
 
 
 def _to_json(floor: NoiseFloor) -> bytes:
@@ -159,8 +172,8 @@ def _to_json(floor: NoiseFloor) -> bytes:
     trials = floor.conditions["trials"]
     percent = {
         k: {
-            name: percent_of(Calibrated(one, len(floor.runs), trials).apart((trials, trials)))
-            for name, one in deviation.items()
+            name: percent_of(Calibrated(size, len(floor.runs), trials).apart((trials, trials)))
+            for name, size in deviation.items()
         }
         for k, deviation in floor.deviation.items()
     }
@@ -184,6 +197,6 @@ def _print(floor: NoiseFloor, *, is_json: bool) -> None:
         table.add_row(str(k), *shown)
     stdout.print(table)
     stdout.print(
-        f"Identical runs on this machine differ by up to this much, measured in {len(floor.runs)}. "
-        "quorumeter compare ignores smaller changes."
+        "Identical runs on this machine differ by up to these percentages (measured in "
+        f"{count(len(floor.runs), 'sweep')}). `quorumeter compare` treats smaller changes as noise."
     )

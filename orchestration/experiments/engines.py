@@ -1,8 +1,8 @@
 """Runs ``quorumeter compare-engines``: sweeps engines one by one, and compares the runs.
 
-What a k costs is its paired difference to the smallest k of the same engine. Between engines only
-response times can be compared, and these include the client library: one that needs 0.3 ms of
-processor time a request adds that to each. docs/reports.md explains each field of ``engines.json``.
+The added latency of a k is its paired difference from the smallest k of the same engine. Between
+engines only total latency can be compared, and that includes the client library: a library that
+needs 0.3 ms of CPU time per request adds that to each. docs/reports.md explains ``engines.json``.
 """
 
 from __future__ import annotations
@@ -17,21 +17,25 @@ from orchestration.analysis.links import same_links
 from orchestration.engines.registry import ENGINES, find, known
 from orchestration.engines.servers.programs import availability
 from orchestration.errors import ExitCode, UsageError
+from orchestration.experiments.index import INDEX
+from orchestration.experiments.progress import announcement
 from orchestration.experiments.session import OutputOptions, print_plan, report_page, resolve, worst
 from orchestration.experiments.sweep.command import sweep_all
 from orchestration.findings import wording
 from orchestration.findings.cells import Cell, cells_of
+from orchestration.findings.notes import merge_notes
 from orchestration.findings.threshold_results import foreseen
-from orchestration.findings.wording import ack_meaning, load, merge_similar, with_interval
+from orchestration.findings.wording import ack_meaning, load, with_interval
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, INK, PALE
 from orchestration.report.document import Chart, Column, Document, Table, Terms, words
+from orchestration.report.markup import literal
 from orchestration.runs.records import read_run
 from orchestration.spec.limits import format_duration
 from orchestration.spec.scenario import expected_duration_s
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import tell
-from orchestration.text import ABSENT, decimals_for, fixed, ms
+from orchestration.system.terminal import print_note, tell
+from orchestration.text import count, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -40,6 +44,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from orchestration.findings.cells import Difference
     from orchestration.runs.records import Run
     from orchestration.spec.request import SweepRequest
 
@@ -68,7 +73,7 @@ class EnginesOrder:
             engine = find(name)
             why = availability(engine).why_not
             if why and self.engines is not None:
-                raise UsageError(f"{name} cannot start here. {why}")
+                raise UsageError(f"Cannot start {name} on this machine. {why}")
             if not why:
                 found[engine.name] = self.sweep_of(engine.name)
         return found
@@ -109,14 +114,20 @@ def dry_run(order: EnginesOrder, *, is_json: bool) -> int:
         "seed": order.seed,
         "expected_duration_s": round(total_s, 1),
     }
-    each = ", ".join(f"{name} {time_s:.0f} s" for name, time_s in times_s.items())
-    return print_plan(found, f"{each}; about {format_duration(total_s)} in all", is_json=is_json)
+    parts = series(f"{format_duration(time_s)} for {name}" for name, time_s in times_s.items())
+    text = f"The comparison will take about {format_duration(total_s)}: {parts}."
+    return print_plan(found, text, is_json=is_json)
 
 
 def run(order: EnginesOrder, *, is_quiet: bool, is_json: bool) -> int:
     """Sweep the engines, then compare the results, also after a stop."""
     sweeps = order.sweeps()
-    lines = [f"{name}, engine {at} of {len(sweeps)}" for at, name in enumerate(sweeps, 1)]
+    if not is_quiet:
+        scenarios = [resolve(request, fresh_seed=0) for request in sweeps.values()]
+        print_note(
+            announcement(count(len(sweeps), "engine"), sum(map(expected_duration_s, scenarios)))
+        )
+    lines = [f"Engine {at} of {len(sweeps)}: {name}" for at, name in enumerate(sweeps, 1)]
     requests = dict(zip(lines, sweeps.values(), strict=True))
     with SignalGuard(watch_parent=True) as guard:
         folders, code = sweep_all(requests, guard, ends_at=("interrupted",), is_quiet=is_quiet)
@@ -127,7 +138,7 @@ def run(order: EnginesOrder, *, is_quiet: bool, is_json: bool) -> int:
 def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool) -> int:
     runs = [run for folder in folders if (run := read_run(folder)).rows]
     if not runs:
-        tell("There is nothing to compare: no run has a trial.")
+        tell("There is nothing to compare, because none of the runs completed a trial.")
         return ExitCode.UNKNOWN
     comparison = compare_engines(runs)
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
@@ -142,11 +153,11 @@ def _footnote(runs: Sequence[Run]) -> str:
     load = f"{wording.load(first.rows[0])}, {wording.trials(first.rows)}"
     delays = wording.delays(first.rows[0])
     machine = wording.machine_line(first.manifest.machine)
-    return f"{delays[0].upper()}{delays[1:]}. {load}.\n{machine}"
+    return f"Measured with {delays}. {load}.\n{machine}"
 
 
 # --------------------------------------------------------------------------------------------------
-# Runs of several engines compared, in figures.
+# Runs of several engines compared, in numbers.
 
 US_PER_MS = 1_000.0
 SCHEMA = 1
@@ -165,7 +176,7 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """Two neighbours among the engines sorted by median response time."""
+    """Two neighbors in the list of engines, sorted by median latency."""
 
     quicker: str
     slower: str
@@ -186,23 +197,25 @@ class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
 def compare_engines(runs: Sequence[Run]) -> EngineComparison:
     measured: list[Measured] = []
     for run in runs:
-        taken = {one.engine for one in measured}
-        measured += [_named_apart(one, taken) for one in _measured(run)]
-    ks = sorted({one.cell.k for one in measured})
+        taken = {result.engine for result in measured}
+        measured += [_named_apart(result, taken) for result in _measured(run)]
+    ks = sorted({result.cell.k for result in measured})
     engines = {run.manifest.engine: known(run.manifest.engine) for run in runs}
     return EngineComparison(
         runs=[run.manifest.run for run in runs],
         loads=list(dict.fromkeys(load(run.rows[0]) for run in runs if run.rows)),
         measured=measured,
-        orders={k: _order([one for one in measured if one.cell.k == k]) for k in ks},
-        promises={name: one.promise for name, one in engines.items() if one and one.promise},
+        orders={k: _order([result for result in measured if result.cell.k == k]) for k in ks},
+        promises={
+            name: engine.promise for name, engine in engines.items() if engine and engine.promise
+        },
     )
 
 
-def _named_apart(one: Measured, taken: Collection[str]) -> Measured:
+def _named_apart(result: Measured, taken: Collection[str]) -> Measured:
     """Number the engine if an earlier run has its name: "valkey (2)"."""
-    names = [one.engine, *(f"{one.engine} ({number})" for number in range(2, len(taken) + 3))]
-    return msgspec.structs.replace(one, engine=next(name for name in names if name not in taken))
+    names = [result.engine, *(f"{result.engine} ({number})" for number in range(2, len(taken) + 3))]
+    return msgspec.structs.replace(result, engine=next(name for name in names if name not in taken))
 
 
 def _measured(run: Run) -> list[Measured]:
@@ -210,7 +223,7 @@ def _measured(run: Run) -> list[Measured]:
     engine = known(manifest.engine)
     cells = cells_of(run.rows, manifest.ack)
     has_several = len({cell.ack for cell in cells}) > 1
-    name = engine.name if engine else manifest.engine  # "local" is our own store
+    name = engine.name if engine else manifest.engine  # "local" is the built-in store
     found = []
     for cell in cells:
         rows = [row for row in run.rows if cell.has(row)]
@@ -233,11 +246,11 @@ def _measured(run: Run) -> list[Measured]:
 
 
 def _order(measured: Sequence[Measured]) -> list[Step]:
-    shown = [one for one in measured if one.cell.response_ms.p50 is not None]
-    shown.sort(key=lambda one: one.cell.response_ms.p50 or 0.0)
+    shown = [result for result in measured if result.cell.response_ms.p50 is not None]
+    shown.sort(key=lambda result: result.cell.response_ms.p50 or 0.0)
     return [
-        Step(quicker=one.engine, slower=other.engine, is_resolved=is_resolved(one, other))
-        for one, other in pairwise(shown)
+        Step(quicker=result.engine, slower=other.engine, is_resolved=is_resolved(result, other))
+        for result, other in pairwise(shown)
     ]
 
 
@@ -260,36 +273,44 @@ NOT_RESOLVED = "\N{ALMOST EQUAL TO}"
 
 
 def sentence(comparison: EngineComparison) -> str:
-    first_steps: dict[str, Measured] = {}  # by engine, from its smallest k to the next
-    for one in comparison.measured:
-        if one.cell.cost_ms is not None:
-            first_steps.setdefault(one.engine, one)
-    known, unknown = [], []
-    for engine, one in first_steps.items():
-        cost = one.cell.cost_ms.estimate("p50") if one.cell.cost_ms else None
-        if cost and cost.interval and not cost.interval[0] <= 0.0 <= cost.interval[1]:
-            known.append((cost.value, engine))
+    """Return the latency that each engine adds from its smallest k to the next."""
+    first_steps: dict[str, Difference] = {}
+    steps = set()
+    for result in comparison.measured:
+        if result.cell.cost_ms is not None and result.engine not in first_steps:
+            first_steps[result.engine] = result.cell.cost_ms
+            steps.add((result.cell.cost_ms.against, result.cell.k))
+    significant, others = [], []
+    for engine, difference in first_steps.items():
+        added = difference.estimate("p50")
+        if added and added.interval and not added.interval[0] <= 0.0 <= added.interval[1]:
+            significant.append((added.value, engine))
         else:
-            unknown.append(engine)
-    if not known:
-        return "What a write quorum costs is not resolved on any of these engines."
-    prices = ", ".join(f"{engine} {ms(price, sign=True)}" for price, engine in sorted(known))
-    one_step = all(
-        (one.cell.k, one.cell.cost_ms and one.cell.cost_ms.against) == (1, 0)
-        for one in first_steps.values()
+            others.append(engine)
+    if not significant:
+        return "None of these engines shows a statistically significant added latency."
+    decimals = _decimals(comparison.measured)
+    amounts = series(
+        f"{fixed(added, decimals)} ms on {name}" for added, name in sorted(significant)
     )
-    what = "Waiting for one follower" if one_step else "The first step in k"
-    rest = f"; not resolved for {' and '.join(unknown)}" if unknown else ""
-    return f"{what} adds to the median response time: {prices}{rest}."
+    step = "Raising k from its smallest measured value to the next"
+    if len(steps) == 1:
+        step = "Raising k from {} to {}".format(*steps.pop())
+    rest = f" On {series(others)}, the difference is not statistically significant."
+    return f"{step} increases median latency by {amounts}.{rest * bool(others)}"
 
 
-def order_in_words(steps: Sequence[Step], measured: Sequence[Measured]) -> str:
-    """Return engines from the quickest on: "valkey 0.4 < kv 0.9 ≈ postgres 1.1"."""
-    p50s = {one.engine: one.cell.response_ms.p50 for one in measured}
+def _decimals(measured: Sequence[Measured]) -> int:
+    """Return the decimals of all latencies on the page."""
+    return latency_decimals(result.cell.response_ms.p50 for result in measured)
 
-    texts = {name: f"{name} {ms(value)}" for name, value in p50s.items() if value is not None}
-    if not steps:
-        return ", ".join(texts.values())
+
+def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals: int) -> str:
+    """Return engines from fastest to slowest: "valkey 0.4 < kv 0.9 ≈ postgres 1.1"."""
+    texts = {
+        result.engine: f"{result.engine} {fixed(result.cell.response_ms.p50, decimals)}"
+        for result in measured
+    }
     parts = [texts[steps[0].quicker]]
     for step in steps:
         parts += ["<" if step.is_resolved else NOT_RESOLVED, texts[step.slower]]
@@ -301,13 +322,14 @@ def order_in_words(steps: Sequence[Step], measured: Sequence[Measured]) -> str:
 
 CHART = "engines"
 CAPTION = (
-    "Response times in ms with their 95% intervals over trials. The price is the paired difference "
-    "to the engine's smallest k. The client's part is the processor time that the load generator "
-    "took for a request; it is in every response time, and differs between engines."
+    "Latencies are in ms. The value after ± is the margin of the 95% confidence interval. The "
+    "added p50 is relative to the smallest k of the same engine. Client CPU is the CPU time that "
+    "the load generator spent per request. It is part of every latency and depends on the "
+    "engine's client library."
 )
 ORDER_CAPTION = (
-    f"Sorted by median, the quickest first. {NOT_RESOLVED}: the difference may be due to chance or "
-    "to the engines' clients."
+    f"Engines are sorted from fastest to slowest. The sign {NOT_RESOLVED} means that noise or the "
+    "client libraries could explain the difference."
 )
 
 
@@ -315,17 +337,18 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
     return Document(
         name="engines",
+        index_url=f"../{INDEX}",
         sentence=sentence(comparison),
         warnings=[
-            f"Runs of different loads cannot be compared: {'; '.join(loads)}."
+            f"These runs are not comparable, because their loads differ: {series(loads)}."
             for loads in [comparison.loads]
             if len(loads) > 1
         ],
         blocks=[
             Chart(
                 name=CHART,
-                shows="Median response time against the write quorum, a panel for each engine",
-                brief="what each k costs on each engine",
+                shows="Median latency by write quorum, in one panel per engine",
+                brief="median latency by write quorum and engine",
                 draw=lambda: draw_engines(comparison, footnote),
                 is_empty=not measured,
             ),
@@ -336,9 +359,10 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
                 is_grouped=True,
             ),
             Table(
-                heading="Which engine answers sooner",
+                heading="Engines ranked by latency",
                 columns=_orders(comparison),
                 caption=lambda _: ORDER_CAPTION,
+                look="words",
             ),
             Table(
                 heading="What an acknowledgment means",
@@ -346,124 +370,121 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
                 look="words",
             ),
             Table(
-                heading="Why figures are missing",
+                heading="Missing or doubtful results",
                 columns=_missing(measured),
                 look="words",
             ),
-            Terms(heading="What the makers promise", terms=comparison.promises),
+            Terms(heading="Documented guarantees", terms=comparison.promises),
         ],
         footnote=footnote,
     )
 
 
 def _missing(measured: Sequence[Measured]) -> list[Column]:
-    """Return each reason for missing figures once, with its cells."""
-    notes = [(note, one) for one in measured for note in one.cell.notes]
-    rows = []
-    for note, affected in merge_similar(notes).items():
+    """Return each note once, with the configurations that it applies to."""
+    notes = merge_notes((note, result) for result in measured for note in result.cell.remarks)
+    configurations = []
+    for affected in notes.values():
         by_engine: dict[str, list[str]] = {}
-        for one in affected:
-            by_engine.setdefault(one.engine, []).append(str(one.cell.k))
-        cells = "; ".join(f"{name} k={', '.join(ks)}" for name, ks in by_engine.items())
-        rows.append((cells, note))
-    return [
-        words("of", [cells for cells, _ in rows]),
-        words("why", [why for _, why in rows]),
-    ]
+        for result in affected:
+            by_engine.setdefault(result.engine, []).append(str(result.cell.k))
+        configurations.append(
+            "; ".join(f"{name} k={', '.join(ks)}" for name, ks in by_engine.items())
+        )
+    return [words("configuration", configurations), words("reason", [*notes])]
 
 
 def _columns(comparison: EngineComparison) -> list[Column]:
     measured = comparison.measured
-    decimals = max(2, decimals_for(one.cell.response_ms.p50 for one in measured))
-    cells = [one.cell for one in measured]
-    costs = [cell.cost_ms.estimate("p50") if cell.cost_ms else None for cell in cells]
+    decimals = _decimals(measured)
+    cells = [result.cell for result in measured]
+    added = [cell.cost_ms.estimate("p50") if cell.cost_ms else None for cell in cells]
+    status = words("status", [cell.stamp for cell in cells], rank=2)
     return [
-        words("engine", [one.engine for one in measured], is_key=True),
-        Column("k", [f"{one.cell.k} of {one.followers}" for one in measured]),
-        Column("price at p50", [with_interval(cost, decimals, sign=True) for cost in costs]),
-        Column(
-            "p50", [with_interval(cell.response_ms.estimate("p50"), decimals) for cell in cells]
+        words("engine", [result.engine for result in measured], is_key=True),
+        Column("k", [f"{result.cell.k} of {result.followers}" for result in measured]),
+        Column("added p50", [with_interval(value, decimals, sign=True) for value in added]),
+        *(
+            Column(name, [with_interval(c.response_ms.estimate(name), decimals) for c in cells])
+            for name in ("p50", "p99")
         ),
-        Column(
-            "p99", [with_interval(cell.response_ms.estimate("p99"), decimals) for cell in cells]
-        ),
-        Column(
-            "client's part",
-            [ABSENT if one.client_ms is None else fixed(one.client_ms, 2) for one in measured],
-            rank=1,
-        ),
-        words("stamp", [cell.stamp for cell in cells], rank=2),
+        Column("client CPU", [fixed(result.client_ms, 2) for result in measured], rank=1),
+        *[status] * any(cell.stamp != "ok" for cell in cells),
     ]
 
 
 def _orders(comparison: EngineComparison) -> list[Column]:
-    orders = {k: steps for k, steps in comparison.orders.items() if steps}
+    measured = comparison.measured
+    rankings = {
+        k: order_in_words(
+            steps, [each for each in measured if each.cell.k == k], _decimals(measured)
+        )
+        for k, steps in comparison.orders.items()
+        if steps
+    }
     return [
-        Column("k", [str(k) for k in orders]),
-        words(
-            "engines, by median response time",
-            [
-                order_in_words(steps, [one for one in comparison.measured if one.cell.k == k])
-                for k, steps in orders.items()
-            ],
-        ),
+        Column("k", [str(k) for k in rankings]),
+        words("median latency in ms", [*rankings.values()]),
     ]
 
 
 def _meanings(comparison: EngineComparison) -> list[Column]:
-    found = {one.engine: one for one in comparison.measured}  # the largest k of each
+    at_largest_k = {result.engine: result for result in comparison.measured}.values()
     return [
-        words("engine", [*found]),
-        words("version", [one.version for one in found.values()]),
-        words("an acknowledgment says", [one.meaning for one in found.values()]),
-        words("a write waits for", [one.waits_for for one in found.values()]),
+        words("engine", [result.engine for result in at_largest_k]),
+        words("version", [literal(result.version) for result in at_largest_k]),
+        words("meaning of an acknowledgment", [result.meaning for result in at_largest_k]),
+        words("at the largest k, a write waits for", [result.waits_for for result in at_largest_k]),
     ]
 
 
 # --------------------------------------------------------------------------------------------------
-# Small multiples: the median response time against k, a panel for each engine, on one scale.
+# Small multiples: the median latency by k, in one panel per engine, on one scale.
 
 PANELS_IN_ROW = 4
 BAR_WIDTH = 0.62
+# More ticks than this have no room for "k=" in a narrow panel.
+FEW_KS = 4
 
 
 def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
     with report_charts.style():
         figure = report_charts.new_figure(
-            "What each write quorum costs, by engine",
-            "Median response time against k. Blue: what it adds to the smallest k. Lines: 95%.",
-            "\n".join([sentence(comparison), footnote]),
+            "Median latency by write quorum and engine",
+            "The blue part of a bar is the latency added over the engine's smallest k. Vertical "
+            "lines are 95% confidence intervals.",
+            footnote,
         )
         groups: dict[str, list[Measured]] = {}
-        for one in comparison.measured:
-            groups.setdefault(one.engine, []).append(one)
+        for result in comparison.measured:
+            groups.setdefault(result.engine, []).append(result)
         in_row = min(PANELS_IN_ROW, len(groups))
         rows = -(-len(groups) // in_row)
         grid = figure.add_gridspec(
             rows, in_row, left=0.07, right=0.98, top=0.81, bottom=0.2, hspace=0.5, wspace=0.12
         )
-        ks = sorted({one.cell.k for one in comparison.measured})
-        tops = [one.cell.response_ms.p50 or 0.0 for one in comparison.measured]
+        ks = sorted({result.cell.k for result in comparison.measured})
+        tops = [result.cell.response_ms.p50 or 0.0 for result in comparison.measured]
         for index, (name, measured) in enumerate(groups.items()):
             axes = figure.add_subplot(grid[index // in_row, index % in_row])
             axes.set_title(name, size=12, loc="left")
             axes.set_ylim(0, 1.2 * max(tops, default=1.0) or 1.0)
-            _draw_panel(axes, measured, ks)
+            _draw_panel(axes, measured, ks, _decimals(comparison.measured))
             if index % in_row:
                 axes.tick_params(left=False, labelleft=False)
                 axes.spines["left"].set_visible(False)
             else:
-                axes.set_ylabel("ms")
+                axes.set_ylabel("latency (ms)")
     return figure
 
 
-def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int]) -> None:
+def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int], decimals: int) -> None:
     base = measured[0].cell.response_ms.p50
-    for cell in (one.cell for one in measured):
+    for cell in (result.cell for result in measured):
         value = cell.response_ms.p50
         if value is None:
             # There is only room for the reason in the table.
-            report_charts.mark_missing(axes, cell.k, "not reported", size=9)
+            report_charts.mark_missing(axes, cell.k, "no valid result", size=9)
             continue
         least = value if base is None else min(value, base)
         axes.bar([cell.k], [least], BAR_WIDTH, color=PALE)
@@ -473,7 +494,7 @@ def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int]) -> 
             axes.plot([cell.k] * 2, interval, color=INK, lw=1.5, solid_capstyle="butt")
         top = interval[1] if interval and interval[1] < axes.get_ylim()[1] else value
         axes.annotate(
-            fixed(value, decimals_for([value])),
+            fixed(value, decimals),
             (cell.k, top),
             xytext=(0, 3),
             textcoords="offset points",
@@ -483,4 +504,4 @@ def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int]) -> 
             bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
         )
     axes.set_xlim(ks[0] - 0.6, ks[-1] + 0.6)
-    axes.set_xticks(ks, [f"k={k}" for k in ks], size=10)
+    axes.set_xticks(ks, [f"k={k}" if len(ks) <= FEW_KS else str(k) for k in ks], size=10)

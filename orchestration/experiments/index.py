@@ -180,7 +180,10 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
     results = path.with_name("saturation.json" if kind == SATURATE else "summary.json")
     if results.exists():
         summary = msgspec.json.decode(results.read_bytes())
-        yield {"sentence": summary["sentence"], **_figures(summary)}
+        yield {
+            "sentence": summary["headline" if "headline" in summary else "sentence"],
+            **_figures(summary),
+        }
         if summary["verdict"] == "violated":
             is_expected = status == "complete" and _is_loss_expected(summary)
             yield {"verdict": "violated", "is_loss_expected": is_expected}

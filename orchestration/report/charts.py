@@ -25,6 +25,7 @@ import numpy as np
 from orchestration.analysis import stats
 from orchestration.report.markup import printable
 from orchestration.system.files import MADE_BY
+from orchestration.text import exact
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -349,4 +350,4 @@ def set_percent_axis(axes: Axes, furthest: float, ticks: Sequence[float] = TICK_
     axes.xaxis.set_major_locator(FixedLocator([100 / (100 - percent) for percent in shown]))
     axes.xaxis.set_major_formatter(lambda x, _: f"{100 - 100 / x:.6g}")
     axes.xaxis.set_minor_locator(NullLocator())
-    axes.yaxis.set_major_formatter(lambda value, _: f"{value:,g}")
+    axes.yaxis.set_major_formatter(lambda value, _: exact(value))

@@ -101,7 +101,7 @@ class Chart:
     Attributes:
         shows: A description for screen readers.
         brief: The same in a few words; the default is the file's name.
-        caption: An explanation below the chart, on a page.
+        caption: An explanation below the chart.
         is_empty: Whether there is nothing to draw; a page then leaves the chart out.
         is_supplement: Whether Markdown has the chart at its end, not before its tables.
     """

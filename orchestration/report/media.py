@@ -229,7 +229,13 @@ def _section(block: Table) -> Iterator[str]:
 
 
 def _picture(chart: Chart) -> str:
-    return f"![{escaped(chart.brief or chart.name.replace('_', ' '))}]({chart.name}.png)"
+    image = f"![{escaped(chart.brief or chart.name.replace('_', ' '))}]({chart.name}.png)"
+    parts = [chart.caption] if isinstance(chart.caption, str) else chart.caption
+    caption = "".join(
+        part if isinstance(part, str) else (code if part.mark == "code" else literal)(part.text)
+        for part in parts
+    )
+    return "\n\n".join(filter(None, [image, "" if chart.is_empty else escaped(caption)]))
 
 
 def table(columns: Sequence[Column]) -> str:

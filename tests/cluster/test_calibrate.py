@@ -41,6 +41,6 @@ def test_stopped_calibration_leaves_the_floor_of_its_runs(tool, tmp_path):
     assert compared.returncode == 0, compared.stderr
     found = json.loads(compared.stdout)
     assert found["differences"] == []
-    assert "2 runs of" in found["notes"][0]
+    assert "2 runs on" in found["notes"][0]
     # One trial a run: its figures are quoted, and not judged.
-    assert "has one trial" in found["cells"][0]["figures"]["mean"]["reason"]
+    assert "has only one trial" in found["cells"][0]["figures"]["mean"]["reason"]

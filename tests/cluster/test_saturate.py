@@ -23,7 +23,7 @@ def test_search_for_what_no_store_can_do_ends_at_the_lowest_rate(tool, tmp_path)
     # A machine without a core to spare makes it unknown, which is told as well.
     assert result["found"] in {"none", "unknown"}
     assert done.returncode == {"none": 0, "unknown": 2}[result["found"]], done.stderr
-    assert found["sentence"] in " ".join(done.stdout.split())
+    assert found["headline"] in " ".join(done.stdout.split())
     for name in ("manifest.json", "timeline.csv", "report.html", "summary.md",
                  "throughput_vs_latency.png", "nodes/leader.log"):  # fmt: skip
         assert (run / name).stat().st_size > 0, name

@@ -21,7 +21,7 @@ from orchestration.experiments.compare.results import (
 )
 from orchestration.experiments.compare.results import compare as compare_runs
 from orchestration.experiments.kind import kind_of
-from orchestration.load.contract import renamed
+from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
@@ -49,22 +49,25 @@ def compare(
     comparison = compare_runs(base, new, calibration, margin_percent=margin_percent, notes=notes)
     if out is not None:
         write_comparison(comparison, base, new, out)
-        print_note(f"Comparison: {out / NAME}.md")
-        print_note(f"Page: {out / NAME}.html")
+        print_note(f"Markdown: {out / NAME}.md")
+        print_note(f"Report: {out / NAME}.html")
     if is_json:
         print_json(_to_json(comparison).decode())
     else:
         print_document(make_console(), document(comparison, base, new))
-    code = exit_code(comparison) if fails_on_regression else ExitCode.OK
-    if code is ExitCode.BREACHED:
-        tell(f"{new_dir} got worse than {base_dir}: {comparison.sentence}")
-    elif code is ExitCode.UNKNOWN:
-        tell(f"Not all of {base_dir} could be compared with {new_dir}; the notes say why.")
-    return code
+    status = exit_code(comparison) if fails_on_regression else ExitCode.OK
+    if status is ExitCode.BREACHED:
+        tell(f"{new_dir} has a regression compared with {base_dir}. {comparison.sentence}")
+    elif status is ExitCode.UNKNOWN:
+        tell(
+            f"Cannot rule out a regression, because some results of {base_dir} could not be "
+            f"compared with {new_dir}. See the notes of the comparison for the reasons."
+        )
+    return status
 
 
 def exit_code(comparison: Comparison) -> ExitCode:
-    """The exit code for a CI gate: 0 if nothing got worse, and every figure of BASE was judged."""
+    """Return 0 only if nothing got worse and every metric of BASE was compared."""
     if comparison.has_regression:
         return ExitCode.BREACHED
     return ExitCode.UNKNOWN if comparison.has_unjudged_figures else ExitCode.OK
@@ -92,17 +95,18 @@ def _calibration(
     except UnreadableRunError as problem:
         if named is not None:
             raise UsageError(f"{problem}.") from problem
-        return None, [f"{problem}."]
+        return None, [f"The noise floor was not used. {literal(problem)}."]
     if all(floor.is_of(run.manifest.machine) for run in (base, new)):
         return floor, [_describe_floor(floor, path, new)]
-    refusal = f"{path} is the noise floor of another machine than BASE's and NEW's"
+    reason = "it was not measured on the machine of both runs"
+    remedy = "Run `quorumeter calibrate` on that machine, and pass its result with `--noise`."
     if named is not None:
-        raise UsageError(f"{refusal}: calibrate there, and name that file.")
-    return None, [f"{refusal}, and is left out."]
+        raise UsageError(f"Cannot use the noise floor in {path}, because {reason}. {remedy}")
+    return None, [f"The noise floor in {code(path)} was not used, because {reason}. {remedy}"]
 
 
 def _measured_again(floor: NoiseFloor, path: Path) -> NoiseFloor:
-    """Return an old noise floor computed anew from its runs."""
+    """Return an old noise floor recomputed from its runs."""
     if floor.schema != FIRST_SCHEMA:
         return floor
     try:
@@ -121,15 +125,18 @@ def _find(folders: tuple[Path, Path]) -> Path | None:
 
 
 def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
+    runs = f"{count(len(floor.runs), 'run')} on {floor.created_at[:10]}"
+    sentences = [f"The noise floor comes from {code(path)}, measured in {runs}."]
+    if floor.schema == FIRST_SCHEMA:
+        sentences.append(
+            "It may be too high, because an earlier version computed it and its runs are missing."
+        )
     names = ("the calibration", "NEW")
-    differing = settings_that_differ(
+    if differing := settings_that_differ(
         floor.conditions, new.manifest.scenario, names, FREE_OF_CALIBRATION
-    )
-    unlike = f" It was measured at other settings: {'; '.join(differing)}." if differing else ""
-    runs = count(len(floor.runs), "run")
-    gone = " Its runs are gone, so it may be too high." if floor.schema == FIRST_SCHEMA else ""
-    source = f"Noise floor of the machine from {path}, {runs} of {floor.created_at[:10]}."
-    return f"{source}{gone}{unlike}"
+    ):
+        sentences.append(f"The calibration used different settings ({'; '.join(differing)}).")
+    return " ".join(sentences)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -137,7 +144,12 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
 
 
 def _to_json(comparison: Comparison) -> bytes:
-    return to_json(renamed.with_old_verdicts(msgspec.to_builtins(comparison)))
+    """Return the file's content. Programs for version 0.2.0 read each verdict as ``finding``."""
+    content = msgspec.to_builtins(comparison)
+    for cell in content["cells"]:
+        for metric in cell["figures"].values():
+            metric["finding"] = metric["verdict"]
+    return to_json(content)
 
 
 def write_comparison(comparison: Comparison, base: Run, new: Run, folder: Path) -> None:

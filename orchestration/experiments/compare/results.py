@@ -1,4 +1,4 @@
-"""What changed between two runs, and how much identical runs differ, in figures and in words.
+"""What changed between two runs, and by how much identical runs differ.
 
 ``quorumeter compare`` writes ``comparison.json``, and ``quorumeter calibrate`` the noise floors in
 ``noise_floor.json``. docs/comparing.md explains each field of both.
@@ -29,10 +29,12 @@ from orchestration.analysis.stats import (
 from orchestration.findings.validity import RATE, figure_of, refusal, worst_stamp
 from orchestration.findings.wording import differing, labels
 from orchestration.load.contract import renamed
+from orchestration.report.markup import literal
+from orchestration.report.settings import label_of, value_text
 from orchestration.runs.folder import timestamp
 from orchestration.runs.records import CellKey, Stamp, UnreadableRunError, response_histogram
 from orchestration.system.machine import machine
-from orchestration.text import count, fixed
+from orchestration.text import count, exact, fixed, series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -65,7 +67,7 @@ BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 
 
 class FigureChange(msgspec.Struct, frozen=True, kw_only=True):
-    """One figure of a cell in two runs."""
+    """One metric of a configuration in two runs."""
 
     base: float | None = None
     new: float | None = None
@@ -77,7 +79,7 @@ class FigureChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CellComparison(CellKey, frozen=True, kw_only=True):
-    """A cell that both runs have; `trials` and `stamps` are those of BASE, then of NEW."""
+    """A configuration of both runs; `trials` and `stamps` are those of BASE, then of NEW."""
 
     trials: tuple[int, int]
     stamps: tuple[Stamp, Stamp]
@@ -94,6 +96,8 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     schema: int = SCHEMA
     base: str
     new: str
+    base_label: str = ""
+    new_label: str = ""
     sentence: str
     margin_percent: float | None = None
     differences: list[str]
@@ -126,7 +130,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
 
 
 # --------------------------------------------------------------------------------------------------
-# Compares two runs, figure by figure, in each cell that both have.
+# Compares two runs, metric by metric, in each configuration that both have.
 
 
 def compare(
@@ -137,7 +141,7 @@ def compare(
     margin_percent: float | None = None,
     notes: Sequence[str] = (),
 ) -> Comparison:
-    """Return the changes between two runs, cell by cell.
+    """Return the changes between two runs in each configuration.
 
     Args:
         calibration: The machine's noise floor, if it was measured.
@@ -152,7 +156,9 @@ def compare(
     found = Comparison(
         base=base.manifest.run,
         new=new.manifest.run,
-        sentence="{}, {}.".format(*headline(cells, margin_percent)),
+        base_label=base.manifest.label,
+        new_label=new.manifest.label,
+        sentence="{}. {}".format(*headline(cells, margin_percent)).rstrip(),
         margin_percent=margin_percent,
         differences=differences(base, new),
         notes=[],
@@ -194,11 +200,10 @@ def _compare_figure(
     restarts: Calibrated | None,
     margin_percent: float | None,
 ) -> FigureChange:
-    reasons = [
-        f"{run} {each.reason}" for run, each in (("BASE", base), ("NEW", new)) if each.reason
-    ]
+    runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
+    reasons = [f"{run} {values.reason}" for run, values in runs.items() if values.reason]
     if reasons:
-        return FigureChange(base=base.mean, new=new.mean, reason="; ".join(reasons))
+        return FigureChange(base=base.mean, new=new.mean, reason=", and ".join(reasons))
     trials = len(base.values), len(new.values)
     found = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
     floor = noise_floor(base.values, new.values, restarts)
@@ -228,29 +233,30 @@ def _notes_on_machines(base: Run, new: Run) -> list[str]:
         return ["BASE and NEW are the same run."]
     if all(run.manifest.machine.get("machine_id") for run in (base, new)):
         return []
-    return ["BASE and NEW may be from two machines: at least one had no id in /etc/machine-id."]
+    note = (
+        "BASE and NEW may have run on different machines. This cannot be checked, because at least "
+        "one machine had no ID in /etc/machine-id."
+    )
+    return [note]
 
 
-def _notes_on_noise(found: Comparison, calibration: NoiseFloor | None) -> list[str]:
+def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> list[str]:
     notes = []
-    acks = {cell.ack for cell in found.cells if calibration and not calibration.is_for(cell.ack)}
-    if calibration and acks:
-        measured, lacking = (
-            " and ".join(sorted(a)) for a in (calibration.conditions["acks"], acks)
-        )
+    acks = {cell.ack for cell in comparison.cells}
+    if calibration and (lacking := sorted(ack for ack in acks if not calibration.is_for(ack))):
         notes.append(
-            f"In the calibration nodes acknowledged from {measured}: there is no noise floor for "
-            f"{lacking}."
+            f"There is no noise floor for {series(lacking)} acknowledgments, because the "
+            f"calibration measured only {series(sorted(calibration.conditions['acks']))}."
         )
-    if found.margin_percent is not None and calibration is None:
+    if comparison.margin_percent is not None and calibration is None:
         notes.append(
-            "No figure is called unchanged, whatever the margin: the effect of a restart was not "
-            "measured."
+            "`--margin` has no effect without a calibration, so no metric is reported as unchanged."
         )
-    if any(figure.floor_source == "assumed" for _, _, figure in found.figures()):
+    if any(figure.floor_source == "assumed" for _, _, figure in comparison.figures()):
         notes.append(
-            f"The effect of a restart was not measured. It is assumed to be {ASSUMED_PERCENT:g}%, "
-            "so smaller changes stay hidden; quorumeter calibrate measures it."
+            f"Identical runs are assumed to differ by up to {exact(ASSUMED_PERCENT)}%, so smaller "
+            "changes cannot be detected. Run `quorumeter calibrate` to measure the actual noise of "
+            "this machine."
         )
     return notes
 
@@ -260,7 +266,7 @@ def _order(key: CellKey) -> tuple[str | float, ...]:
 
 
 # --------------------------------------------------------------------------------------------------
-# A figure of a cell in one run: a value for each trial, or the reason why it is not valid.
+# A metric of a configuration in one run: a value for each trial, or the reason why it is not valid.
 
 # A shape is valid only if these percentiles are.
 PERCENTILES_OF: Mapping[str, tuple[str, ...]] = {TAIL: ("p50", "p99"), SPREAD: ("p50",)}
@@ -302,13 +308,14 @@ def values_of(trials: Sequence[TrialRow], name: str) -> FigureValues:
         if found := refusal(trials, part):
             why = found.why(trials)
             if found.because == "stamp":
-                return FigureValues([], f"is {found.stamp} ({why})")
-            return FigureValues([], f"has no valid {figure_name(part)}: {why}")
+                return FigureValues([], f"has the status {found.stamp} ({why})")
+            return FigureValues([], f"has no valid {figure_name(part)} ({why})")
     values = [value for row in trials if (value := _value_of(row, name))]
     if len(values) < len(trials):
-        return FigureValues([], f"has no valid {figure_name(name)}: a trial recorded none")
+        return FigureValues([], f"has no valid {figure_name(name)} (one trial did not record it)")
     if len(values) < TRIALS_NEEDED:
-        return FigureValues(values, f"has one trial, an interval needs {TRIALS_NEEDED}")
+        reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
+        return FigureValues(values, reason)
     return FigureValues(values)
 
 
@@ -332,7 +339,7 @@ FILE_NAME = "noise_floor.json"
 CALIBRATION_FOLDER = "calibration"
 FLOOR_SCHEMA = 3
 FIRST_SCHEMA = 1
-REMEDY = "run quorumeter calibrate again"
+REMEDY = "Run quorumeter calibrate again"
 # A noise floor is valid as long as these are the same; kernel and Python may be newer.
 HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
 
@@ -385,7 +392,8 @@ def read_noise_floor(path: Path) -> NoiseFloor:
         schema = known.get("schema")
         if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
             raise UnreadableRunError(
-                f"{path} has schema {schema}, this version reads {FLOOR_SCHEMA}: {REMEDY}"
+                f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "
+                f"requires schema {FLOOR_SCHEMA}. {REMEDY}"
             )
         if schema == FIRST_SCHEMA:
             known |= _from_first_schema(known)
@@ -393,10 +401,12 @@ def read_noise_floor(path: Path) -> NoiseFloor:
         msgspec.convert(found.conditions, _Conditions)
     except OSError as error:
         raise UnreadableRunError(
-            f"{path} cannot be read ({error.strerror}): quorumeter calibrate writes one"
+            f"Cannot read {path}: {error.strerror}. Run quorumeter calibrate to create the file"
         ) from error
     except msgspec.MsgspecError as error:
-        raise UnreadableRunError(f"{path} is no noise floor ({error}): {REMEDY}") from error
+        raise UnreadableRunError(
+            f"Cannot read {path}: it is not a noise floor file ({error}). {REMEDY}"
+        ) from error
     return found
 
 
@@ -457,24 +467,27 @@ TRIAL_FACTS = (
 )
 MACHINE_PARTS = (*HARDWARE, "kernel", "python")
 GENERATOR_PACKAGES = ("locust", "hdrhistogram")
-UNITS = {"_per_s": " (per s)", "_ms": " (ms)", "_s": " (s)", "_bytes": " (bytes)", "_gib": " (GiB)"}
+# A difference in these explains a change less often than any other, so it is listed last.
+MINOR_SETTINGS = ("duration_s", "warmup_s")
 
 
 def differences(base: Run, new: Run) -> list[str]:
-    """Return differing settings: "delay (ms): 0:20 in BASE, 0:22 in NEW"."""
+    """Return the settings that differ: "link delay: 0 to 20 ms in BASE, 0 to 22 ms in NEW"."""
     return settings_that_differ(_conditions(base), _conditions(new), ("BASE", "NEW"))
 
 
 def settings_that_differ(
-    one: Mapping[str, Any],
-    other: Mapping[str, Any],
+    first: Mapping[str, Any],
+    second: Mapping[str, Any],
     names: tuple[str, str],
     free: Collection[str] = FREE_SETTINGS,
 ) -> list[str]:
     """Return a phrase for each setting that both have and that differs, except for `free` ones."""
+    keys = sorted(differing(first, second, free), key=lambda key: key in MINOR_SETTINGS)
     return [
-        f"{_readable(key)}: {value} in {names[0]}, {another} in {names[1]}"
-        for key, (value, another) in differing(one, other, free).items()
+        f"{label_of(key)}: {literal(value_text(key, first[key]))} in {names[0]}, "
+        f"{literal(value_text(key, second[key]))} in {names[1]}"
+        for key in keys
     ]
 
 
@@ -492,13 +505,6 @@ def _known(values: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
     return {name: values[name] for name in names if name in values}
 
 
-def _readable(key: str) -> str:
-    for suffix, unit in UNITS.items():
-        if key.endswith(suffix):
-            return key.removesuffix(suffix).replace("_", " ") + unit
-    return key.replace("_", " ")
-
-
 # --------------------------------------------------------------------------------------------------
 # A comparison in words.
 
@@ -514,57 +520,56 @@ def percent(value: float, *, sign: bool = True) -> str:
 
 
 def figure_name(name: str) -> str:
-    return {RATE: "rate", TAIL: "p99/p50"}.get(name, name)
+    return {RATE: "throughput", TAIL: "p99/p50"}.get(name, name)
 
 
 def headline(cells: Sequence[CellComparison], margin_percent: float | None) -> tuple[str, str]:
-    """Return the main clause, which is also the chart's title, and the rest of the sentence."""
+    """Return the main finding without a period, as for a chart's title, and further sentences."""
     figures = [figure for cell in cells for figure in cell.figures.values()]
     known = [figure for figure in figures if figure.verdict != "unknown"]
-    judged = count(len(known), "figure")
     if not cells:
-        return "BASE and NEW have no cell in common", "so nothing was compared"
+        return "BASE and NEW have no configuration in common", "Nothing was compared."
     if not known:
-        return "No figure of NEW can be compared with BASE", "so changes are unknown"
+        return "No metric of NEW can be compared with BASE", "Whether anything changed is unknown."
+    compared = f"{count(len(known), 'metric')} {'was' if len(known) == 1 else 'were'} compared"
     worse, better = (_number(figures, verdicts) for verdicts in (WORSE, BETTER))
     if worse or better:
-        number, kind = worse or better, "worse" if worse else "better"
-        which = "only change" if number == 1 else f"largest of {number} changes"
-        also = f"; {better} changed for the better" if worse and better else ""
-        largest = _largest(cells, WORSE if worse else BETTER)
-        return largest, f"the {which} for the {kind} in {judged}{also}"
+        finding, details = _largest(cells, WORSE if worse else BETTER)
+        totals = f"{compared}: {worse or 'none'} got worse, and {better or 'none'} improved."
+        return finding, " ".join(filter(None, [details, totals]))
     if margin_percent is not None and _number(known, ("no change",)) == len(known):
-        return f"Nothing changed by more than {margin_percent:g}%", f"in {judged}"
-    unclear = _number(figures, ("unclear",))
-    if unclear:
-        rest = f"in {judged}; {unclear} unclear: more than chance, but within the noise floor"
-        return "Nothing is known to have changed", rest
-    return "Nothing changed by more than the noise", f"in {judged}"
+        return f"Nothing changed by more than {exact(margin_percent)}%", f"{compared}."
+    if unclear := _number(figures, ("unclear",)):
+        return "No change is confirmed", (
+            f"{compared}. The result is unclear for {unclear} of them, where the difference is "
+            "statistically significant but smaller than the noise floor."
+        )
+    return "No change was detected", f"{compared}, and every difference is within the noise."
 
 
-def _largest(cells: Sequence[CellComparison], verdicts: Sequence[ChangeVerdict]) -> str:
-    """Return the clause of the largest change with one of these verdicts.
+def _largest(cells: Sequence[CellComparison], verdicts: Sequence[ChangeVerdict]) -> tuple[str, str]:
+    """Describe the largest change with one of these verdicts, in the form of `headline`.
 
-    Latencies come first, then shapes, then rates.
+    Latencies come first, then shapes, then throughput.
     """
-    found = [
+    changes = [
         (name in STATISTICS, name in SHAPES, abs(figure.change_percent[1]), name, label, cell)
         for cell, label in zip(cells, labels(cells), strict=True)
         for name, figure in cell.figures.items()
         if figure.verdict in verdicts and figure.change_percent is not None
     ]
-    *_, name, label, cell = max(found, key=lambda each: each[:3])
+    *_, name, label, cell = max(changes, key=lambda candidate: candidate[:3])
     name = _subject(cell, name, verdicts)
     is_worse = verdicts is WORSE
-    low, estimate, high = cell.figures[name].change_percent or (0.0, 0.0, 0.0)
     if name in SHAPES:
-        return f"NEW varies {'more' if is_worse else 'less'}: at {label} {_shape(cell, name)}"
-    span = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
-    if name == RATE:
-        finding = f"gets {'less' if is_worse else 'more'} done: its rate at"
-    else:
-        finding = f"is {'slower' if is_worse else 'faster'}: {name} at"
-    return f"NEW {finding} {label} by {percent(abs(estimate), sign=False)} ({span})"
+        return f"Latency varies {'more' if is_worse else 'less'} in NEW at {label}", _shape(
+            cell, name
+        )
+    low, estimate, high = cell.figures[name].change_percent or (0.0, 0.0, 0.0)
+    interval = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
+    metric = "Throughput" if name == RATE else f"The {name} latency"
+    size = f"{percent(abs(estimate), sign=False)} {'higher' if estimate > 0 else 'lower'}"
+    return f"{metric} at {label} is {size} in NEW (95% CI: {interval})", ""
 
 
 def _subject(cell: CellComparison, name: str, verdicts: Sequence[ChangeVerdict]) -> str:
@@ -585,10 +590,11 @@ def _shape(cell: CellComparison, name: str) -> str:
     low, _, high = figure.change_percent or (0.0, 0.0, 0.0)
     values = (base, new, *(base * (1 + end / 100) for end in (low, high)))
     from_, to, least, most = (fixed(value, 2) for value in values)
-    stands = cell.figures["p50"].verdict in UNCHANGED
-    median = "the median stayed within the noise, " if stands else ""
     moved = "rose" if new > base else "fell"
-    return f"{median}{figure_name(name)} {moved} from {from_} to {to} ({least} to {most})"
+    subject = "The ratio of p99 to p50" if name == TAIL else "The spread"
+    sentence = f"{subject} {moved} from {from_} to {to} (95% CI: {least} to {most})."
+    is_median_same = cell.figures["p50"].verdict in UNCHANGED
+    return sentence + " The median stayed within the noise." * is_median_same
 
 
 def _number(figures: Sequence[FigureChange], verdicts: Sequence[ChangeVerdict]) -> int:

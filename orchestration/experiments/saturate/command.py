@@ -10,6 +10,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.search import Attempt, Finding, Next, next_step, trials_to_find
+from orchestration.engines.registry import find
+from orchestration.experiments.progress import announcement
+from orchestration.experiments.saturate.results import ANSWERS, rate_in_words
 from orchestration.experiments.session import begin, print_plan, resolve, run_session
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
@@ -20,7 +23,7 @@ from orchestration.spec.goal import make_goal
 from orchestration.spec.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTrial, Scenario
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import tell
-from orchestration.text import ms
+from orchestration.text import count, exact, ms
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -32,7 +35,7 @@ if TYPE_CHECKING:
     from orchestration.spec.request import SweepRequest
 
 
-# --dry-run prints how many trials it takes to find this rate.
+# A search tells how long it takes to find this rate, as an example.
 EXAMPLE_RATE_PER_S = 5_000.0
 
 
@@ -42,7 +45,7 @@ class SaturateRequest:
 
     Attributes:
         sweep: the options that ``sweep`` has as well; the search begins at their rate.
-        precision: the share by which neighbouring rates differ at most.
+        precision: the share by which neighboring rates differ at most.
         confirm: further trials at the found rate.
     """
 
@@ -75,6 +78,10 @@ def saturate(request: SaturateRequest, output: OutputOptions, *, fresh_seed: int
         session = begin(
             request.sweep, scenario, planned_trials=None, saturation=msgspec.to_builtins(goal)
         )
+        longest_s = _duration_s(scenario, goal, confirming=goal.search.most_trials)
+        subject = f"the maximum throughput at {count(len(goal.quorums), 'write quorum')}"
+        duration = f"{announcement(subject, longest_s, at_most=True)} {_example(scenario, goal)}"
+        session = replace(session, announcement=duration)
         return run_session(session, partial(search, goal), guard, output)
 
 
@@ -89,22 +96,31 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
         "most_trials": most * len(goal.quorums),
         "longest_duration_s": round(longest_s, 1),
     }
-    rates, example = goal.search, trials_to_find(goal.search, EXAMPLE_RATE_PER_S)
-    searching = example - rates.confirm
-    example_s = _duration_s(scenario, goal, confirming=rates.confirm, searching=searching)
+    rates = goal.search
+    followers = count(scenario.followers, find(scenario.engine).follower_noun)
     text = (
-        f"{scenario.workload} on {scenario.cluster_kind}, {scenario.followers} followers, "
-        f"{wording.delays(scenario)}, seed {scenario.seed}. The highest rate that meets "
-        f"{goal.objective}, within {rates.precision:.0%}, for each k in this order: "
-        f"{' '.join(map(str, goal.quorums))}.\n"
-        f"Rates begin at {rates.first_rate_per_s:,g}/s and stay within "
-        f"{rates.lowest_rate_per_s:,.4g} and {rates.highest_rate_per_s:,g}/s.\n"
-        f"At most {most} trials per k, {rates.confirm} to confirm each rate found among them: "
-        f"{longest_s / 60:.0f} min in all. If every k sustained "
-        f"{EXAMPLE_RATE_PER_S:,g}/s, it would take {example} trials each, "
-        f"{example_s / 60:.1f} min."
+        f"The search finds the highest rate that meets {goal.objective}, to within "
+        f"{exact(100 * rates.precision)}%, for k={', '.join(map(str, goal.quorums))} in this "
+        f"order. It runs the {scenario.workload} workload on "
+        f"{wording.store_name(scenario.cluster_kind)} with {followers} and "
+        f"{wording.delays(scenario)}. The seed is {scenario.seed}.\n"
+        f"The search starts at {rate_in_words(rates.first_rate_per_s)} requests/s and stays "
+        f"between {rate_in_words(rates.lowest_rate_per_s)} and "
+        f"{rate_in_words(rates.highest_rate_per_s)} requests/s.\n"
+        f"It runs at most {count(most, 'trial')} per k, including {rates.confirm} to confirm the "
+        f"result, and takes up to {limits.format_duration(longest_s)}. {_example(scenario, goal)}"
     )
     return print_plan(found, text, is_json=is_json)
+
+
+def _example(scenario: Scenario, goal: Goal) -> str:
+    """Return how long an ordinary search takes, which is far less than the longest one."""
+    trials, confirming = trials_to_find(goal.search, EXAMPLE_RATE_PER_S), goal.search.confirm
+    duration_s = _duration_s(scenario, goal, confirming=confirming, searching=trials - confirming)
+    return (
+        f"If every k sustains {exact(EXAMPLE_RATE_PER_S)} requests/s, the search needs "
+        f"{count(trials, 'trial')} per k and about {limits.format_duration(duration_s)}."
+    )
 
 
 def _duration_s(scenario: Scenario, goal: Goal, *, confirming: int, searching: int = 0) -> float:
@@ -128,7 +144,9 @@ def search(goal: Goal, measurement: Measurement) -> None:
     """
     attempts: dict[int, list[Attempt]] = {k: [] for k in goal.quorums}
     shuffler = random.Random(measurement.scenario.seed)  # noqa: S311 - reproducible, no secret
-    with measurement.progress.running(len(goal.quorums) * goal.search.most_trials):
+    most = goal.search.most_trials
+    longest_s = _duration_s(measurement.scenario, goal, confirming=most)
+    with measurement.progress.running(len(goal.quorums) * most, expected_s=longest_s, at_most=True):
         while block := _find(goal, measurement, attempts):
             shuffler.shuffle(block)
             for k in block:
@@ -177,24 +195,27 @@ def _planned(goal: Goal, scenario: Scenario, k: int, index: int, step: Next) -> 
     )
 
 
-def _describe_finding(k: int, found: Finding, goal: Goal) -> str:
-    """The result in a line: "k=3: sustained 2,786/s, met in 2 of 3 trials"."""
-    parts = [f"k={k}: {found.kind}"]
-    if found.rung is not None:
-        parts.append(f"{goal.search.rate_per_s(found.rung):,g}/s")
-    met, votes = found.votes
-    return " ".join(parts) + (f", met in {met} of {votes} trials" if votes else "")
+def _describe_finding(k: int, finding: Finding, goal: Goal) -> str:
+    """Return a line such as "k=3 sustains 2,786/s (SLO met in 2 of 3 trials)"."""
+    if finding.kind == "none":
+        return f"k={k} meets the SLO at none of the tested rates"
+    if finding.rung is None or finding.kind not in {"sustained", "at-least"}:
+        return f"k={k} has no result, because its trials were inconclusive"
+    rate = rate_in_words(goal.search.rate_per_s(finding.rung))
+    met, trials = finding.votes
+    confirmation = f" (SLO met in {met} of {count(trials, 'trial')})" * bool(trials)
+    return f"k={k} sustains {'at least ' * (finding.kind == 'at-least')}{rate}/s{confirmation}"
 
 
 def describe(row: TrialRow, goal: Goal, answer: Answer) -> str:
-    """A trial in one line: "k=3 at 1,600/s: met, p99 12.3 ms"."""
+    """Return a trial in one line: "k=3 at 1,600/s: SLO met, p99 12.3 ms"."""
     name = goal.threshold.quantity
-    figure = getattr(row.response_ms, name)
-    parts: list[str] = [answer]
-    if row.stamp in {"ok", "machine-bound"} and figure is not None:
-        parts.append(f"{name} {ms(figure)}")
+    latency_ms = getattr(row.response_ms, name)
+    parts = [ANSWERS[answer]]
+    if row.stamp in {"ok", "machine-bound"} and latency_ms is not None:
+        parts.append(f"{name} {ms(latency_ms)}")
     if row.reason:
         parts.append(row.reason)
     if row.errors:
-        parts.append(f"{sum(row.errors.values()):,} of {row.offered:,} failed")
-    return f"k={row.k} at {row.rate:,g}/s: {', '.join(parts)}"
+        parts.append(f"{sum(row.errors.values()):,} of {count(row.offered, 'request')} failed")
+    return f"k={row.k} at {rate_in_words(row.rate)}/s: {', '.join(parts)}"

@@ -11,7 +11,7 @@ import msgspec
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.experiments.kind import Kind
 from orchestration.experiments.saturate import results as saturate_results
-from orchestration.experiments.saturate.results import QuorumResult, SearchRun, summarise
+from orchestration.experiments.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
 from orchestration.findings import wording
 from orchestration.report import charts as report_charts
 from orchestration.report import sections
@@ -21,7 +21,7 @@ from orchestration.report.sections import STAMP_TONES
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.spec.goal import Goal
-from orchestration.text import ABSENT, decimals_for, fixed
+from orchestration.text import ABSENT, count, exact, fixed, latency_decimals
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -31,15 +31,15 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.experiments.saturate.results import SaturationSummary
-    from orchestration.report.charts import LineEnd
     from orchestration.report.document import Block
     from orchestration.runs.records import Run
+    from orchestration.spec.thresholds import Threshold
 
 
 def document(search: SearchRun, summary: SaturationSummary) -> Document:
     return Document(
         name=summary.run,
-        sentence=summary.sentence,
+        sentence=summary.headline,
         judgements=[sections.measured(summary.verdict, summary.status)],
         missing=summary.missing,
         notes=notes(summary),
@@ -53,12 +53,12 @@ def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
     return [
         Chart(
             name="throughput_vs_latency",
-            shows="Response time against the achieved rate, a curve for each write quorum",
+            shows="Latency against throughput, with one curve per write quorum",
             draw=lambda: draw_rates(search, summary),
             is_supplement=True,
         ),
         Table(
-            columns=columns(summary),
+            columns=columns(summary, search.goal.threshold),
             caption=lambda shown: caption(summary, shown),
             look="main",
         ),
@@ -67,9 +67,9 @@ def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
         method(summary),
         limits(search.run),
         Table(
-            heading="Every rate",
+            heading="All tested rates",
             columns=points(summary),
-            folded=f"{tried} rates with what they measured",
+            folded=f"Show {count(tried, 'rate')}",
         ),
         sections.settings(search.run),
         sections.every_trial(search.run),
@@ -79,78 +79,88 @@ def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
 # --------------------------------------------------------------------------------------------------
 # The tables of a search for the highest rate.
 
+LATENCY_RANK, FAILED_RATE_RANK = 2, 3
 
-def columns(summary: SaturationSummary) -> list[Column]:
+
+def columns(summary: SaturationSummary, objective: Threshold) -> list[Column]:
     """Return a row per k; latencies are those at the sustained rate."""
     results = summary.results
-    shown = dict.fromkeys(("p50", summary.quantity))
+    causes = [
+        saturate_results.why_not_met(point, objective)[0] if point else ABSENT
+        for point in (result.next_point for result in results)
+    ]
     return [
         Column("k", [str(result.k) for result in results], is_key=True),
         Column(
-            "sustains/s",
+            "max rate",
             [saturate_results.sustained_in_words(each.found, each.rate) for each in results],
         ),
-        Column("met in", [saturate_results.votes_in_words(result) for result in results]),
         *_shares(results),
-        *(Column(name, _figures(results, name), rank=2) for name in shown),
+        Column("SLO met", [saturate_results.votes_in_words(result) for result in results]),
+        *(Column(name, _latencies(summary, name), rank=LATENCY_RANK) for name in _metrics(summary)),
         Column(
-            "next/s",
+            "failed rate",
             [saturate_results.rate_in_words(result.next_rate) for result in results],
-            rank=3,
+            rank=FAILED_RATE_RANK,
         ),
-        words("there", [result.next_because.short or ABSENT for result in results]),
+        words("limited by", causes),
         Column("trials", [str(result.trials) for result in results], rank=4),
     ]
 
 
 def caption(summary: SaturationSummary, shown: Sequence[Column]) -> str:
-    of_writes = saturate_results.of_operation(summary.workload, summary.operation)
-    objective = saturate_results.objective_of(summary.objective, summary.quantity, of_writes)
-    whole = " of all requests" if of_writes else ""
-    what = f"Sustains: the highest offered rate{whole} that met {objective}."
-    higher = f"at most {100 * summary.precision:.3g}% higher"
-    headings = {column.heading for column in shown}
-    following = f"Next: the lowest rate that failed, {higher}. There: how it failed."
-    if "next/s" not in headings:
-        following = f"There: how the next rate failed, {higher}."
-    parts = [what, "Met in: how many of its confirming trials met it."]
-    if "p50" in headings:
-        parts.append(f"Response times{of_writes} in ms: medians over these trials.")
-    parts.append(following)
+    """Explain the columns; a narrow terminal shows only those up to some rank."""
+    of_operation = saturate_results.of_operation(summary.workload, summary.operation)
+    objective = saturate_results.objective_of(summary.objective, summary.quantity, of_operation)
+    rank = max((column.rank for column in shown), default=0)
+    parts = [
+        f"The max rate is the highest offered rate, in requests/s, that met {objective}.",
+        *["It counts all operations."] * bool(of_operation),
+        '"SLO met" counts the confirmation trials at that rate.',
+    ]
+    if rank >= LATENCY_RANK:
+        parts.append(f"Latencies{of_operation} are medians over those trials, in ms.")
+    higher = f"at most {exact(100 * summary.precision)}% higher"
+    if rank >= FAILED_RATE_RANK:
+        parts.append(f'The failed rate is {higher}, and "limited by" shows why it failed.')
+    else:
+        parts.append(f'"Limited by" shows why the next rate, {higher}, failed.')
     if any(result.found == "at-least" for result in summary.results):
-        parts.append("≥: a lower bound, the store was not the limit.")
+        parts.append("A rate with ≥ is a lower bound, because the store's limit was not reached.")
     if any(ABSENT in column.texts for column in shown):
-        parts.append(f"{ABSENT}: unknown, or no valid figure.")
+        parts.append("A dash means that there is no valid value.")
     return " ".join(parts)
 
 
 def points(summary: SaturationSummary) -> list[Column]:
     """Return a row for each rate that was tried."""
     tried = [(result.k, point) for result in summary.results for point in result.points]
-    shown = dict.fromkeys(("p50", summary.quantity))
+    decimals = _decimals(summary)
     return [
         Column("k", [str(k) for k, _ in tried]),
         Column("offered/s", [saturate_results.rate_in_words(point.rate) for _, point in tried]),
         Column("achieved/s", [fixed(point.achieved_rate, 1) for _, point in tried]),
         *(
-            Column(name, [_ms(getattr(point.response_ms, name)) for _, point in tried])
-            for name in shown
+            Column(
+                f"{name} (ms)", [fixed(getattr(p.response_ms, name), decimals) for _, p in tried]
+            )
+            for name in _metrics(summary)
         ),
-        Column("store CPU-µs", [fixed(point.store_cpu_us, 0) for _, point in tried]),
+        Column("store CPU per request (µs)", [fixed(point.store_cpu_us, 0) for _, point in tried]),
         Column(
-            "cores busy",
+            "CPU utilization",
             [ABSENT if point.busy is None else f"{point.busy:.0%}" for _, point in tried],
         ),
-        words("answer", [point.answer or "open" for _, point in tried]),
+        words("result", [ANSWERS.get(point.answer or "", "undecided") for _, point in tried]),
         Column("trials", [str(point.trials) for _, point in tried]),
-        words("stamp", [p.stamp for _, p in tried], tones=STAMP_TONES),
+        words("status", [p.stamp for _, p in tried], tones=STAMP_TONES),
         words("reason", [point.reason for _, point in tried]),
     ]
 
 
 def notes(summary: SaturationSummary) -> list[str]:
     return [
-        f"k={result.k}: no result, because {result.reason}."
+        f"There is no result for k={result.k}, because {result.reason}."
         for result in summary.results
         if result.reason
     ]
@@ -158,21 +168,26 @@ def notes(summary: SaturationSummary) -> list[str]:
 
 def _shares(results: Sequence[QuorumResult]) -> list[Column]:
     texts = [saturate_results.share_in_words(result) for result in results]
-    return [Column(f"of k={results[0].k}", texts, rank=1)] if len(results) > 1 else []
+    return [Column(f"relative to k={results[0].k}", texts, rank=1)] if len(results) > 1 else []
 
 
-def _figures(results: Sequence[QuorumResult], name: str) -> list[str]:
-    values = [
-        getattr(result.point.response_ms, name)
+def _metrics(summary: SaturationSummary) -> list[str]:
+    return list(dict.fromkeys(("p50", summary.quantity)))
+
+
+def _decimals(summary: SaturationSummary) -> int:
+    """Return the decimals of all latencies on the page."""
+    points = (result.point for result in summary.results if result.point)
+    return latency_decimals(point.response_ms.p50 for point in points)
+
+
+def _latencies(summary: SaturationSummary, name: str) -> list[str]:
+    return [
+        fixed(getattr(result.point.response_ms, name), _decimals(summary))
         if result.point and result.found in {"sustained", "at-least"}
-        else None
-        for result in results
+        else ABSENT
+        for result in summary.results
     ]
-    return [fixed(value, decimals_for(values)) for value in values]
-
-
-def _ms(value: float | None) -> str:
-    return fixed(value, decimals_for([value]))
 
 
 # --------------------------------------------------------------------------------------------------
@@ -199,33 +214,32 @@ def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
         )
         tried = [result for result in summary.results if _spots(run, result, summary.quantity)]
         if not tried:
-            figure.text(0.5, 0.5, summary.missing or "No trials.", ha="center", color=GREY)
+            figure.text(0.5, 0.5, "No trial recorded a latency.", ha="center", color=GREY)
             return figure
-        axes = figure.add_axes((0.1, 0.235, 0.725, 0.605))
-        ends = [_draw_result(axes, run, summary, result) for result in tried]
+        axes = figure.add_axes((0.1, 0.235, 0.7, 0.605))
+        for result in tried:
+            _draw_result(axes, run, summary, result)
         _set_axes(axes)
         _draw_objective(axes, summary)
-        if len(ends) <= MANY_KS:
-            report_charts.label_line_ends(axes, ends, size=12)
-        else:
-            _list_results(axes, ends)
+        _list_results(axes, summary, tried)
     return figure
 
 
 def _subtitle(summary: SaturationSummary) -> str:
-    found = {result.found for result in summary.results}
-    shown = {
-        f"Thick: {summary.quantity}, thin: p50.": summary.quantity != "p50",
-        "Diamond: confirmed.": "sustained" in found,
-        "Triangle: at least.": "at-least" in found,
-        "Hollow: not valid.": any(
-            getattr(point.response_ms, summary.quantity) is None
-            for result in summary.results
-            for point in result.points
-        ),
-    }
-    key = " ".join(text for text, is_shown in shown.items() if is_shown)
-    return f"Throughput and latency. {key}"
+    kinds = {result.found for result in summary.results}
+    has_invalid_points = any(
+        getattr(point.response_ms, summary.quantity) is None
+        for result in summary.results
+        for point in result.points
+    )
+    lines = f"Thick lines show {summary.quantity} latency, and thin lines show p50."
+    sentences = [
+        "Lines show p50 latency." if summary.quantity == "p50" else lines,
+        *["A diamond marks the highest rate that met the SLO."] * ("sustained" in kinds),
+        *["A triangle marks a lower bound on the highest rate."] * ("at-least" in kinds),
+        *["Hollow points are not valid."] * has_invalid_points,
+    ]
+    return " ".join(sentences)
 
 
 def _spots(run: Run, result: QuorumResult, name: str) -> list[Spot]:
@@ -240,8 +254,8 @@ def _spots(run: Run, result: QuorumResult, name: str) -> list[Spot]:
     return found
 
 
-def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: QuorumResult) -> LineEnd:
-    """Draw a k's curves and its result; return the labelled end of the main one."""
+def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: QuorumResult) -> None:
+    """Draw the curves of one k, and mark its highest rate."""
     colour = report_charts.quorum_colour(result.k, summary.followers)
     if summary.quantity != "p50":
         _draw_curve(axes, _spots(run, result, "p50"), colour, is_thin=True)
@@ -259,17 +273,15 @@ def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: Quoru
                 mfc=colour if spot.is_quotable else "white",
                 zorder=6,
             )
-    label = f"k={result.k}: {saturate_results.sustained_in_words(result.found, result.rate)}"
-    return spots[-1].achieved_per_s, spots[-1].latency_ms, label, colour
 
 
 def _draw_curve(axes: Axes, spots: Sequence[Spot], colour: str, *, is_thin: bool) -> None:
     """Draw a solid line between valid points, and a dotted one to others."""
-    for one, other in pairwise(spots):
-        is_solid = one.is_quotable and other.is_quotable
+    for start, end in pairwise(spots):
+        is_solid = start.is_quotable and end.is_quotable
         axes.plot(
-            [one.achieved_per_s, other.achieved_per_s],
-            [one.latency_ms, other.latency_ms],
+            [start.achieved_per_s, end.achieved_per_s],
+            [start.latency_ms, end.latency_ms],
             lw=1.0 if is_thin or not is_solid else 2.2,
             ls="-" if is_solid else ":",
             color=colour,
@@ -288,27 +300,41 @@ def _draw_curve(axes: Axes, spots: Sequence[Spot], colour: str, *, is_thin: bool
 def _set_axes(axes: Axes) -> None:
     from matplotlib.ticker import LogLocator, NullLocator  # noqa: PLC0415 - see report/charts.py
 
-    axes.set_xlabel("achieved rate, requests per second")
-    axes.set_ylabel("response time, ms")
+    axes.set_xlabel("throughput (requests/s)")
+    axes.set_ylabel("latency (ms)")
     axes.yaxis.set_label_coords(-0.09, 0.5)
     for axis, set_scale in ((axes.xaxis, axes.set_xscale), (axes.yaxis, axes.set_yscale)):
         set_scale("log")
         axis.set_major_locator(LogLocator(10, subs=(1.0, 2.0, 5.0)))
         axis.set_minor_locator(NullLocator())
-        axis.set_major_formatter(lambda value, _: f"{value:,g}")
+        axis.set_major_formatter(lambda value, _: exact(value))
 
 
-def _list_results(axes: Axes, ends: Sequence[LineEnd]) -> None:
-    """Write the labels in a column by k: so many connecting lines would cross."""
-    for index, (_, _, text, colour) in enumerate(ends):
-        height = 1 - index / (len(ends) - 1)
-        axes.text(
-            *(1.03, height, text),
-            transform=axes.transAxes,
-            color=report_charts.readable(colour),
-            size=9,
-            va="center",
+def _list_results(axes: Axes, summary: SaturationSummary, results: Sequence[QuorumResult]) -> None:
+    """Add a legend with each k's marker. Lines from labels to markers would look like data."""
+    from matplotlib.lines import Line2D  # noqa: PLC0415 - see report/charts.py
+
+    handles = [
+        Line2D(
+            [],
+            [],
+            color=report_charts.quorum_colour(result.k, summary.followers),
+            marker=MARKERS.get(result.found, ""),
+            label=f"k={result.k}: {saturate_results.sustained_in_words(result.found, result.rate)}",
         )
+        for result in results
+    ]
+    axes.legend(
+        handles=handles,
+        title="max requests/s",
+        loc="upper left",
+        bbox_to_anchor=(1.01, 1),
+        alignment="left",
+        frameon=False,
+        labelcolor="linecolor",
+        fontsize=12 if len(results) <= MANY_KS else 8,
+        markerscale=1.3 if len(results) <= MANY_KS else 0.8,
+    )
 
 
 def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
@@ -316,7 +342,7 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
     axes.set_ylim(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM))
     axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls=(0, (6, 3)), zorder=1)
     axes.annotate(
-        summary.objective,
+        f"SLO: {summary.objective}",
         (0.01, summary.limit_ms),
         xycoords=("axes fraction", "data"),
         xytext=(0, 5),
@@ -335,36 +361,39 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
 def method(summary: SaturationSummary) -> Terms:
     operation = (summary.operation or "write").replace("_", "-")
     terms = {
-        "The objective": (
-            f"{summary.objective}, of the response time of each {operation}: from the "
-            "moment at which a request was due in the schedule to its answer. A rate also "
-            "misses the objective if more than 1% of the requests fail, arrivals are dropped, "
-            "or too few requests finish."
+        "SLO": (
+            f"The SLO is {summary.objective}. It applies to the latency of each {operation}, from "
+            "the time at which the request was scheduled until its response arrived. A rate also "
+            "misses the SLO if more than 1% of the requests fail, if requests are dropped, or if "
+            "too few requests complete."
         ),
-        "The search": (
-            "For one k after the other, in shuffled order. The rate rises until a trial misses "
-            "the objective. Then the gap between the highest rate that met it and the lowest that "
-            f"missed it is halved, until they differ by {100 * summary.precision:.3g}% at most. "
-            "The higher rate has to miss it in two trials for the same reason."
+        "Search": (
+            "The values of k are searched one at a time, in random order. The rate increases "
+            "until a trial misses the SLO. A binary search then narrows the gap between the "
+            "highest rate that met the SLO and the lowest rate that missed it, until they differ "
+            f"by at most {exact(100 * summary.precision)}%. The higher rate must miss the SLO in "
+            "two trials for the same reason."
         ),
-        "The confirmation": (
-            "The found rate has to meet the objective in most of several further trials. The "
-            "trial that found it does not count, since it may have been lucky. These trials come "
-            "in blocks of all k that are to be confirmed, so that a machine that slows down "
-            "affects them alike. If most trials miss it, the search goes on at lower rates."
+        "Confirmation": (
+            "The resulting rate must meet the SLO in a majority of several further trials. The "
+            "trial that found the rate does not count, because it may have been lucky. The "
+            "confirmation trials run in blocks with one trial per k, so a slowdown of the machine "
+            "affects all values of k alike. If most of them miss the SLO, the search continues at "
+            "lower rates."
         ),
-        "Figures at the found rate": (
-            "Medians over the confirming trials. They are a little too good, since only a rate "
-            "that passed these trials is reported: at the same rate another run may miss the "
-            "objective."
+        "Latency at the max rate": (
+            "The reported latencies are medians over the confirmation trials. They are slightly "
+            "optimistic, because only a rate that passed those trials is reported. Another run may "
+            "miss the SLO at the same rate."
         ),
-        "The machine's limit": (
-            "Store and load generator may share its cores. A missed objective is put down to the "
-            "store if the generator's own lateness is a small part of the response time."
+        "CPU contention": (
+            "The store and the load generator may share the cores of one machine. A missed SLO is "
+            "attributed to the store only if the scheduling lag of the load generator is a small "
+            "part of the latency."
         ),
-        "The load generator's limit": (
-            "A trial in which the generator fell behind its own schedule shows nothing "
-            "about the store. If that ended the search, the result is a lower bound."
+        "Limit of the load generator": (
+            "A trial in which the load generator fell behind its schedule says nothing about the "
+            "store. If such a trial ended the search, the result is a lower bound."
         ),
     }
     return Terms(heading="How it was measured", terms=terms)
@@ -372,9 +401,9 @@ def method(summary: SaturationSummary) -> Terms:
 
 def limits(run: Run) -> Prose:
     text = (
-        "Compactions, leaks and full disks take longer to show than a trial lasts. If a backlog "
-        "grows by a few requests a second, a trial may end before it misses the objective. "
-        f"{wording.cores(run.manifest)} So the result depends on the hardware, too. "
+        "Trials are too short to reveal compactions, memory leaks or full disks. If a backlog "
+        "grows by only a few requests per second, a trial may end before it misses the SLO. The "
+        f"result also depends on the hardware. {wording.cores(run.manifest)} "
         f"{wording.network(run)}"
     )
     return Prose(heading="What this does not measure", paragraphs=[text])
@@ -392,7 +421,9 @@ def read(run_dir: Path) -> SearchRun:
     except msgspec.MsgspecError as error:
         raise UnreadableRunError(f"{run_dir / 'manifest.json'} is damaged: {error}") from error
     if goal is None:
-        raise UnreadableRunError(f"{run_dir} is no saturation run: its manifest names no goal")
+        raise UnreadableRunError(
+            f"{run_dir} is not a run of quorumeter saturate, because its manifest has no SLO"
+        )
     return SearchRun(run, goal, _stored(run_dir, run) if run.manifest.schema == 1 else {})
 
 
@@ -400,14 +431,12 @@ def _stored(run_dir: Path, run: Run) -> dict[int, QuorumResult]:
     """Return `SearchRun.stored`."""
     try:
         found = msgspec.json.decode((run_dir / "saturation.json").read_bytes(), type=dict)
-        results = msgspec.convert(
-            found["results"], list[QuorumResult], dec_hook=lambda kind, value: kind(value)
-        )
+        results = msgspec.convert(found["results"], list[QuorumResult])
     except (OSError, LookupError, msgspec.MsgspecError):
         return {}  # then results are computed from the trials
 
     def completed(result: QuorumResult) -> QuorumResult:
-        above = next((point for point in result.points if point.rate == result.next_rate), None)
+        above = result.next_point
         why = saturate_results.ended_by(above, run.manifest) if above else ""
         return msgspec.structs.replace(result, ended_by=why)
 
@@ -424,8 +453,8 @@ def files(_: SearchRun, summary: SaturationSummary) -> dict[str, bytes]:
 
 def conclude(summary: SaturationSummary, **_: bool) -> tuple[ExitCode, str]:
     if summary.verdict == "violated":
-        return ExitCode.VIOLATED, "Replicas differ from the leader after a trial."
-    return OF_VERDICT[summary.verdict], summary.sentence if summary.verdict == "unknown" else ""
+        return ExitCode.VIOLATED, "The replica check failed: the replicas differed after a trial."
+    return OF_VERDICT[summary.verdict], summary.headline if summary.verdict == "unknown" else ""
 
 
 KIND = Kind(
@@ -434,10 +463,13 @@ KIND = Kind(
     document=document,
     files=files,
     conclude=conclude,
-    to_finish="A search cannot be resumed: start a new one with --seed {seed}.",
+    to_finish="A search cannot be resumed. To repeat it, run the command again with --seed {seed}.",
     why_incomparable=(
-        "a run of quorumeter saturate, which chooses its own rates: "
-        "compare runs of quorumeter sweep"
+        "a run of quorumeter saturate, which cannot be compared because it chooses its own rates. "
+        "Pass two runs of quorumeter sweep"
     ),
-    why_unresumable="a search for the highest rate: start a new one with its seed",
+    why_unresumable=(
+        "a run of quorumeter saturate, which cannot be resumed. To repeat it, run quorumeter "
+        "saturate again with the same --seed"
+    ),
 )

@@ -17,10 +17,10 @@ from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import FIGURES
 from orchestration.findings import wording
 from orchestration.findings.cells import RunVerdict, cells_of
-from orchestration.findings.validity import Reason, judge_answers, refusal
+from orchestration.findings.validity import judge_answers, refusal
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
 from orchestration.spec.thresholds import OPERATIONS
-from orchestration.text import ABSENT, count, decimals_for, fixed, ms
+from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -59,16 +59,24 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
     share: float | None
     share_is: Bound | None
     next_rate: float | None
-    next_because: Reason
+    next_because: str
     ended_by: str = ""
     confirmed: tuple[int, int]
     trials: int
     reason: str
     points: list[Point]
 
+    @property
+    def next_point(self) -> Point | None:
+        """The lowest rate that did not meet the SLO."""
+        return next((point for point in self.points if point.rate == self.next_rate), None)
+
 
 class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """What a saturation run found; written as ``saturation.json``."""
+    """The results of a search; written as ``saturation.json``.
+
+    Reports show the `headline`. The `sentence` has the form that released programs split at "; ".
+    """
 
     schema: int = SCHEMA
     run: str
@@ -87,6 +95,7 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     trials_done: int
     missing: str | None
     sentence: str
+    headline: str
     results: list[QuorumResult]
 
 
@@ -101,7 +110,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
     results = _with_shares(
         [stored.get(trace.k) or _result(trace, cells, search_run) for trace in search_run.traces]
     )
-    unknown = ", ".join(f"k={result.k}" for result in results if result.found == "unknown")
+    unknown = series(f"k={result.k}" for result in results if result.found == "unknown")
     summary = SaturationSummary(
         run=manifest.run,
         engine=manifest.engine,
@@ -119,9 +128,10 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         trials_done=len(run.rows),
         missing=wording.missing(run, f"without a result for {unknown}" if unknown else ""),
         sentence="",
+        headline="",
         results=results,
     )
-    return replace(summary, sentence=headline(summary))
+    return replace(summary, sentence=_sentence(summary), headline=_headline(summary, manifest))
 
 
 def _result(trace: Trace, cells: Sequence[Cell], search_run: SearchRun) -> QuorumResult:
@@ -137,7 +147,7 @@ def _result(trace: Trace, cells: Sequence[Cell], search_run: SearchRun) -> Quoru
         share=None,
         share_is=None,
         next_rate=above.rate if above else None,
-        next_because=why_not_met(above, goal.threshold) if above else Reason(""),
+        next_because=": ".join(why_not_met(above, goal.threshold)) if above else "",
         ended_by=ended_by(above, search_run.run.manifest) if above else "",
         confirmed=finding.votes,
         trials=len(trace.rows),
@@ -157,7 +167,7 @@ def _points(trace: Trace, cells: Sequence[Cell], goal: Goal) -> Mapping[int, Poi
 
 def _point(cell: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
     trials = [row for row in rows if cell.has(row)]
-    # Busy cores make no figure invalid here: they may be the very limit that the search looks for.
+    # CPU contention invalidates no latency here: it may be the limit that the search looks for.
     valid = [replace(row, stamp="ok") if row.stamp == "machine-bound" else row for row in trials]
     medians = {
         name: median(getattr(row.response_ms, name) for row in trials)
@@ -194,10 +204,10 @@ def _with_shares(results: Sequence[QuorumResult]) -> list[QuorumResult]:
     return [
         base,
         *(
-            replace(one, share=one.rate / base.rate, share_is=bounds[one.found, base.found])
-            if (one.found, base.found) in bounds and one.rate and base.rate
-            else one
-            for one in others
+            replace(other, share=other.rate / base.rate, share_is=bounds[other.found, base.found])
+            if (other.found, base.found) in bounds and other.rate and base.rate
+            else other
+            for other in others
         ),
     ]
 
@@ -287,15 +297,15 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
     """Return the rung of a trial's rate; ``number`` counts the trials of its k from 0."""
     if row.block != number:
         raise UnreadableRunError(
-            f"Trial {number + 1} of k={row.k} is missing: its line was removed; measure the run "
-            "again."
+            f"Trial {number + 1} of k={row.k} is missing from trials.jsonl, so the search cannot "
+            "be replayed. Run `quorumeter saturate` again"
         )
     rung = None if row.rate is None else goal.search.rung_of(row.rate)
     if rung is None:
-        rate = "no rate" if row.rate is None else f"a rate of {row.rate:g}/s"
+        rate = "no rate" if row.rate is None else f"a rate of {exact(row.rate)}/s"
         raise UnreadableRunError(
-            f"Trial {number + 1} of k={row.k} has {rate}, so it cannot be from this search: its "
-            "line or manifest.json was changed; measure the run again."
+            f"Trial {number + 1} of k={row.k} has {rate}, so it cannot belong to this search. "
+            "Either trials.jsonl or manifest.json was edited. Run `quorumeter saturate` again"
         )
     return rung
 
@@ -307,6 +317,12 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
 BUSY = 0.9
 MARKS = {"at-least": "≥ ", "at-most": "≤ "}
 SHARES = {"exact": "", "at-least": "at least ", "at-most": "at most "}
+ANSWERS: Mapping[str, str] = {
+    "met": "SLO met",
+    "missed": "SLO missed",
+    "generator-bound": "limited by the load generator",
+    "void": "inconclusive",
+}
 
 
 def of_operation(workload: str, operation: str) -> str:
@@ -321,48 +337,96 @@ def objective_of(objective: str, quantity: str, of: str) -> str:
     return objective.replace(quantity, f"{quantity}{of}", 1)
 
 
-def headline(summary: SaturationSummary) -> str:
-    return f"{'; '.join(filter(None, _clauses(summary)))}."
+def _subject(summary: SaturationSummary) -> QuorumResult | None:
+    """Return the result of the majority quorum, or else that of the largest k that has one."""
+    known = [result for result in summary.results if result.found != "unknown"]
+    majority = [result for result in known if result.k == _majority(summary)]
+    return next(iter(majority or reversed(known)), None)
+
+
+def _majority(summary: SaturationSummary) -> int:
+    return (summary.followers + 1) // 2
 
 
 def title(summary: SaturationSummary) -> str:
-    """Return the main clause of the headline, for a chart."""
-    return _clauses(summary)[0]
-
-
-def _clauses(summary: SaturationSummary) -> tuple[str, str]:
+    """Return the main finding without a period."""
     of = of_operation(summary.workload, summary.operation)
     objective = objective_of(summary.objective, summary.quantity, of)
     noun = "writes" if summary.workload == "writes" else "requests"
-    known = [result for result in summary.results if result.found != "unknown"]
-    if not known:
-        return f"Nothing is known about the rates that meet {objective}", ""
-    majority = [each for each in summary.results if each.k == (summary.followers + 1) // 2]
-    result = next((each for each in majority if each in known), known[-1])
-    # The majority's k (3 with 5 followers) is the subject: if it has no result, say so first.
-    lead = f"k={majority[0].k} has no result; " if majority and result not in majority else ""
+    result = _subject(summary)
+    if result is None:
+        return f"The highest rate that meets {objective} is unknown"
+    is_majority = result.k == _majority(summary) and len(summary.results) > 1
+    quorum = f"k={result.k}{' (the majority quorum)' * is_majority}"
     if result.found == "none":
-        tried = rate_in_words(result.next_rate)
-        return f"{lead}k={result.k} does not meet {objective} even at {tried} {noun}/s", ""
-    least = "at least " if result.found == "at-least" else ""
-    meeting = f"with {objective}" if of else f"at {objective}"
-    what = f"{lead}k={result.k} sustains {least}{rate_in_words(result.rate)} {noun}/s {meeting}"
-    what += f" (met in {votes_in_words(result)} trials)"
+        lowest = f"{rate_in_words(result.next_rate)} {noun}/s"
+        return f"{quorum} does not meet {objective}, even at {lowest}"
+    rate = f"{'at least ' * (result.found == 'at-least')}{rate_in_words(result.rate)} {noun}/s"
+    return f"{quorum} sustains {rate} with {objective}"
+
+
+def _headline(summary: SaturationSummary, manifest: Manifest) -> str:
+    result, sentences = _subject(summary), [title(summary)]
+    if result is None:
+        return f"{sentences[0]}."
     if result.share is not None:
-        share = f"{result.share:.2f} of k={summary.results[0].k}"
-        what += f", {SHARES[result.share_is or 'exact']}{share}"
-    return what, why_no_more(result)
+        share = f"{SHARES[result.share_is or 'exact']}{result.share:.0%}"
+        sentences.append(f"That is {share} of the throughput at k={summary.results[0].k}")
+    met, trials = result.confirmed
+    if trials:
+        sentences.append(f"The SLO was met in {met} of {count(trials, 'confirmation trial')}")
+    if result.found != "none":
+        limit = why_no_more(result)
+        sentences += [limit[0].upper() + limit[1:], *_cpu_usage(result, manifest)]
+    majority = _majority(summary)
+    if result.k != majority and any(other.k == majority for other in summary.results):
+        sentences.append(f"There is no result for the majority quorum, k={majority}")
+    return " ".join(f"{sentence}." for sentence in sentences)
+
+
+def _cpu_usage(result: QuorumResult, manifest: Manifest) -> list[str]:
+    """Return a sentence on the local machine's use at the rate that missed the SLO, if known."""
+    point = result.next_point
+    if point is None or point.answer != "missed" or wording.is_attached(manifest):
+        return []
+    request = "write" if manifest.scenario.get("workload") == "writes" else "request"
+    facts = []
+    if point.store_cpu_us is not None:
+        facts.append(f"the store used {point.store_cpu_us:,.0f} µs of CPU time per {request}")
+    if point.busy is not None:
+        cores = manifest.machine.get("cores")
+        size = f" ({count(cores, 'core')})" if cores else ""
+        facts.append(f"CPU utilization of this machine{size} was {point.busy:.0%}")
+    return [f"At that rate, {', and '.join(facts)}"] if facts else []
 
 
 def why_no_more(result: QuorumResult) -> str:
-    """Return why a k has no higher rate: "the load generator could offer no more"."""
+    """Return a clause on what ended the search: "the store missed the SLO at 912/s"."""
     if not result.next_rate:
-        return "no more was tried"
-    if result.found == "sustained":
-        return f"{rate_in_words(result.next_rate)}/s was missed by {result.ended_by}"
-    if result.ended_by:
-        return f"{result.ended_by} could offer no more"
-    return f"trials at {rate_in_words(result.next_rate)}/s were inconclusive"
+        return "no higher rate was tested"
+    rate = f"{rate_in_words(result.next_rate)}/s"
+    if result.found in {"sustained", "none"}:
+        return f"the store missed the SLO at {rate}"
+    if result.next_point and result.next_point.answer == "generator-bound":
+        return f"the load generator could not keep up at {rate}"
+    return f"the trials at {rate} were inconclusive"
+
+
+def _sentence(summary: SaturationSummary) -> str:
+    """Return the field ``sentence``, whose second clause keeps the wording of released versions."""
+    result = _subject(summary)
+    if result is None or result.found == "none":
+        return f"{title(summary)}."
+    rate = f"{rate_in_words(result.next_rate)}/s"
+    if not result.next_rate:
+        limit = "no more was tried"
+    elif result.found == "sustained":
+        limit = f"{rate} was missed by {result.ended_by}"
+    elif result.ended_by:
+        limit = f"{result.ended_by} could offer no more"
+    else:
+        limit = f"trials at {rate} were inconclusive"
+    return f"{title(summary)}; {limit}."
 
 
 def votes_in_words(result: QuorumResult) -> str:
@@ -372,16 +436,16 @@ def votes_in_words(result: QuorumResult) -> str:
 
 
 def ended_by(point: Point, manifest: Manifest) -> str:
-    """Return what limited the rate, such as "the load generator"; empty if unknown."""
+    """Return the field ``ended_by``, whose values are those of released versions."""
     if point.answer == "generator-bound":
         return "the load generator"
     if point.answer != "missed":
         return ""
     if wording.is_attached(manifest):
         return "the store"
-    one = "write" if manifest.scenario.get("workload") == "writes" else "request"
+    request = "write" if manifest.scenario.get("workload") == "writes" else "request"
     used = [
-        "" if point.store_cpu_us is None else f"{point.store_cpu_us:,.0f} CPU-µs a {one}",
+        "" if point.store_cpu_us is None else f"{point.store_cpu_us:,.0f} CPU-µs a {request}",
         "" if point.busy is None else _cores_in_use(point.busy, manifest.machine.get("cores")),
     ]
     details = ", ".join(filter(None, used))
@@ -408,37 +472,40 @@ def sustained_in_words(found: Found, rate_per_s: float | None) -> str:
 
 
 def share_in_words(result: QuorumResult) -> str:
-    """Return the share of the smallest k's rate: 0.71, ≤ 0.71, or a dash."""
+    """Return the share of the smallest k's rate: 71%, ≤ 71%, or a dash."""
     if result.share is None:
         return ABSENT
-    return f"{MARKS.get(result.share_is or '', '')}{result.share:.2f}"
+    return f"{MARKS.get(result.share_is or '', '')}{result.share:.0%}"
 
 
-def why_not_met(point: Point, objective: Threshold) -> Reason:
-    """Return why a rate missed the objective: "p99 61.2 ms", or the stamp's reason."""
-    figure = getattr(point.response_ms, objective.quantity)
-    if figure is not None and not objective.is_met_by(figure):
-        return Reason(f"{objective.quantity} {ms(figure)}")
+def why_not_met(point: Point, objective: Threshold) -> list[str]:
+    """Return why a rate missed the SLO: a short text such as "p99 61.2 ms", then any details."""
+    latency_ms = getattr(point.response_ms, objective.quantity)
+    if latency_ms is not None and not objective.is_met_by(latency_ms):
+        return [f"{objective.quantity} {ms(latency_ms)}"]
     if point.answer == "missed" and point.stamp in {"ok", "machine-bound", "generator-bound"}:
-        # The median over all trials meets it, or a disturbed trial leaves no valid median.
-        return Reason("most trials missed it")
-    return Reason(point.stamp, point.reason)
+        # The median over all trials meets it, or a distorted trial leaves no valid median.
+        return ["most trials missed the SLO"]
+    return [point.stamp, *filter(None, [point.reason])]
 
 
 def why_unknown(trace: Trace) -> str:
     if not trace.rows:
-        return "it was not started"
+        return "its search was not started"
     if trace.finding.kind == "unfinished":
-        return "the search was not finished"
+        return "its search did not finish"
     if trace.finding.kind == "unsettled":
-        return f"{count(len(trace.attempts), 'trial')} contradicted each other"
+        return f"its {count(len(trace.attempts), 'trial')} contradicted each other"
     answered = zip(trace.rows, trace.attempts, strict=False)
-    spoilt = [row for row, attempt in answered if attempt.answer != "met"]
-    return next((row.reason for row in reversed(spoilt) if row.reason), "trials had too few writes")
+    unmet = [row for row, attempt in answered if attempt.answer != "met"]
+    reasons = (row.reason for row in reversed(unmet) if row.reason)
+    return next(reasons, "its trials had too few samples")
 
 
 def footnote(run: Run) -> str:
     lengths = sorted({row.duration_s for row in run.rows}) or [0.0]
-    length = " to ".join(f"{each:g}" for each in dict.fromkeys((lengths[0], lengths[-1])))
-    how = f"{count(len(run.rows), 'trial')} of {length} s, open loop"
+    length = " to ".join(
+        exact(round(length_s, 1)) for length_s in dict.fromkeys((lengths[0], lengths[-1]))
+    )
+    how = f"{count(len(run.rows), 'trial')} of {length} s (open loop)"
     return wording.footnote(run, how)

@@ -108,7 +108,7 @@ def arguments(
 
 def warning(noted: Mapping[str, str]) -> str:
     pairs = ", ".join(f"{old} is now {new}" for old, new in noted.items())
-    return f"{pairs}: the old {'word still works' if len(noted) == 1 else 'words still work'}."
+    return f"{pairs}. The old {'name still works' if len(noted) == 1 else 'names still work'}."
 
 
 def manifest(values: Any) -> Any:
@@ -196,18 +196,3 @@ def link_rows(path: Path) -> None:
     except OSError:  # on Windows few users may create symbolic links
         with suppress(OSError):
             os.link(path, old)
-
-
-def with_old_verdicts(comparison: dict[str, Any]) -> dict[str, Any]:
-    """Add ``finding`` to each figure of ``comparison.json``, and keep old words in ``verdict``.
-
-    The first version said "no change" for "within noise". Since 7f12491 "no change" means a change
-    within the ``--margin``. So without a margin ``verdict`` is still "no change", and only
-    ``finding`` is "within noise".
-    """
-    for cell in comparison["cells"]:
-        for figure in cell["figures"].values():
-            figure["finding"] = figure["verdict"]
-            if comparison["margin_percent"] is None and figure["verdict"] == "within noise":
-                figure["verdict"] = "no change"
-    return comparison

@@ -102,7 +102,8 @@ def test_floor_is_how_much_the_runs_scatter(sweeps, tmp_path, capsys):
     assert floor.conditions["duration_s"] == sweeps.scenarios[0].duration_s == 1.0
     captured = capsys.readouterr()
     assert "99,900.0%" in captured.out
-    assert "Run 3 of 3" in captured.err
+    assert captured.err.startswith("Measuring the noise floor in 3 sweeps will take about ")
+    assert "Sweep 3 of 3" in captured.err
 
 
 def test_runs_differ_in_their_seeds_and_in_nothing_else(sweeps, tmp_path):
@@ -137,7 +138,7 @@ def test_calibration_stopped_too_early_leaves_no_floor(sweeps, tmp_path, capsys)
     sweeps.statuses = ["complete", "interrupted"]
     assert run(["calibrate", *SHORT, "--out", str(tmp_path)]) == 130
     assert not (tmp_path / "noise_floor.json").exists()
-    assert "No noise floor was written: 1 run finished" in capsys.readouterr().err
+    assert "1 sweep completed." in capsys.readouterr().err
 
 
 def test_runs_that_may_not_be_quoted_leave_no_floor(sweeps, tmp_path):
@@ -163,8 +164,10 @@ def test_k_without_a_floor_is_left_out_with_the_reason(sweeps, tmp_path, capsys)
     assert run(["calibrate", *SHORT, "--quiet", "--out", str(tmp_path)]) == 0
     assert read_noise_floor(tmp_path / "noise_floor.json").deviation.keys() == {0}
     told = capsys.readouterr().err
-    assert "k=1 has no noise floor: writes/0 is generator-bound (late); writes/1 is" in told
-    assert "k=0 has" not in told
+    assert (
+        "no noise floor for k=1, because writes/0 has the status generator-bound (late), " in told
+    )
+    assert "for k=0" not in told
 
 
 def test_json_is_the_noise_floor(sweeps, tmp_path, capsys):
@@ -179,8 +182,9 @@ def test_dry_run_tells_the_plan_and_starts_nothing(sweeps, capsys):
     """How many runs of what, and for how long."""
     assert run(["calibrate", *SHORT, "--dry-run"]) == 0
     out = " ".join(capsys.readouterr().out.split())
-    assert out.startswith("3 runs of writes, 5 followers, 260 requests/s, k=0-1, 2 trials of 1 s")
-    assert "seed 7; about " in out
+    assert "one sweep 3 times, with seed 7." in out
+    assert "260 requests/s with 5 followers. It measures k=0-1 in 2 trials of 1 s" in out
+    assert "will take about " in out
     assert not sweeps.scenarios
 
 
@@ -196,6 +200,6 @@ def test_default_calibration_takes_a_few_minutes(sweeps, capsys):
     assert run(["calibrate", "--dry-run"]) == 0
     words = capsys.readouterr().out.split()
     assert 2 < float(words[words.index("about") + 1]) <= 12
-    assert words[words.index("about") + 2] == "min"
+    assert words[words.index("about") + 2] == "min."
     assert calibrate.DEFAULT_RUNS == 10
     assert not sweeps.scenarios

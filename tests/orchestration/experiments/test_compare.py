@@ -50,8 +50,8 @@ def test_comparison_is_printed_with_its_sentence(base, slower, capsys):
     """What changed, that the delays differ; without a gate the exit code is 0."""
     assert run(["compare", str(base), str(slower)]) == 0
     text = told(capsys)
-    assert "The runs differ in delay (ms): 0:100 in BASE, 0:166 in NEW." in text
-    assert "NEW is slower: " in text
+    assert "The runs differ in link delay: 0 to 100 ms in BASE, 0 to 166 ms in NEW." in text
+    assert "% higher in NEW" in text
 
 
 def test_json_is_the_comparison_and_nothing_else(base, slower, capsys):
@@ -60,6 +60,25 @@ def test_json_is_the_comparison_and_nothing_else(base, slower, capsys):
     found = json.loads(capsys.readouterr().out)
     assert found["schema"] == 2
     assert found["cells"][1]["figures"]["p50"]["verdict"] == "slower"
+
+
+@pytest.mark.parametrize("margin", [[], ["--margin", "0.1%"], ["--margin", "90%"]])
+def test_json_claims_no_change_only_within_a_calibrated_margin(base, margin, capsys):
+    """A wide interval around zero does not show that nothing changed."""
+    assert run(["compare", str(base), str(base), "--json", *margin]) == 0
+    cells = json.loads(capsys.readouterr().out)["cells"]
+    metrics = [metric for cell in cells for metric in cell["figures"].values()]
+    assert {(metric["verdict"], metric["finding"]) for metric in metrics} == {
+        ("within noise", "within noise")
+    }
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_labels_of_the_runs_are_shown(base, tmp_path, capsys):
+    new = simulated.write_run(tmp_path / "new", simulated.sweep([1, 3], 5), label="*fast* disks")
+    assert run(["compare", str(base), str(new), "--out", str(tmp_path / "out")]) == 0
+    assert "*fast* disks" in told(capsys)
+    assert "*fast* disks" in (tmp_path / "out" / "comparison.html").read_text("utf-8")
 
 
 @pytest.mark.parametrize(
@@ -105,7 +124,7 @@ def test_gate_passes_on_what_is_unclear(tmp_path, capsys):
         for rate in (100.0, 95.0)
     ]
     assert run(["compare", *map(str, folders), "--fail-on-regression"]) == 0
-    assert "1 unclear: more than chance, but within the noise floor" in told(capsys)
+    assert "The result is unclear for 1 of them" in told(capsys)
 
 
 def test_change_within_the_margin_passes_a_gate(base, slower, tmp_path):
@@ -166,9 +185,9 @@ def test_calibration_in_the_root_is_found_and_named(base, slower, capsys):
     assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 0
     (note,) = json.loads(capsys.readouterr().out)["notes"]
     assert note == (
-        f"Noise floor of the machine from {path}, 10 runs of 2025-06-01. It was measured at other "
-        "settings: trials: 5 in the calibration, 3 in NEW; workload: mixed in the calibration, "
-        "writes in NEW."
+        f"The noise floor comes from `{path}`, measured in 10 runs on 2025-06-01. The calibration "
+        "used different settings (trials per configuration: 5 in the calibration, 3 in NEW; "
+        "workload: mixed in the calibration, writes in NEW)."
     )
 
 
@@ -192,9 +211,9 @@ def test_calibration_of_another_machine_is_left_out_or_refused(base, slower, cap
     path = store_floor(base.parents[1] / "noise_floor.json")
     gate = ["compare", str(base), str(slower), "--fail-on-regression"]
     assert run(gate) == 99
-    assert "is the noise floor of another machine than BASE's and NEW's" in told(capsys)
+    assert "it was not measured on the machine of both runs" in told(capsys)
     assert run([*gate, "--noise", str(path)]) == 64
-    assert "calibrate there" in capsys.readouterr().err
+    assert "calibrate` on that machine" in capsys.readouterr().err
 
 
 def test_damaged_calibration_is_left_out_or_refused(base, slower, capsys):
@@ -202,6 +221,6 @@ def test_damaged_calibration_is_left_out_or_refused(base, slower, capsys):
     path = base.parents[1] / "noise_floor.json"
     path.write_text("{")
     assert run(["compare", str(base), str(slower)]) == 0
-    assert "is no noise floor" in told(capsys)
+    assert "is not a noise floor file" in told(capsys)
     assert run(["compare", str(base), str(slower), "--noise", str(path)]) == 64
-    assert "run quorumeter calibrate again" in capsys.readouterr().err
+    assert "Run quorumeter calibrate again" in capsys.readouterr().err

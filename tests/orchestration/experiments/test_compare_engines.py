@@ -51,7 +51,7 @@ def test_what_an_acknowledgment_means_is_the_engines(make_run):
     found = {one.engine: one for one in compare_engines(runs).measured}
     assert [*found] == ["kv", "postgres"]
     assert "remote_write" in found["postgres"].meaning
-    assert "the follower holds the write in memory" in found["kv"].meaning
+    assert "the follower has the write in memory" in found["kv"].meaning
     assert [*compare_engines(runs).promises] == ["local", "postgres"]
 
 
@@ -73,16 +73,16 @@ def test_order_names_all_engines_from_the_quickest_on(make_run):
     slow = slowed(make_run(simulated.sweep(), engine="redis"), 2.0)
     found = compare_engines([slow, quick])
     told = engines_results.order_in_words(
-        found.orders[3], [one for one in found.measured if one.cell.k == 3]
+        found.orders[3], [one for one in found.measured if one.cell.k == 3], 1
     )
     assert told.startswith("valkey ")
     assert " redis " in told
-    assert engines_results.sentence(found).startswith("Waiting for one follower adds")
+    assert engines_results.sentence(found).startswith("Raising k from 0 to 1 increases")
 
 
-def test_sentence_speaks_of_one_follower_only_where_k_is_one(make_run):
+def test_sentence_names_the_step_that_was_measured(make_run):
     found = compare_engines([make_run(simulated.sweep([0, 3]), engine="valkey")])
-    assert engines_results.sentence(found).startswith("The first step in k adds")
+    assert engines_results.sentence(found).startswith("Raising k from 0 to 3 increases")
 
 
 def test_two_runs_of_an_engine_stand_apart(make_run):
@@ -94,7 +94,7 @@ def test_two_runs_of_an_engine_stand_apart(make_run):
         "valkey", "valkey (2)", "valkey (3)",
     ]  # fmt: skip
     (warning,) = document(found).warnings
-    assert "7 operations/s" in warning
+    assert "7 requests/s" in warning
     assert not document(compare_engines([run, run])).warnings
 
 
@@ -110,6 +110,20 @@ def test_page_is_written_with_its_chart(tmp_path, capsys):
         path.name for path in page.iterdir()
     }
     assert json.loads(capsys.readouterr().out) == json.loads((page / "engines.json").read_bytes())
+
+
+@pytest.mark.parametrize("is_quiet", [False, True])
+def test_duration_is_announced_before_the_first_sweep(tmp_path, monkeypatch, capsys, *, is_quiet):
+    said = []
+
+    def sweep_all(*_, **__):
+        said.append(capsys.readouterr().err)
+        return [], 0
+
+    monkeypatch.setattr(engines_results, "sweep_all", sweep_all)
+    order = EnginesOrder(request=SweepRequest(), engines=("kv",), seed=1, out=tmp_path)
+    engines_results.run(order, is_quiet=is_quiet, is_json=False)
+    assert said[0].startswith("Measuring 1 engine will take about ") != is_quiet
 
 
 def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
@@ -135,6 +149,6 @@ def test_engine_that_cannot_start_here_is_refused_if_it_was_named(tmp_path, monk
     missing = replace(registry.ETCD, program=nowhere)
     monkeypatch.setitem(registry.ENGINES, "etcd", missing)
     named = EnginesOrder(request=SweepRequest(), engines=("etcd",), seed=1, out=tmp_path)
-    with pytest.raises(UsageError, match=r"etcd cannot start here\. .* its-package"):
+    with pytest.raises(UsageError, match=r"Cannot start etcd on this machine\. .*its-package"):
         named.sweeps()
     assert "etcd" not in replace(named, engines=None).sweeps()

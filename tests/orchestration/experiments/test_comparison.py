@@ -117,7 +117,7 @@ def test_without_calibration_a_floor_is_assumed_and_that_is_said(make, trials):
     found = compare(base, new)
     assert {figure.floor_source for _, _, figure in found.figures()} == {"assumed"}
     assert all((figure.floor_percent or 0) > 9.99 for _, _, figure in found.figures())
-    assert sum("It is assumed to be 10%" in note for note in found.notes) == 1
+    assert sum("assumed to differ by up to 10%" in note for note in found.notes) == 1
 
 
 def floor(**deviation):
@@ -154,7 +154,7 @@ def test_floor_of_memory_is_none_of_fsync(make):
     found = compare(make("base", rows), make("new", rows), floor())
     sources = {(cell.ack, name): figure.floor_source for cell, name, figure in found.figures()}
     assert (sources["memory", "mean"], sources["fsync", "mean"]) == ("trials", "assumed")
-    assert any("there is no noise floor for fsync." in note for note in found.notes)
+    assert any("no noise floor for fsync acknowledgments" in note for note in found.notes)
 
 
 @pytest.mark.parametrize("conditions", [{}, {"trials": 0, "acks": ["memory"]}, {"trials": 3}])
@@ -162,7 +162,7 @@ def test_noise_floor_of_unknown_trials_or_acks_is_refused(tmp_path, conditions):
     """Whether it may be used depends on them."""
     path = tmp_path / "noise_floor.json"
     path.write_bytes(to_json(msgspec.structs.replace(floor(), conditions=conditions)))
-    with pytest.raises(UnreadableRunError, match="run quorumeter calibrate again"):
+    with pytest.raises(UnreadableRunError, match="Run quorumeter calibrate again"):
         read_noise_floor(path)
 
 
@@ -197,11 +197,14 @@ def test_noise_floor_of_another_schema_is_refused(tmp_path, schema):
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"stamp": "saturated", "reason": "9 dropped"}, "NEW is saturated (9 dropped)"),
-        ({"stamp": "invalid"}, "NEW is invalid (no reason was recorded)"),
+        ({"stamp": "saturated", "reason": "9 dropped"}, "NEW has the status saturated (9 dropped)"),
+        (
+            {"stamp": "invalid"},
+            "NEW has the status invalid (a trial was rejected without a recorded reason)",
+        ),
         (
             {"response_ms": {}, "achieved_rate": None},
-            "NEW has no valid mean: a trial recorded none",
+            "NEW has no valid mean (one trial did not record it)",
         ),
     ],
 )
@@ -223,10 +226,7 @@ def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
     new = make("new", simulated.sweep([1], writes=40, seed=2))
     figure = compare(base, new).cells[0].figures["p99"]
     assert figure.verdict == "unknown"
-    assert (
-        "BASE has no valid p99: it takes 1,000 acknowledged writes a trial, one had 40"
-        in figure.reason
-    )
+    assert re.fullmatch(r"BASE, like NEW, has no valid p99 \(.*1,000 .* 40\b.*\)", figure.reason)
     assert not compare(base, new).has_unjudged_figures
 
 
@@ -236,7 +236,7 @@ def test_one_trial_is_quoted_but_not_judged(make):
     figure = compare(base, new).cells[0].figures["mean"]
     assert figure.base is not None
     assert (figure.verdict, figure.change_percent) == ("unknown", None)
-    assert figure.reason == "BASE has one trial, an interval needs 2"
+    assert figure.reason == "BASE has only one trial (a confidence interval requires 2)"
     assert compare(base, new).has_unjudged_figures
 
 
@@ -258,7 +258,7 @@ def test_rows_without_an_ack_take_that_of_their_manifest(make):
     found = compare(make("base", rows, ack="memory"), make("new", both, ack="mixed"))
     assert [(cell.ack, cell.k) for cell in found.cells] == [("memory", 1)]
     assert [cell.ack for cell in found.only_in_new] == ["fsync"]
-    assert "ack: memory in BASE, fsync and memory in NEW" in found.differences
+    assert "acknowledgment: memory in BASE, fsync and memory in NEW" in found.differences
 
 
 def test_blocks_are_taken_in_their_order(make):
@@ -272,11 +272,11 @@ def test_blocks_are_taken_in_their_order(make):
     ("rows", "manifest", "difference"),
     [
         ({"followers": 3}, {}, "followers: 5 in BASE, 3 in NEW"),
-        ({"delay_ms": [0, 22]}, {}, "delay (ms): 0:100 in BASE, 0:22 in NEW"),
+        ({"delay_ms": [0, 22]}, {}, "link delay: 0 to 100 ms in BASE, 0 to 22 ms in NEW"),
         ({"delay_model": "fifo"}, {}, "delay model: independent in BASE, fifo in NEW"),
-        ({"duration_s": 8.0}, {}, "duration (s): 10 in BASE, 8 in NEW"),
+        ({"duration_s": 8.0}, {}, "trial duration: 10 s in BASE, 8 s in NEW"),
         ({"operation": "read"}, {}, "operation: write in BASE, read in NEW"),
-        ({}, {"ack": "fsync"}, "ack: memory in BASE, fsync in NEW"),
+        ({}, {"ack": "fsync"}, "acknowledgment: memory in BASE, fsync in NEW"),
         ({}, {"scenario": {"workload": "mixed"}}, "workload: writes in BASE, mixed in NEW"),
         ({}, {"machine": {"cores": 4}}, "cores: 2 in BASE, 4 in NEW"),
         ({}, {"versions": {"locust": "2.1"}}, "locust: 2.0 in BASE, 2.1 in NEW"),
@@ -296,9 +296,15 @@ def test_settings_of_one_side_alone_are_no_difference():
     one = {"rate_per_s": 1e6, "seed": 1, "trials": 3, "name": "a", "old": 1, "keys": None}
     other = {"rate_per_s": 1e6 + 1, "seed": 2, "trials": 5, "name": "b", "new": 1, "keys": 10}
     assert settings_that_differ(one, other, ("A", "B")) == [
-        "rate (per s): 1000000 in A, 1000001 in B",
+        "request rate: 1,000,000 per second in A, 1,000,001 per second in B",
         "keys: none in A, 10 in B",
     ]
+
+
+def test_link_delay_is_listed_before_the_length_of_trials():
+    """A page folds all notes but the first."""
+    base, new = ({"warmup_s": n, "duration_s": n, "delay_ms": [0, n]} for n in (1, 2))
+    assert settings_that_differ(base, new, ("A", "B"))[0].startswith("link delay")
 
 
 def test_settings_in_a_tuple_and_in_a_list_are_the_same():
@@ -319,7 +325,7 @@ def test_machines_without_an_id_are_not_taken_for_one(make, ids, *, known):
         )
         for number, id_ in enumerate(ids)
     )
-    told = [note for note in compare(base, new).notes if "may be from two machines" in note]
+    told = [note for note in compare(base, new).notes if "on different machines" in note]
     assert len(told) == (not known)
 
 
@@ -332,9 +338,9 @@ def test_run_against_itself_says_so(make):
 @pytest.mark.parametrize(
     ("ks", "changes", "words"),
     [
-        ([], {}, "no cell in common"),
-        ([1], {"stamp": "invalid"}, "changes are unknown"),
-        ([1], {}, "Nothing changed by more than the noise, in 7 figures."),
+        ([], {}, "no configuration in common"),
+        ([1], {"stamp": "invalid"}, "Whether anything changed is unknown."),
+        ([1], {}, "No change was detected. 7 metrics were compared"),
     ],
 )
 def test_sentence_says_that_nothing_changed_or_is_known(make, ks, changes, words):
@@ -350,9 +356,11 @@ def test_sentence_names_the_largest_change_for_the_worse(make):
     better = scaled([r for r in rows if r["k"] == 1], 0.5)
     base, new = make("base", rows), make("new", [*better, *worse])
     found = compare(base, new).sentence
-    assert re.match(r"NEW is slower: (mean|p\d\d) at k=3 by 50.0% \(4\d.\d% to 5\d.\d%\), ", found)
-    assert "the largest of 4 changes for the worse in 14 figures; 4 changed for the better" in found
-    assert re.match(r"NEW is slower: .* at k=1 by 100% \(", compare(new, base).sentence)
+    assert re.match(
+        r"The \w+ latency at k=3 is 50.0% higher in NEW \(95% CI: 4\d.\d% to 5\d", found
+    )
+    assert "14 metrics were compared: 4 got worse, and 4 improved." in found
+    assert re.match(r"The \w+ latency at k=1 is 100% higher in NEW", compare(new, base).sentence)
 
 
 def test_sentence_of_a_rate_says_what_gets_done(make):
@@ -360,9 +368,9 @@ def test_sentence_of_a_rate_says_what_gets_done(make):
     rows = simulated.sweep([1], trials=5)
     base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=49.9))
     less, more = compare(base, new).sentence, compare(new, base).sentence
-    assert less.startswith("NEW gets less done: its rate at k=1 by 50.0% (50.0% to 50.0%)")
-    assert more.startswith("NEW gets more done: its rate at k=1 by 100% (100% to 100%)")
-    assert "the only change for the worse" in less
+    assert less.startswith("Throughput at k=1 is 50.0% lower in NEW (95% CI: 50.0% to 50.0%)")
+    assert more.startswith("Throughput at k=1 is 100% higher in NEW (95% CI: 100% to 100%)")
+    assert "1 got worse, and none improved." in less
 
 
 def test_sentence_counts_what_is_unclear(make):
@@ -371,8 +379,8 @@ def test_sentence_counts_what_is_unclear(make):
     base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=95.0))
     assert verdicts(compare(base, new), 1)[RATE] == "unclear"
     assert compare(base, new).sentence == (
-        "Nothing is known to have changed, in 5 figures; 1 unclear: more than chance, but within "
-        "the noise floor."
+        "No change is confirmed. 5 metrics were compared. The result is unclear for 1 of them, "
+        "where the difference is statistically significant but smaller than the noise floor."
     )
 
 
@@ -397,10 +405,11 @@ def test_longer_tail_at_the_same_median_is_told_as_that(make):
         SPREAD: "wider",
         RATE: "within noise",
     }
-    words = "at k=3 the median stayed within the noise, p99/p50"
-    assert f"NEW varies more: {words} rose from 1.25 to 1.7" in found.sentence
+    words = "in NEW at k=3. The ratio of p99 to p50"
+    assert f"Latency varies more {words} rose from 1.25 to 1.7" in found.sentence
+    assert "The median stayed within the noise." in found.sentence
     back = compare(new, base)
-    assert f"NEW varies less: {words} fell from 1.7" in back.sentence
+    assert f"Latency varies less {words} fell from 1.7" in back.sentence
     assert not back.has_regression
 
 
@@ -410,7 +419,7 @@ def test_tail_of_a_store_that_is_slower_as_a_whole_is_not_the_headline(make):
     slower = [msgspec.to_builtins(row) for row in new.rows]
     found = compare(base, make("slower", scaled(slower, 1.5)))
     assert verdicts(found, 3)["p50"] == "slower"
-    assert found.sentence.startswith("NEW is slower: p9")
+    assert found.sentence.startswith("The p9")
 
 
 @pytest.mark.parametrize(
@@ -434,7 +443,9 @@ def test_run_without_histograms_has_no_spread(make):
     rows = simulated.sweep([1], trials=4, operations={"write": {"ok": 400}})
     figure = compare(make("base", rows), make("new", rows)).cells[0].figures[SPREAD]
     assert (figure.verdict, figure.base) == ("unknown", None)
-    assert figure.reason.startswith("BASE has no valid spread: a trial recorded none")
+    assert figure.reason.startswith(
+        "BASE, like NEW, has no valid spread (one trial did not record it)"
+    )
 
 
 def test_margin_makes_known_figures_unchanged(make):
@@ -444,14 +455,14 @@ def test_margin_makes_known_figures_unchanged(make):
     known = floor(**dict.fromkeys(FIGURES, 0.001))
     found = compare(base, new, known, margin_percent=60.0)
     assert set(verdicts(found, 0).values()) == {"no change"}
-    assert found.sentence == "Nothing changed by more than 60%, in 7 figures."
+    assert found.sentence == "Nothing changed by more than 60%. 7 metrics were compared."
     assert found.margin_percent == 60.0
     assert not found.has_regression
     assert verdicts(compare(base, new, known, margin_percent=1.0), 0)[RATE] == "lower"
     assert set(verdicts(compare(base, new, known), 0).values()) == {"within noise", "lower"}
     blind = compare(base, new, margin_percent=60.0)
     assert "no change" not in verdicts(blind, 0).values()
-    assert any(note.startswith("No figure is called unchanged") for note in blind.notes)
+    assert any(note.startswith("`--margin` has no effect") for note in blind.notes)
 
 
 def test_json_is_what_was_found(make):

@@ -45,9 +45,9 @@ def shown(comparison, new, width):
 @pytest.mark.parametrize(
     ("width", "headings"),
     [
-        (55, "cell figure change 95% interval verdict"),
-        (70, "cell figure change 95% interval floor verdict"),
-        (160, "cell figure BASE NEW change 95% interval floor verdict"),
+        (64, "quorum metric change 95% CI verdict"),
+        (80, "quorum metric change 95% CI noise floor verdict"),
+        (160, "quorum metric BASE NEW change 95% CI noise floor verdict"),
     ],
 )
 def test_table_fits_and_keeps_change_interval_and_verdict(found, width, headings):
@@ -56,7 +56,7 @@ def test_table_fits_and_keeps_change_interval_and_verdict(found, width, headings
     text = shown(comparison, new, width)
     lines = text.splitlines()
     assert max(len(line) for line in lines) <= width
-    assert next(line for line in lines if "figure" in line).split() == headings.split()
+    assert next(line for line in lines if "metric" in line).split() == headings.split()
     assert "…" not in text
     assert " ".join(text.split()).endswith(comparison.sentence)
 
@@ -65,10 +65,7 @@ def test_reason_of_some_figures_names_them(found):
     """Where only p99 lacks samples, the others are judged and the note is about p99 alone."""
     rows = simulated.sweep([1], trials=5, writes=50)
     text = " ".join(shown(*found(rows, rows), 120).split())
-    assert (
-        "k=1 p99: BASE has no valid p99: it takes 1,000 acknowledged writes a trial, one had 50;"
-        in text
-    )
+    assert "At k=1, p99 cannot be compared, because BASE, like NEW, has no valid p99 (" in text
 
 
 @pytest.mark.parametrize("trials", [2, 3])
@@ -79,10 +76,10 @@ def test_two_trials_are_said_to_be_too_few(found, trials):
 
 def test_markup_in_a_reason_is_text_and_charts_are_pictures(found, tmp_path):
     comparison, new = found(*mixed())
-    assert "NEW is saturated ([b]9[/b] | dropped)." in shown(comparison, new, 120)
+    assert "NEW has the status saturated ([b]9[/b] | dropped)." in shown(comparison, new, 120)
     write_comparison(comparison, new, new, tmp_path / "out")
     page = (tmp_path / "out" / "comparison.md").read_text(encoding="utf-8")
-    assert "[b]9[/b] \\| dropped" in page
+    assert r"\[b]9\[/b] \| dropped" in page
     pictures = re.findall(r"!\[.*\]\((.*)\)", page)
     assert len(pictures) == 2
     assert all((tmp_path / "out" / name).read_bytes()[:4] == b"\x89PNG" for name in pictures)
@@ -120,7 +117,17 @@ def test_axis_reaches_the_typical_change_and_ends_before_an_outlier(found):
     base = simulated.sweep(trials=3)
     new = [row | ({"achieved_rate": 2_000.0} if row["k"] == 2 else {}) for row in base]
     comparison, run = found(base, new)
-    rate_panel = compare_report.draw_changes(comparison, run).axes[-1]
-    assert rate_panel.get_xlim()[1] == pytest.approx(1.9 * 5 * 10)
-    assert [line.get_marker() for line in rate_panel.lines].count(">") == 1
-    assert list(rate_panel.get_xticks()) == [-50, 0, 50]
+    panels = compare_report.draw_changes(comparison, run).axes
+    ((left, right),) = {panel.get_xlim() for panel in panels}
+    assert left == -100
+    assert 100 < right < 400
+    assert [line.get_marker() for line in panels[-1].lines].count(">") == 1
+
+
+def test_each_run_has_one_color_in_all_charts(found):
+    comparison, run = found(*mixed())
+    (curves,) = [block for block in document(comparison, run, run).blocks if block.kind == "curves"]
+    panel = compare_report.draw_spectra(comparison, run, run).axes[0]
+    colours = [line.get_color() for line in panel.lines]
+    assert colours == [curves.colours["BASE"], curves.colours["NEW"]]
+    assert not {*colours} & {report_charts.BLUE, report_charts.VERMILLION}

@@ -167,12 +167,12 @@ def test_second_k_is_searched_from_where_the_first_one_came_to(tmp_path):
 def test_every_trial_and_result_is_told(tmp_path):
     """A line each, with the rate, what the trial says, and why."""
     _, _, said = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
-    assert "k=1 at 400/s: met, p99 1.00 ms" in said
+    assert "k=1 at 400/s: SLO met, p99 1.0 ms" in said
     assert (
         "k=1 at 800/s: missed, 50 of 450 arrivals were dropped, too many requests were in flight"
         in said
     )
-    assert "k=1: sustained 481.2/s, met in 3 of 3 trials" in said
+    assert "k=1 sustains 481/s (SLO met in 3 of 3 trials)" in said
 
 
 def test_failing_requests_are_told_with_their_number(tmp_path):
@@ -185,8 +185,8 @@ def test_failing_requests_are_told_with_their_number(tmp_path):
         return failing if (cell.rate_per_s or 0) > 300 else result
 
     _, run, said = search(tmp_path, FakeCluster(), trial)
-    assert any(line.startswith("k=1 at 400/s: missed") for line in said)
-    assert any(line.endswith("40 of 440 failed") for line in said)
+    assert any(line.startswith("k=1 at 400/s: SLO missed") for line in said)
+    assert any(line.endswith("40 of 440 requests failed") for line in said)
     assert {result.found for result in SATURATE.write(run.path).summary.results} == {"sustained"}
 
 
@@ -204,7 +204,10 @@ def test_interrupted_search_keeps_its_rows_and_stops_its_cluster(tmp_path):
     assert (ending.status, ending.exit_code) == ("interrupted", 130)
     assert cluster.calls[-1] == "stop"
     summary = SATURATE.write(run.path).summary
-    assert summary.missing == ("Run interrupted: 5 trials finished, without a result for k=0, k=1.")
+    assert (
+        summary.missing
+        == "The run was interrupted after 5 trials, without a result for k=0 and k=1."
+    )
     assert summary.verdict == "unknown"
 
 
@@ -218,7 +221,7 @@ def test_leader_that_dies_ends_the_search_with_a_sentence(tmp_path):
 
     ending, run, _ = search(tmp_path, cluster, trial)
     assert (ending.status, ending.exit_code) == ("failed", 2)
-    assert "leader is gone" in ending.message
+    assert "leader is unreachable" in ending.message
     assert len(rows(run)) == 1
 
 
@@ -234,13 +237,23 @@ def test_dry_run_states_the_bound_and_starts_nothing(command, capsys):
     assert command("--dry-run", "--slo", "p99<50ms", "--k", "0,2", "--seed", "4") == 0
     out = " ".join(capsys.readouterr().out.split())
     for words in (
-        "seed 4.",
-        "meets p99 < 50ms, within 10%",
-        "within 262.5 and 100,000/s",
-        f"At most {PLAIN.search.most_trials} trials per k, 3 to confirm each rate",
-        f"it would take {trials_to_find(PLAIN.search, 5_000)} trials each",
+        "The seed is 4.",
+        "meets p99 < 50ms, to within 10%",
+        "between 262 and 100,000 requests/s",
+        f"at most {PLAIN.search.most_trials} trials per k, including 3 to confirm",
+        f"needs {trials_to_find(PLAIN.search, 5_000)} trials per k",
     ):
         assert words in out
+
+
+def test_search_announces_its_duration(command, monkeypatch, tmp_path):
+    sessions = []
+    monkeypatch.setattr(
+        "orchestration.experiments.saturate.command.run_session",
+        lambda session, *_: sessions.append(session) or 0,
+    )
+    assert command("--k", "0,2", "--out", str(tmp_path / "reports")) == 0
+    assert "at 2 write quorums will take up to " in sessions[0].announcement
 
 
 def test_dry_run_as_json_has_the_goal(command, capsys):
@@ -261,7 +274,7 @@ def test_dry_run_as_json_has_the_goal(command, capsys):
     ("arguments", "words"),
     [
         (["--slo", "p99 = 5ms"], ["--slo", "'p99 = 5ms'", "character 5"]),
-        (["--slo", "rate > 5/s"], ["--slo", "'rate > 5/s'", "response time"]),
+        (["--slo", "rate > 5/s"], ["--slo", "'rate > 5/s'", "latency"]),
         (["--precision", "0.5"], ["--precision", "'0.5'", "1 to 50 %"]),
         (["--confirm", "0"], ["--confirm", "'0'", "1 to 20"]),
         (["--start", "0"], ["--start", "'0'", "0.1 to 100,000"]),
@@ -291,7 +304,7 @@ def test_report_draws_a_search_again(tmp_path, capsys):
     _, run, _ = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
     assert run_command(["report", str(run.path)]) == 0
     captured = capsys.readouterr()
-    assert "k=1 sustains 481" in " ".join(captured.out.split())
+    assert "k=1 (the majority quorum) sustains 481" in " ".join(captured.out.split())
     assert "report.html" in captured.err
     assert run_command(["report", str(run.path), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["results"][0]["found"] == "sustained"
@@ -311,7 +324,7 @@ def test_search_is_not_resumed_as_if_it_were_a_sweep(tmp_path, capsys):
     _, run, _ = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
     before = (run.path / "trials.jsonl").read_bytes()
     assert run_command(["sweep", "--resume", str(run.path)]) == 64
-    assert "start a new one" in capsys.readouterr().err
+    assert "cannot be resumed" in capsys.readouterr().err
     assert (run.path / "trials.jsonl").read_bytes() == before
 
 

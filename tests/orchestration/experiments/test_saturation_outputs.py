@@ -40,7 +40,7 @@ def test_run_is_drawn_the_same_again(folder):
         for _ in range(2)
     )
     assert first == second
-    assert b">p99 &lt; 50ms</text>" in first[-1]
+    assert b">SLO: p99 &lt; 50ms</text>" in first[-1]
 
 
 def test_runs_are_told_apart(folder, tmp_path):
@@ -50,7 +50,7 @@ def test_runs_are_told_apart(folder, tmp_path):
     sweep = simulated.write_run(tmp_path / "sweep", [])
     assert kind_of(sweep) == "sweep"
     assert kind_of(tmp_path) == "sweep"
-    with pytest.raises(UnreadableRunError, match="no saturation run"):
+    with pytest.raises(UnreadableRunError, match="not a run of quorumeter saturate"):
         SATURATE.write(sweep)
     (sweep / "manifest.json").write_text(
         json.dumps(simulated.manifest(saturation={"objective": 5}))
@@ -73,11 +73,11 @@ def test_page_needs_nothing_but_itself_and_escapes_the_run(folder):
     assert all(reference.startswith("#") for reference in page.references)
     assert evil not in text
     assert html.escape(evil, quote=False) in text
-    title, _, rest = summary.sentence.partition("; ")
+    title, _, rest = summary.headline.partition(". ")
     assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
 
 
-@pytest.mark.parametrize("width", [40, 60, 80, 120])
+@pytest.mark.parametrize("width", [45, 60, 80, 120])
 @pytest.mark.usefixtures("no_charts")
 def test_table_fits_and_keeps_the_result(folder, width):
     """k, what it sustains and what came next stay whole at any width."""
@@ -86,11 +86,12 @@ def test_table_fits_and_keeps_the_result(folder, width):
     lines = text.splitlines()
     assert max(len(line) for line in lines) <= width
     assert "…" not in text
-    heading = next(line for line in lines if "sustains/s" in line)
-    assert {"k", "sustains/s", "there"} <= set(heading.split())
-    assert summary.sentence in " ".join(text.split())
+    heading = next(line for line in lines if "SLO met" in line or "limited" in line)
+    assert heading.split()[:3] == ["k", "max", "rate"]
+    assert heading.count("limited by") == 1
+    assert summary.headline in " ".join(text.split())
     assert "≥ 1," in text
-    assert ("≤ 0." in text) == (width > 40)
+    assert ("≤ " in text) == (width >= 60)
 
 
 @pytest.mark.parametrize(
@@ -114,7 +115,7 @@ def test_report_is_drawn_from_hostile_data(folder, stores, objective, ks):
     write_run(folder, found, rows(found, stores), followers=max(5, *ks), status=status)
     summary = SATURATE.write(folder).summary
     assert (folder / "throughput_vs_latency.png").read_bytes().startswith(b"\x89PNG")
-    assert summary.sentence in html.unescape((folder / "report.md").read_text())
+    assert summary.headline in html.unescape((folder / "report.md").read_text())
 
 
 def test_run_without_one_of_its_lines_is_refused_with_a_sentence(folder):
@@ -122,7 +123,7 @@ def test_run_without_one_of_its_lines_is_refused_with_a_sentence(folder):
     written = rows(goal([3]), STORES)
     for index in range(len(written) - 1):
         write_run(folder, goal([3]), [*written[:index], *written[index + 1 :]])
-        with pytest.raises(UnreadableRunError, match=rf"Trial {index + 1} of k=3 .* was removed"):
+        with pytest.raises(UnreadableRunError, match=rf"Trial {index + 1} of k=3 is missing"):
             SATURATE.write(folder)
     assert not (folder / "saturation.json").exists()
     write_run(folder, goal([3]), [written[0] | {"rate": None}])
@@ -145,9 +146,11 @@ def test_mix_says_whose_latency_is_bounded(folder, operation, noun):
     summary = SATURATE.write(folder).summary
     assert summary.operation == operation
     assert re.fullmatch(
-        rf"k=3 sustains 8\d\d requests/s with p99 of {noun} < 50ms \(met in 3 of 3 trials\);.*",
-        summary.sentence,
+        rf"k=3 sustains 8\d\d requests/s with p99 of {noun} < 50ms\. The SLO was met in 3 of 3 .*",
+        summary.headline,
     )
-    caption = saturate_report.caption(summary, saturate_report.columns(summary))
-    assert f"the highest offered rate of all requests that met p99 of {noun} < 50ms." in caption
-    assert f"Response times of {noun} in ms" in caption
+    caption = saturate_report.caption(
+        summary, saturate_report.columns(summary, goal([3]).threshold)
+    )
+    assert f"that met p99 of {noun} < 50ms. It counts all operations." in caption
+    assert f"Latencies of {noun} are medians" in caption

@@ -49,9 +49,11 @@ def test_highest_rates_are_found_and_compared(folder):
     assert summary.verdict == "valid"
     assert summary.missing is None
     assert re.fullmatch(
-        r"k=3 sustains 8\d\d writes/s at p99 < 50ms \(met in 3 of 3 trials\), 0\.(49|50) of k=0; "
-        r"9\d\d/s was missed by the store on this machine \(30% of 2 cores busy\)\.",
-        summary.sentence,
+        r"k=3 \(the majority quorum\) sustains 8\d\d writes/s with p99 < 50ms\. That is (49|50)% "
+        r"of the throughput at k=0\. The SLO was met in 3 of 3 confirmation trials\. The store "
+        r"missed the SLO at 9\d\d/s\. At that rate, "
+        r"CPU utilization of this machine \(2 cores\) was 30%\.",
+        summary.headline,
     )
 
 
@@ -63,15 +65,15 @@ def test_generators_limit_is_a_lower_bound_and_not_the_stores_fault(folder):
     assert (base.found, base.share_is, third.share_is) == ("at-least", None, "at-most")
     assert base.next_because.startswith("generator-bound: requests left late")
     assert (fifth.found, fifth.share) == ("at-least", None)
-    assert re.search(r"at most 0\.\d\d of k=0;", summary.sentence)
+    assert re.search(r"at most \d\d% of the throughput at k=0", summary.headline)
     alone = summary_of(folder, {0: queue(1_000), 3: limited(9_000, 500)})
     assert alone.results[1].share_is == "at-least"
     assert re.fullmatch(
-        r"k=3 sustains at least 4\d\d writes/s at p99 < 50ms \(met in 3 of 3 trials\), "
-        r"at least 0\.5\d of k=0; "
-        r"the load generator could offer no more\.",
-        alone.sentence,
+        r"k=3 .* sustains at least 4\d\d writes/s with p99 < 50ms\. That is at least 5\d% of .*\. "
+        r"The load generator could not keep up at 5\d\d/s\.",
+        alone.headline,
     )
+    assert alone.sentence.endswith("; the load generator could offer no more.")
 
 
 def test_highest_rate_of_all_is_a_lower_bound(folder):
@@ -79,6 +81,7 @@ def test_highest_rate_of_all_is_a_lower_bound(folder):
     summary = summary_of(folder, {0: queue(10**9)}, goal([0]))
     assert (summary.results[0].found, summary.results[0].next_rate) == ("at-least", None)
     assert summary.sentence.endswith("; no more was tried.")
+    assert summary.headline.endswith(" No higher rate was tested.")
 
 
 def test_k_that_never_meets_the_objective_is_a_result(folder):
@@ -87,14 +90,14 @@ def test_k_that_never_meets_the_objective_is_a_result(folder):
     result = summary.results[1]
     assert (result.found, result.rate, result.point, result.share) == ("none", None, None, None)
     assert summary.verdict == "valid"
-    assert summary.sentence == "k=3 does not meet p99 < 50ms even at 27.4 writes/s."
+    assert summary.headline.endswith(" does not meet p99 < 50ms, even at 27.4 writes/s.")
 
 
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
         ({"stamp": "invalid", "reason": "the load ended"}, "the load ended"),
-        ({"response_ms": {}}, "trials had too few writes"),
+        ({"response_ms": {}}, "its trials had too few samples"),
         (LATE, "requests left late"),
     ],
 )
@@ -103,8 +106,8 @@ def test_search_whose_trials_say_nothing_is_unknown_for_a_reason(folder, changes
     summary = summary_of(folder, {3: lambda *_: changes}, goal([3]))
     assert (summary.results[0].found, summary.results[0].reason) == ("unknown", reason)
     assert summary.verdict == "unknown"
-    assert summary.sentence == "Nothing is known about the rates that meet p99 < 50ms."
-    assert saturate_report.notes(summary) == [f"k=3: no result, because {reason}."]
+    assert summary.headline == "The highest rate that meets p99 < 50ms is unknown."
+    assert saturate_report.notes(summary) == [f"There is no result for k=3, because {reason}."]
 
 
 def test_search_that_did_not_settle_is_unknown(folder):
@@ -118,7 +121,7 @@ def test_search_that_did_not_settle_is_unknown(folder):
 
     summary = summary_of(folder, {3: fickle}, goal([3]))
     assert summary.results[0].found == "unknown"
-    assert re.fullmatch(r"\d+ trials contradicted each other", summary.results[0].reason)
+    assert re.fullmatch(r"its \d+ trials contradicted each other", summary.results[0].reason)
 
 
 def test_stopped_run_reports_what_it_has(folder):
@@ -131,13 +134,13 @@ def test_stopped_run_reports_what_it_has(folder):
     behind = last["k"]
     assert by_k[3 - behind].found == "sustained"
     assert (by_k[behind].reason, by_k[1].reason) == (
-        "the search was not finished",
-        "it was not started",
+        "its search did not finish",
+        "its search was not started",
     )
     assert (by_k[behind].rate, by_k[behind].confirmed) == (last["rate"], (2, 2))
-    ks = ", ".join(f"k={k}" for k in sorted([behind, 1]))
+    ks = " and ".join(f"k={k}" for k in sorted([behind, 1]))
     assert summary.missing == (
-        f"Run interrupted: {len(written)} trials finished, without a result for {ks}."
+        f"The run was interrupted after {len(written)} trials, without a result for {ks}."
     )
     assert "interrupted" in (folder / "report.md").read_text()
 
@@ -148,7 +151,7 @@ def test_cut_off_line_is_told(folder):
     path = folder / "trials.jsonl"
     path.write_text(path.read_text()[:-40])
     summary = summarise(SearchRun(read_run(folder), goal()))
-    assert "cut off" in (summary.missing or "")
+    assert "is incomplete" in (summary.missing or "")
 
 
 def test_replica_that_differs_makes_the_verdict_violated(folder):
@@ -224,7 +227,7 @@ def test_rate_that_met_it_until_it_was_confirmed_shows_no_figure(folder):
     result = summary_of(folder, {3: fading}, goal([3])).results[0]
     assert 900 < (result.next_rate or 0) < 930
     assert tried.count(result.next_rate or 0) == 4
-    assert (result.found, result.next_because) == ("sustained", "most trials missed it")
+    assert (result.found, result.next_because) == ("sustained", "most trials missed the SLO")
 
 
 def test_missed_rate_with_a_disturbed_trial_is_not_laid_to_the_generator(folder):
@@ -237,7 +240,7 @@ def test_missed_rate_with_a_disturbed_trial_is_not_laid_to_the_generator(folder)
 
     tried: set[float] = set()
     result = summary_of(folder, {3: disturbed}, goal([3])).results[0]
-    assert (result.found, result.next_because) == ("sustained", "most trials missed it")
+    assert (result.found, result.next_because) == ("sustained", "most trials missed the SLO")
 
 
 def test_confirming_trial_that_said_nothing_is_not_in_the_figures(folder):
@@ -282,6 +285,7 @@ def test_sentence_says_what_missed_the_next_rate(folder, machine, manifest, word
     summary = summarise(SearchRun(read_run(folder), goal([3])))
     assert summary.results[0].ended_by == words
     assert summary.sentence.endswith(f"/s was missed by {words}.")
+    assert ("used 205 µs of CPU time" in summary.headline) == ("store_cpu_us" in machine)
 
 
 def test_busy_machine_hides_no_figure_of_what_it_sustains(folder, monkeypatch):
@@ -303,8 +307,9 @@ def test_busy_machine_hides_no_figure_of_what_it_sustains(folder, monkeypatch):
     assert re.fullmatch(r"p99 \d\d\.\d ms", result.next_because)
 
 
-def test_sentence_says_first_that_the_majoritys_k_has_no_result(folder):
+def test_sentence_says_that_the_majoritys_k_has_no_result(folder):
     """It does not quietly speak of another one."""
     stores = {0: queue(2_000), 3: lambda *_: {"stamp": "invalid", "reason": "x"}, 5: queue(800)}
     summary = summary_of(folder, stores, goal([0, 3, 5]))
-    assert summary.sentence.startswith("k=3 has no result; k=5 sustains ")
+    assert summary.headline.startswith("k=5 sustains ")
+    assert summary.headline.endswith("There is no result for the majority quorum, k=3.")

@@ -77,7 +77,7 @@ def test_a_command_line_is_read_in_todays_words(typed, today):
 def test_the_warning_names_the_new_words():
     found = renamed.warning({"--keys": "--record-count", "hotset": "hotspot"})
     assert found == (
-        "--keys is now --record-count, hotset is now hotspot: the old words still work."
+        "--keys is now --record-count, hotset is now hotspot. The old names still work."
     )
 
 

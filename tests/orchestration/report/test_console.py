@@ -23,13 +23,14 @@ def shown(run, width, **options):
 @pytest.mark.parametrize("width", [30, 40, 60, 80, 100, 120, 160])
 def test_table_fits_and_keeps_the_headline(make_run, width):
     """No line is wider than the terminal, and k, mean, p50, p99 stay whole."""
-    text = shown(make_run(simulated.sweep()), width)
+    run = make_run(simulated.sweep())
+    text = shown(run, width)
     lines = text.splitlines()
     assert max(len(line) for line in lines) <= width
     heading = next(line for line in lines if "mean" in line)
     assert {"k", "mean", "p50", "p99"} <= set(heading.split())
     assert not any("…" in line for line in lines)
-    assert summarise(make_run(simulated.sweep())).sentence in " ".join(text.split())
+    assert document(run, summarise(run)).sentence in " ".join(text.split())
 
 
 def test_no_color_prints_no_escape(make_run):

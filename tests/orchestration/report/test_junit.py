@@ -16,7 +16,6 @@ from orchestration.experiments.sweep.results import summarise
 from orchestration.report import junit
 from orchestration.runs.records import Manifest, Run
 from orchestration.spec.request import SweepRequest, to_scenario, with_environment
-from orchestration.trials.audit import ENDED_EARLY
 from tests.orchestration.report import approval, simulated
 
 Rows = list[dict[str, Any]]
@@ -175,7 +174,7 @@ def test_approved_documents_follow_the_schemas(path):
     ("changes", "fault", "kind"),
     [
         (
-            {"stamp": "invalid", "reason": ENDED_EARLY, "errors": {"timeout": 200}},
+            {"stamp": "invalid", "reason_code": "ended_early", "errors": {"timeout": 200}},
             "error",
             "invalid",
         ),
@@ -196,7 +195,7 @@ def test_threshold_passes_only_with_a_figure(render):
     passed, unknown = (cases[text] for text in texts)
     assert (fault_of(passed), fault_of(unknown)) == (None, "error")
     assert unknown[0].attrib["type"] == "unknown"
-    assert "no cell with k=7 was measured" in unknown[0].attrib["message"]
+    assert "k=7 was not measured" in unknown[0].attrib["message"]
 
 
 @pytest.mark.parametrize(
