@@ -147,8 +147,9 @@ def listen(settings: Settings) -> list[socket.socket]:
         remedy = REMEDIES.get(error.errno or 0, "Choose another HOST.")
         # Programs match this line: the current quorumeter by the code, released ones by the words
         # before it.
-        code = errno.errorcode.get(error.errno or 0, error.errno)
-        sys.exit(_fail(f"Cannot listen on {where}: {error.strerror} ({code}). {remedy}"))
+        name = errno.errorcode.get(error.errno or 0)
+        code = f" ({name})" if name else ""
+        sys.exit(_fail(f"Cannot listen on {where}: {error.strerror}{code}. {remedy}"))
     return [listener, *(listener.dup() for _ in range(LISTENERS - 1))]
 
 

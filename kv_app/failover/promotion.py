@@ -318,10 +318,10 @@ def _result(seals: _Seals, base: BaseRecord, merged: MergePlan) -> PromotionResu
         missing = ", ".join(judgement.missing) or "the old leader's data"
         lost = (
             f"The promotion was forced without {missing}. Acknowledged writes after log position "
-            f"{merged.stable} may be lost. The reachable nodes were missing {merged.holes} of the "
-            f"{merged.position} entries in the merged log, and cannot tell whether later entries "
-            "exist."
+            f"{merged.stable} may be lost."
         )
+        if merged.holes:
+            lost += f" The merged log is missing {merged.holes} of its {merged.position} entries."
         logger.warning("%s", lost)
     return PromotionResult(
         epoch=base.epoch,

@@ -48,6 +48,9 @@ def test_taken_port_ends_the_node_with_a_sentence(optimize):
     assert done.returncode != 0
     assert port in done.stderr
     assert "PORT" in done.stderr
+    # The current tool matches the name of the errno, and released ones the words before it.
+    assert f"Cannot listen on http://127.0.0.1:{port}: Address already in use" in done.stderr
+    assert "EADDRINUSE)" in done.stderr
     assert "Traceback" not in done.stderr
 
 
@@ -58,7 +61,7 @@ def test_host_that_is_not_this_machines_is_named(host):
     assert done.returncode == 64
     assert done.stderr.startswith("kv_app: Cannot listen on http://")
     assert host in done.stderr
-    assert done.stderr.endswith("; choose another HOST.\n")
+    assert done.stderr.endswith(". Choose another HOST.\n")
 
 
 def test_sigterm_refuses_the_writes_that_come_after_it(make_cluster):

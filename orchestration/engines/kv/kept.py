@@ -490,8 +490,8 @@ def _start_again(node: KeptNode, state: StateFile) -> KeptNode:
         raise ClusterError(f"{node.node_id} is already running.")
     if not node.variables:
         raise ClusterError(
-            "The node cannot be restarted, because an older version of quorumeter started this "
-            "cluster. Start a new cluster."
+            "The node cannot be restarted, because an older version started this cluster. "
+            "Start a new cluster."
         )
     log_path = state.path.parent / "nodes" / f"{node.node_id}.log"
     log_path.parent.mkdir(exist_ok=True)

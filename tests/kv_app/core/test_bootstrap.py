@@ -80,4 +80,4 @@ def test_forming_cluster_counts_those_who_answered():
     decision = may_bootstrap(reports_of([False, False, None, None, None]), 1)
     assert decision.standing is Condition.FORMING
     assert "requires 3 of 5 followers" in decision.reason
-    assert decision.reason.endswith("2 have")
+    assert decision.reason.endswith("(2 so far)")

@@ -65,7 +65,7 @@ def replaced(**fields):
         (Ack([SeqRange(1, 2), SeqRange(2, 3)]), "range 2 to 3 is out of order"),
         (Ack([SeqRange(3, 3), SeqRange(1, 1)]), "range 1 to 1 is out of order"),
         (Ack([SeqRange(1, 3)] * 20_000), "range 1 to 3 is out of order"),
-        (Confirmed(1 << 61), "confirmed leadership check {1 << 61}, but"),
+        (Confirmed(1 << 61), f"confirmed leadership check {1 << 61}, but"),
         (welcome(), "a second welcome"),
         (BaseHeld(2), "base of epoch 2, which was not sent"),
         (b"", "violated the protocol"),
