@@ -54,6 +54,9 @@ class _Formatter(click.HelpFormatter):
 class _Context(click.Context):
     formatter_class = _Formatter
 
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **{"help_option_names": ["-h", "--help"], **settings})
+
 
 def _write_section(
     formatter: click.HelpFormatter, heading: str, rows: Iterable[tuple[str, str]], width: int
@@ -139,8 +142,8 @@ class Command(click.Command):
 
         hint = f"Run `quorumeter {self.name} --help` for usage."
         if "://" in argument:  # not repeated, because it may contain a secret
-            option = next((name for name in ("--attach", "--node") if name in option_names), None)
-            hint = f"Put {option} before it." if option else hint
+            if for_urls := option_names & {"--attach", "--node"}:
+                hint = f"Put {min(for_urls)} before it."
             return UsageError(f"Unexpected URL among the arguments. {hint}")
         fits = {
             "--scenario": argument in shipped_scenarios() or argument.endswith(".toml"),

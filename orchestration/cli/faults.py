@@ -152,7 +152,7 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
                 "--follower",
                 "reached_urls",
                 multiple=True,
-                type=TARGET,
+                type=options.FOLLOWER_URL,
                 help="URL of a follower, if this machine cannot reach it at the URL that the "
                 "leader uses. Can be repeated.",
             ),

@@ -71,7 +71,6 @@ class GlobalOptions:
     cls=Program,
     sections=SECTIONS,
     invoke_without_command=True,
-    context_settings={"help_option_names": ["-h", "--help"]},
     epilog="Run `quorumeter COMMAND --help` for the options and examples of a command.",
 )
 @click.version_option(package_name="quorumeter", prog_name="quorumeter")

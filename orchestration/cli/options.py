@@ -16,7 +16,7 @@ import click
 
 from orchestration.cli.command import Option, warn
 from orchestration.engines import registry
-from orchestration.errors import bad_value
+from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.plan import LoadSettings
 from orchestration.spec import limits, request
 from orchestration.spec.links import parse_links
@@ -71,7 +71,14 @@ class Choice(click.Choice[str]):
         return f"Choose {series(self._offered.words, 'or')}."
 
 
+def _parse_follower_url(text: str, name: str) -> str:
+    if text.isdecimal():
+        raise UsageError(f"{name} takes a URL. Did you mean --followers {text}?")
+    return parse_target(text, name)
+
+
 URL = Parsed("URL", network.parse_url)
+FOLLOWER_URL = Parsed("URL", _parse_follower_url)
 TARGET = Parsed("URL", parse_target)
 FOLLOWERS = Parsed("N", limits.FOLLOWERS.parse)
 RATE = Parsed("PER_S", limits.RATE.parse)
@@ -201,7 +208,7 @@ EXISTING_CLUSTER = (
         "--follower",
         "reached_urls",
         multiple=True,
-        type=TARGET,
+        type=FOLLOWER_URL,
         help="URL of a follower, so that the replica check can compare its data with the "
         "leader's. Can be repeated.",
     ),

@@ -177,8 +177,12 @@ LOAD["record_count"] = RECORD_COUNT
 
 def parse_quorums(text: str, name: str, followers: int) -> tuple[int, ...]:
     """The write quorums in ``text`` (``0-2,5``, ``all``), ascending, each once."""
-    examples = f", such as 0-{followers} or 0,{followers}" if followers else ""
-    allowed = f"a list of write quorums from 0 to {followers} (the number of followers){examples}"
+    allowed = (
+        f"a list of write quorums from 0 to {followers} (the number of followers), such as "
+        f"0-{followers} or 0,{followers}"
+        if followers
+        else "0, because there are no followers"
+    )
     quorums: set[int] = set()
     for part in text.replace(" ", "").replace("all", f"0-{followers}").split(","):
         match = _QUORUM_PART.fullmatch(part)

@@ -55,7 +55,7 @@ def test_of_two_up_at_once_one_keeps_a_cluster(tool):
         outcomes = [(process, process.communicate(timeout=60)[0]) for process in (first, second)]
     assert sorted(process.returncode for process, _ in outcomes) == [0, 2]
     [told] = [text for process, text in outcomes if process.returncode]
-    assert "is at work" in told or "A cluster runs already" in told
+    assert "is using this cluster" in told or "A cluster runs already" in told
     assert len(tool.processes("kv_app")) == 2
     assert tool.run("down").returncode == 0
     tool.assert_nothing_left()
@@ -75,7 +75,7 @@ def test_nodes_of_an_up_that_was_killed_are_ended_by_down(tool):
 
 @pytest.mark.parametrize(
     ("spoil", "words"),
-    [("started", "answers at http"), ("start_id", "is not the node that was started")],
+    [("started", "still responds at http"), ("start_id", "is not the node that was started")],
 )
 def test_down_forgets_no_node_that_lives(tool, spoil, words):
     """Whatever is wrong with the note: it says so, keeps it, and ends what it surely knows."""
@@ -105,9 +105,9 @@ def test_taken_port_is_one_clear_sentence(tool, command, option):
         port = taken.getsockname()[1]
         done = tool.run(command, "--followers", "1", option, str(port))
     assert done.returncode == 2
-    where = f"cannot listen at http://127.0.0.1:{port}, another program does: end it, or"
-    assert where in done.stderr
-    assert done.stderr.endswith(f"choose another {option}.\n")
+    assert f"at http://127.0.0.1:{port}, because another program is using" in done.stderr
+    assert "Stop that program, or " in done.stderr
+    assert done.stderr.endswith(f" {option}.\n")
     assert len(done.stderr.splitlines()) == 1
     tool.assert_nothing_left()
 
@@ -147,15 +147,15 @@ def test_other_commands_know_the_cluster_of_web_until_it_ends(tool):
         assert tool.run("node", "kill", "follower1").returncode == 0
         assert tool.run("node", "start", "follower1").returncode == 0
         assert tool.run("failover", "--dry-run").returncode == 0
-        assert "No cluster is kept" in tool.run("down").stdout
+        assert "No background cluster is running" in tool.run("down").stdout
         assert len(tool.processes("kv_app")) == 2
         assert tool.run("up", "--followers", "0").returncode == 0
         assert len(json.loads(tool.run("status", "--json").stdout)["nodes"]) == 1
-        assert "Ended 1 of 1 nodes" in tool.run("down").stdout
+        assert "Ended 1 of 1 node" in tool.run("down").stdout
         process.terminate()
         process.communicate(timeout=30)
     tool.assert_nothing_left()
-    assert "No cluster is kept" in tool.run("status").stderr
+    assert "No background cluster is running" in tool.run("status").stderr
 
 
 def test_web_uses_the_cluster_that_up_keeps_and_leaves_it(tool):

@@ -92,8 +92,8 @@ def test_nothing_is_written_to_a_deployment_without_a_yes(url, tmp_path):
         "sweep", "--attach", url, "--out", tmp_path / "out", QUORUMETER_PASSWORD=SECRET
     )
     assert done.returncode == 64
-    assert "restored to synchronous_standby_names" in done.stderr
-    assert "add --yes" in done.stderr
+    assert "restores synchronous_standby_names" in " ".join(done.stderr.split())
+    assert "Pass --yes" in done.stderr
     assert not (tmp_path / "out").exists()
 
 

@@ -99,7 +99,7 @@ def test_a_cluster_stays_until_it_is_ended(tmp_path):
     def quorumeter(*arguments):
         return on_windows("-m", "orchestration", *arguments, state=tmp_path)
 
-    assert "End it with: quorumeter down" in quorumeter("up", "--followers", "2")
+    assert "Stop it with: quorumeter down" in quorumeter("up", "--followers", "2")
     assert len(re.findall(r"\bfollower ", quorumeter("status"))) == 2
     assert quorumeter("parity").count("match") == 2
     assert "Ended 3 of 3 nodes." in quorumeter("down")

@@ -109,7 +109,7 @@ def test_a_dry_run_prints_the_plan_and_its_duration(capsys):
     assert run(["sweep", "--dry-run", "--k", "0-2,5", "--seed", "4"]) == 0
     out = capsys.readouterr().out
     assert "seed 4" in out
-    assert "20 trials, about" in out
+    assert "20 trials will take about" in out
 
 
 @pytest.mark.parametrize("command", ["sweep", "saturate"])
@@ -208,8 +208,8 @@ def test_a_dry_run_knows_of_loading_and_of_memory(capsys):
     assert many["records_bytes"] == 300_000 * 1_500 * 6
     assert run([*options, "--record-count", "300000"]) == 0
     told = " ".join(capsys.readouterr().out.split())
-    assert "300,000 records are written" in told
-    assert "2.5 GiB of memory in all nodes" in told
+    assert "300,000 records. That takes about" in told
+    assert "2.5 GiB of memory across all nodes" in told
 
 
 @pytest.mark.parametrize("command", ["sweep", "saturate", "calibrate", "compare-engines"])
