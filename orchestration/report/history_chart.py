@@ -158,9 +158,24 @@ class _Picture:
 
     def _shade(self, span: Span) -> None:
         left, right = self._step(span.start_ns), self._step(span.end_ns)
-        if left < right:
-            self._axes.axvspan(left, right, color=PALE, alpha=0.5, lw=0)
-            self._axes.text(left, -0.75, f" {span.name}", size=9, color=GREY, va="top")
+        if left >= right:
+            return
+        self._axes.axvspan(left, right, color=PALE, alpha=0.5, lw=0)
+        # Above the plot, which leaves the room over the first bar to that bar's label.
+        name = self._axes.annotate(
+            f" {span.name}",
+            (left, 1),
+            (0, 6),
+            xycoords=("data", "axes fraction"),
+            textcoords="offset points",
+            size=9,
+            color=GREY,
+            va="bottom",
+        )
+        if name.get_window_extent().count_overlaps(self._taken):
+            name.remove()
+        else:
+            self._taken.append(name.get_window_extent())
 
     def _draw_bar(self, one: Operation) -> None:
         is_same_key = one.key in self._keys

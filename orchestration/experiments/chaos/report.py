@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
+    from matplotlib.lines import Line2D
 
     from orchestration.engines.registry import Engine
     from orchestration.experiments.chaos.plan import ChaosPlan
@@ -515,6 +516,8 @@ def _draw_violation(run: ChaosRun, part: Part, violation: Contradiction, footnot
 
 MOST_ROWS = 3
 LEGEND_COLUMNS = 7
+# A hatched area has to last this long to hold its full label.
+LONG_LABEL_S = 2.0
 
 
 def _drawn_faults(run: ChaosRun) -> list[str]:
@@ -568,7 +571,7 @@ def _draw_panels(figure: Figure, run: ChaosRun, faults: Sequence[str]) -> None:
     grid = figure.add_gridspec(
         rows, columns, left=0.1, right=0.97, top=top, bottom=0.17, hspace=0.4, wspace=0.3
     )
-    lines = {}
+    lines: dict[object, Line2D] = {}
     for index, fault in enumerate(faults):
         row, column = divmod(index, columns)
         axes = figure.add_subplot(grid[row, column])
@@ -607,7 +610,8 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str, *, is_wide: bool) -> None
         partitioned = [point for point in points if 0 <= point[0] <= led_s]
         has_lost = any(one.lost for one in run.rounds if (one.k, one.fault) == (k, fault))
         if partitioned and has_lost and k == 0 and fault in results.LEADS_ON:
-            _draw_lost(axes, partitioned, "acknowledged, then lost" if is_wide else "lost")
+            has_room = is_wide and led_s >= LONG_LABEL_S
+            _draw_lost(axes, partitioned, "acknowledged, then lost" if has_room else "lost")
     axes.set_ylim(bottom=0)
 
 

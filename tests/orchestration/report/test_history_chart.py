@@ -76,6 +76,15 @@ def test_fault_is_shaded_where_it_was():
     assert "isolate" not in texts
 
 
+def test_names_of_faults_overlap_neither_labels_nor_each_other():
+    others = [did("read", None, 6 + n, 7 + n, key="y", process=10 + n) for n in range(14)]
+    spans = Span("network partition", 0, 6), Span("long network partition", 7, 12)
+    axes, texts = drawn([OLD, *others, STALE], [OLD, STALE], *spans)
+    boxes = [text.get_window_extent() for text in axes.texts]
+    assert all(not box.count_overlaps(boxes[:n]) for n, box in enumerate(boxes))
+    assert {" network partition", 'wrote "a"'} <= {*texts.split("\n")}
+
+
 def test_labels_keep_apart_and_inside():
     """However close the operations are, and however long their names and values."""
     process = "client-3f2504e0-4f89-11d3-9a0c-0305e82c3301"
