@@ -1,4 +1,4 @@
-"""docs/store/api.md: its table of errors is the error tree's."""
+"""docs/store/api.md: its tables of endpoints and errors match the code."""
 
 import re
 from inspect import getdoc
@@ -13,7 +13,7 @@ API = ROOT / "docs" / "store" / "api.md"
 
 def error_table():
     """The Markdown table of every error that a client can see."""
-    head = "| status | code | definite | meaning |\n| --: | :-- | :-- | :-- |"
+    head = "| Status | Code | Definite | Meaning |\n| --: | :-- | :-- | :-- |"
     return "\n".join([head, *(_row(error) for error in all_store_errors())])
 
 

@@ -1,4 +1,4 @@
-"""What messages and help texts have a user type exists: commands, options, variables, pages."""
+"""The commands, options and pages that messages and help texts refer to exist."""
 
 import ast
 import re
@@ -26,7 +26,12 @@ SOURCES = [
 ]
 # Stands for what a message puts in: a node's name, a number, an address.
 FILLED_IN = "7"
-# Of valkey-cli, etcdctl, mariadb, nats and patronictl.
+# Words that follow "quorumeter" where a sentence talks about the program itself.
+PROSE = {"command", "did", "lacks", "on", "reads", "to"}
+# Messages refer to these by name, without their required arguments.
+MENTIONED = {"compare", "sweep --resume", "worker"}
+HELP = {"--help", "COMMAND --help", f"{FILLED_IN} --help"}
+# Options of valkey-cli, etcdctl, mariadb, nats and patronictl.
 OTHERS = {
     "--apply",
     "--endpoints",
@@ -70,7 +75,7 @@ TEXTS = sorted({text for text in FOUND if " " in text})
 def test_every_command_in_a_message_exists(text):
     for words in re.findall(r"\bquorumeter ([a-z][^`.,;:)]*)", text):
         name, *more = words.split()
-        if name != "lacks":
+        if name not in PROSE:
             assert not unknown_words([name, *(word for word in more if word[:2] == "--")]), words
 
 
@@ -82,10 +87,11 @@ TYPED = {
 }
 
 
-@pytest.mark.parametrize("line", sorted(TYPED - {FILLED_IN}))
+@pytest.mark.parametrize("line", sorted(TYPED - {FILLED_IN} - MENTIONED - HELP))
 def test_every_command_that_is_to_be_typed_is_understood(line):
     """By the parser itself, with its values."""
-    name, *arguments = shlex.split(line.replace("NODE_URL", "http://127.0.0.1:8000"))
+    url = f"NODE_URL|(?<=--attach ){FILLED_IN}"
+    name, *arguments = shlex.split(re.sub(url, "http://127.0.0.1:8000", line))
     cli.commands[name].make_context(name, arguments)
 
 
@@ -98,7 +104,7 @@ def test_every_option_in_a_message_exists():
 def test_every_page_that_the_code_names_exists():
     """In docstrings, too: those of commands are their help texts."""
     sources = " ".join(path.read_text("utf-8") for path in SOURCES)
-    pages = set(re.findall(r"\bdocs/[\w-]+\.md", sources))
+    pages = set(re.findall(r"\bdocs/[\w/-]+\.md", sources))
     assert pages
     assert {page for page in pages if not (ROOT / page).is_file()} == set()
 
@@ -120,7 +126,7 @@ def test_every_page_that_the_code_names_exists():
 def test_every_example_in_a_refusal_is_accepted(parse):
     with pytest.raises(UsageError) as refused:
         parse("?", "--option")
-    offer = r".*(?:such as|like|list of|5557:) (.+?)(?:, within.*|\. There.*)?\.$"
+    offer = r".*(?:such as|Example:|one or more of) (.+?)(?:, (?:within|separated) .*)?\.$"
     (examples,) = re.findall(offer, str(refused.value))
-    for example in re.split(r" or |, ", examples):
+    for example in [examples] if examples.startswith("'") else re.split(r" or | and |, ", examples):
         assert parse(example.strip("'"), "--option")

@@ -1,4 +1,4 @@
-"""docs/store/operations.md: its metrics and exit codes are those of the code."""
+"""docs/store/operations.md: its metrics, exit codes and log messages match the code."""
 
 import asyncio
 import re
@@ -18,6 +18,8 @@ from tests.kv_app.support.nodes import serve
 FILE = ROOT / "docs" / "store" / "operations.md"
 PAGE = FILE.read_text(encoding="utf-8")
 ROLES = {"both", "leader", "follower", "with `DATA_DIR`"}
+# The node passes these on from the operating system.
+SYSTEM_ERRORS = ("No space left on device", "Input/output error")
 
 
 def metrics_of(role, data_dir):
@@ -63,11 +65,12 @@ def test_exit_codes_are_on_the_page(code):
     assert re.search(rf"^\| {code} \| ", PAGE, re.MULTILINE)
 
 
-def test_lines_of_the_log_are_written_by_the_code():
-    """An operator who looks up a line finds it; … stands for what differs from line to line."""
-    shown = re.findall(r"`([^`]+)`", " ".join(row[0] for row in table_after(FILE, "Log lines")))
+@pytest.mark.parametrize("heading", ["Log messages", "Disk failures"])
+def test_lines_of_the_log_are_written_by_the_code(heading):
+    """An operator who looks up a message finds it. An ellipsis stands for a variable part."""
+    shown = re.findall(r"`([^`]+)`", " ".join(row[0] for row in table_after(FILE, heading)))
     parts = [part.strip() for line in shown for part in line.split("…")]
-    texts = "\n".join(TEXTS)
+    texts = "\n".join([*TEXTS, *SYSTEM_ERRORS])
     assert shown
     assert [part for part in parts if part not in texts] == []
 

@@ -5,7 +5,7 @@ import re
 from kv_app.core import messages
 from tests.docs.pages import ROOT, table_after
 
-DOCS = ROOT / "docs"
+DOCS = ROOT / "docs" / "store"
 
 
 def names_below(page, heading):

@@ -1,4 +1,4 @@
-"""docs/store/settings.md: its table is what the node's reader of the environment does."""
+"""docs/store/settings.md: its table matches the variables that a node reads."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_default_is_what_a_node_takes_without_the_variable(name):
 
 def test_defaults_that_follow_another_setting_do():
     """Three defaults depend on what else is set, as their rows say."""
-    assert "else `1`" in ROWS["WRITE_QUORUM"][1]
+    assert "otherwise `1`" in ROWS["WRITE_QUORUM"][1]
     assert settings(FOLLOWER_URLS=FOLLOWERS).write_quorum == 1
     assert "`HOST` and `PORT`" in ROWS["ADVERTISE_URL"][3]
     assert settings(HOST="127.0.0.2", PORT="81").advertise_url == "http://127.0.0.2:81"

@@ -1,4 +1,4 @@
-"""docs/store/tour.md: its stops lead to code that there is."""
+"""docs/store/tour.md: its stops refer to code that exists."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ import pytest
 from tests.docs.pages import ROOT
 
 PAGE = ROOT / "docs" / "store" / "tour.md"
-_STOP = re.compile(r"^(\d+)\. \[`[^`]+`\]\(\.\./([^)]+)\): ((?:`[^`]+`(?:,\s+|\.))+)", re.MULTILINE)
+_STOP = re.compile(
+    r"^(\d+)\. \[`[^`]+`\]\(\.\./\.\./([^)]+)\): ((?:`[^`]+`(?:,\s+|\.))+)", re.MULTILINE
+)
 
 
 class Stop(NamedTuple):
@@ -46,6 +48,12 @@ def lines_of(file, name):
             return 0
         body, lines = found[0].body, (found[0].end_lineno or 0) - found[0].lineno + 1
     return lines
+
+
+def test_every_stop_is_recognized():
+    """A stop that the pattern missed would not be checked below."""
+    (announced,) = re.findall(r"in (\d+) stops", PAGE.read_text(encoding="utf-8"))
+    assert [stop.number for stop in stops()] == list(range(1, int(announced) + 1))
 
 
 @pytest.mark.parametrize("stop", stops(), ids=lambda stop: f"{stop.number}-{stop.file}")
