@@ -101,9 +101,14 @@ class MongoServers(Cluster):
         try:
             if url not in self._clients:
                 given = {name.lower(): value for name, value in parse_qsl(urlsplit(url).query)}
+                password = (secret or self.secret) if urlsplit(url).username else None
+                if password == "" and given.get("authmechanism", "SCRAM").startswith("SCRAM"):
+                    raise ClusterError(
+                        f"{url} has a user name, but no password is set. Set QUORUMETER_PASSWORD."
+                    )
                 self._clients[url] = pymongo.MongoClient(
                     url,
-                    password=secret or self.secret if urlsplit(url).username else None,
+                    password=password,
                     directConnection=True,
                     serverSelectionTimeoutMS=given.get(
                         "serverselectiontimeoutms", self.connect_timeout_ms

@@ -75,7 +75,7 @@ def test_a_node_that_may_be_cut_off_is_not_forgotten_while_it_does_not_answer(
     for _ in range(2):
         silent, ending = faults.mend_leftovers()
         assert "f1 may still be partitioned by a chaos run that was killed." in silent
-    assert "http://127.0.0.1:9 did not respond" in silent
+        assert "http://127.0.0.1:9 did not respond" in silent
         assert str(*tmp_path.iterdir()) in ending
     faults.forget_fault()
     assert faults.mend_leftovers() == []

@@ -333,7 +333,7 @@ def test_price_takes_commits(estimate):
 
 
 @pytest.mark.usefixtures("writer")
-def test_suggested_command_repeats_the_options_and_collects_enough(
+def test_suggested_command_repeats_the_options_with_a_longer_duration(
     cluster, tmp_path, monkeypatch, capfd
 ):
     wait_until(cluster.is_whole, "a standby is still cut off")
@@ -342,9 +342,9 @@ def test_suggested_command_repeats_the_options_and_collects_enough(
     password.chmod(0o600)
     url = f"{cluster.leader_url}?application_name=a%20b&connect_timeout=9"
     options = ["--ack", "apply", "--password-file", str(password), "--json"]
-    monkeypatch.setattr(command, "SAMPLES_NEEDED", {"p50": 120, "p99": 120})  # 1 s has under 100
-    monkeypatch.setattr(command, "DURATION_MARGIN", 3.0)  # the writer's rate varies on a busy CPU
-    assert run(["estimate", url, "--duration", "2s", *options]) == 2
+    with monkeypatch.context() as patch:
+        patch.setattr(command, "SAMPLES_NEEDED", {"p50": 1_000})
+        assert run(["estimate", url, "--duration", "2s", *options]) == 2
     said = capfd.readouterr().err
     assert SECRET not in said
     program, *words = shlex.split(said.rpartition("run: ")[2])
@@ -355,6 +355,7 @@ def test_suggested_command_repeats_the_options_and_collects_enough(
         "--duration",
         *options,
     ]
+    assert int(words[3].removesuffix("s")) > 10  # the writer commits less than 100 times per second
     assert run(words) == 0
     assert json.loads(capfd.readouterr().out)["ack"] == "apply"
 

@@ -67,13 +67,13 @@ def test_less_than_a_majority_is_never_recommended():
     assert "less than a majority" in advice.options[1].why[0]
     memo = memo_of(advice)
     assert memo.code("Configuration")[0].startswith("w=majority&")
-    assert "continue with 2 of the 4 secondaries down" in memo["Downtime (RTO)"]
+    assert "continue with up to 2 of the 4 secondaries down" in memo["Downtime (RTO)"]
     assert [option.goods.followers_may_fail for option in advice.options] == [2, 2, 2, 1, 0]
 
 
 def test_majority_within_one_zone_is_not_said_to_survive_that_zone():
     memo = memo_for("mongodb", followers=4, ack="majority", zones="aabb")
-    assert "can be lost if the primary's whole zone, a, fails" in memo["Data loss (RPO)"]
+    assert "can be lost if the primary's whole zone (a) fails" in memo["Data loss (RPO)"]
 
 
 def test_member_that_was_left_out_may_raise_the_majority():
