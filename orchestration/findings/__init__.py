@@ -1,1 +1,1 @@
-"""Decides which figures of a run are valid, and puts them into words."""
+"""Decides which results of a run are valid, and puts them into words."""

@@ -123,7 +123,7 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
 
 
 def _send_lag(trials: Sequence[TrialRow]) -> list[Reason]:
-    """Return a doubt about trials that an earlier version called ok in spite of a long lag."""
+    """Return a doubt about ok trials with a long lag: after a stall, or from an old version."""
     if worst_stamp(trials) != "ok":
         return []
     model = model_of(trials[0])

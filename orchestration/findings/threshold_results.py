@@ -169,7 +169,7 @@ def _measure(
     value = _rate(cell, trials) if threshold.quantity == "rate" else _error_percent(trials)
     if not _is_valid(threshold, cell, value):
         return _Unmeasured(cell.stamp, cell.reason)
-    return value or _Unmeasured("no result", Reason(Code.NONE_FINISHED).describe())
+    return value or _Unmeasured("no data", Reason(Code.NONE_FINISHED).describe())
 
 
 def _is_valid(threshold: Threshold, cell: Cell, found: Estimate | None) -> bool:
@@ -277,7 +277,7 @@ def finding(outcome: ThresholdResult) -> str:
         )
         return f"{_figure_in_words(check, outcome)} at {name}{rest}"
     decisive = [
-        f"{check.obstacle} at {name}"
+        f"no result at {name} ({check.obstacle})"
         if check.measured is None
         else f"{_figure_in_words(check, outcome)} at {name}"
         for status in ("breached", "unknown", "unclear")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, NamedTuple, Self, get_args
+from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
 
 from msgspec.structs import replace
 
@@ -10,8 +10,7 @@ from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED
 from orchestration.analysis.wait import choose_wait, steady_spacing_ms
 from orchestration.engines.registry import counted
-from orchestration.runs.reasons import Code, merge_reasons
-from orchestration.runs.reasons import Reason as Cause
+from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.runs.records import WRITE, Stamp
 from orchestration.spec.thresholds import OPERATIONS
 from orchestration.trials.audit import (
@@ -22,7 +21,7 @@ from orchestration.trials.audit import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from orchestration.analysis.search import Answer
     from orchestration.analysis.wait import QuorumWait
@@ -31,8 +30,8 @@ if TYPE_CHECKING:
 
 
 # --------------------------------------------------------------------------------------------------
-# Whether a figure of a cell is valid. Reports and comparisons share this rule: no comparison judges
-# a figure that a report leaves out.
+# Whether a statistic of a configuration is valid. Reports and comparisons share this rule, so that
+# no comparison uses a value that a report omits.
 
 Because = Literal["stamp", "operations", "samples", "generator", "absent"]
 RATE = "achieved_rate"
@@ -64,25 +63,25 @@ class Refusal(NamedTuple):
         is_bound = self.because == "stamp" and self.stamp == "machine-bound"
         return is_bound and self.fewest >= self.needed
 
-    def reasons(self, trials: Sequence[TrialRow]) -> list[Cause]:
+    def reasons(self, trials: Sequence[TrialRow]) -> list[Reason]:
         if self.because == "stamp":
             return reasons_of(trials, self.stamp)
         if self.because == "samples":
             return [too_few_samples(trials[0].operation, self.fewest, self.needed)]
         if self.because == "generator":
-            return [Cause(Code.LAG_IN_STATISTIC, {"share": self.late})]
-        return [Cause(Code.MIXED_OPERATIONS if self.because == "operations" else Code.NO_VALUE)]
+            return [Reason(Code.LAG_IN_STATISTIC, {"share": self.late})]
+        return [Reason(Code.MIXED_OPERATIONS if self.because == "operations" else Code.NO_VALUE)]
 
     def why(self, trials: Sequence[TrialRow]) -> str:
         """Return the reasons as a clause."""
         return "; ".join(reason.describe(trials[0].engine) for reason in self.reasons(trials))
 
 
-def too_few_samples(operation: str, fewest: int, needed: int) -> Cause:
+def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
     operations = OPERATIONS[operation].many
     if not fewest:
-        return Cause(Code.NO_SAMPLES, {"operations": operations})
-    return Cause(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})
+        return Reason(Code.NO_SAMPLES, {"operations": operations})
+    return Reason(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})
 
 
 def worst_stamp(trials: Sequence[TrialRow]) -> Stamp:
@@ -136,7 +135,7 @@ def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
     return late_ms <= FOREIGN_SHARE * service_ms
 
 
-def reasons_of(trials: Sequence[TrialRow], stamp: Stamp) -> list[Cause]:
+def reasons_of(trials: Sequence[TrialRow], stamp: Stamp) -> list[Reason]:
     """Return the distinct reasons of the trials with this status; none if it is ok."""
     causes = [row.cause for row in trials if row.stamp == stamp != "ok"]
     recorded = [cause for cause in causes if cause.code != Code.UNRECORDED] or causes
@@ -186,34 +185,6 @@ def has_failed(row: TrialRow) -> bool:
     is_differing = row.parity.status in {"error", "mismatch"}
     is_spoilt = row.cause.code in _NOT_ABOUT_THE_STORE or is_differing
     return row.stamp in {"ok", "machine-bound"} or (row.stamp == "invalid" and not is_spoilt)
-
-
-# --------------------------------------------------------------------------------------------------
-# Short and long text.
-
-
-class Reason(str):
-    """A reason in words: ordinary text that also has a short form.
-
-    Attributes:
-        short: The reason where there is no room for details.
-        details: The text after the colon; may be empty.
-        figures: The figures that are missing because of it.
-    """
-
-    __slots__ = ("details", "figures", "short")
-
-    short: str
-    details: str
-    figures: Collection[str]
-
-    def __new__(cls, short: str, details: str = "", figures: Collection[str] = ()) -> Self:
-        """Return "short: details", or the one of them that is not empty."""
-        made = super().__new__(cls, ": ".join(filter(None, (short, details))))
-        made.short = short
-        made.details = details
-        made.figures = figures
-        return made
 
 
 # --------------------------------------------------------------------------------------------------

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.registry import KV, known
 from orchestration.runs.reasons import merge_reasons
@@ -13,7 +12,7 @@ from orchestration.text import ABSENT, count, exact, fixed, series
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from orchestration.analysis.stats import Estimate
     from orchestration.engines.registry import Engine
@@ -244,13 +243,6 @@ def listed(named: Collection[CellKey], *, among: Sequence[CellKey]) -> str:
 # --------------------------------------------------------------------------------------------------
 # Numbers as people read them: as many digits as carry meaning.
 
-# A quantity, or a span of them: "32", "1,000" or "32 to 43"; but not "p99" or "k=3", nor a part of
-# an address or of a version.
-_NUMBER = r"\d+(?:,\d{3})*(?:\.\d+)?(?![.,]?\d)"
-_QUANTITY = re.compile(rf"(?<![\w.,=:/]){_NUMBER}(?: to {_NUMBER})?")
-
-T = TypeVar("T")
-
 
 def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) -> str:
     """Return "50.2 ±1.3"; without the interval for one trial, a dash for None.
@@ -266,29 +258,5 @@ def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) 
     low, high = found.interval
     if low == 0.0 and found.value < half:
         return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
-    return f"{text} ±{fixed(half, decimals)}"
-
-
-def merge_similar(texts: Iterable[tuple[str, T]]) -> dict[str, list[T]]:
-    """Merge texts that differ only in quantities, each with its subjects.
-
-    "waited 32% of the time" and "waited 43% of the time" become "waited 32 to 43% of the time".
-    """
-    groups: dict[str, list[tuple[str, T]]] = {}
-    for text, about in texts:
-        groups.setdefault(_QUANTITY.sub("#", text), []).append((text, about))
-    return {
-        _as_one([text for text, _ in group]): [about for _, about in group]
-        for group in groups.values()
-    }
-
-
-def _as_one(texts: list[str]) -> str:
-    places = iter(zip(*(_QUANTITY.findall(text) for text in texts), strict=True))
-
-    def span(_: re.Match[str]) -> str:
-        ends = [end for quantity in next(places) for end in quantity.split(" to ")]
-        ends.sort(key=lambda end: float(end.replace(",", "")))
-        return ends[0] if ends[0] == ends[-1] else f"{ends[0]} to {ends[-1]}"
-
-    return _QUANTITY.sub(span, texts[0])
+    # A margin that is rounded to 0 would claim that there is no uncertainty.
+    return f"{text} ±{fixed(half and max(half, 10.0**-decimals), decimals)}"

@@ -1,1 +1,1 @@
-"""One trial: runs Locust, decides the trial's stamp, and writes its row."""
+"""One trial: runs Locust, decides the trial's status, and writes its row."""

@@ -32,6 +32,9 @@ ERROR_SHARE: Final = 0.01
 LONGEST_SEND_LAG_MS: Final = 50.0
 # With fewer samples, the p99 of the send delay is that of a single request.
 SEND_LAG_SAMPLES: Final = 100
+# After a stall of the store, the flood of responses delays the load generator. If the service time
+# is this many times the lag, the stall is the result, and the trial must not be discarded.
+STALL_RATIO: Final = 10.0
 ENDED_EARLY: Final = "the load ended before its plan was done"
 MISCOUNTED: Final = "the store counted"
 
@@ -289,5 +292,7 @@ def _contention_code(machine: MachineUse) -> Code:
 
 
 def _find_bursts(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+    if (evidence.service_ms.p99 or 0.0) > STALL_RATIO * (evidence.send_delay_ms.p99 or 0.0):
+        return None
     reason = excessive_send_lag(evidence.send_delay_ms, evidence.headline_ok, evidence.link_wait_ms)
     return None if reason is None else ("generator-bound", reason)

@@ -3,7 +3,7 @@
 import ipaddress
 from collections.abc import Iterable
 from contextlib import suppress
-from urllib.parse import unquote, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 import psutil
 
@@ -14,9 +14,10 @@ def is_on_this_machine(url: str) -> bool:
     """Whether the URL names a loopback address or a Unix socket. No name is looked up."""
     try:
         parts = urlsplit(url)
-        host = unquote(parts.hostname or "").rstrip(".")
+        hosts = parse_qs(parts.query).get("host") or [unquote(parts.hostname or "")]
+        host = hosts[-1].rstrip(".")
         if not host:
-            return bool(parts.scheme) and "host=" not in parts.query.replace("host=/", "")
+            return bool(parts.scheme)  # libpq then uses its default socket
         if host.startswith("/") or host.rpartition(".")[2] == "localhost":
             return True
         address = ipaddress.ip_address(host)

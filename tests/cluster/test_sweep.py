@@ -44,7 +44,7 @@ def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
                     "--label", "my note", "--out", tmp_path)  # fmt: skip
     assert_told(done.returncode, tmp_path)
     assert "<b>my note</b>" in (tmp_path / "index.html").read_text()
-    assert "not run one by one" in " ".join(done.stdout.split())
+    assert "only k=0 was run" in " ".join(done.stdout.split())
     assert len([*run_folder(tmp_path).glob("trials/block*")]) == 1
     mean_ms = {row["k"]: row["response_ms"]["mean"] for row in rows_of(tmp_path)}
     assert mean_ms.keys() == {0, 1, 2, 3}
@@ -66,7 +66,7 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
                  "--locust-html", "--out")  # fmt: skip
     done, out = calmly(lambda out: tool.run(*arguments, out), tmp_path)
     assert done.returncode == 0, done.stderr
-    assert "k=3 costs +" in done.stdout
+    assert "k=3 adds " in done.stdout
     run = run_folder(out)
     summary = json.loads((run / "summary.json").read_text())
     assert summary["verdict"] == "valid"
@@ -249,7 +249,21 @@ def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
     assert row["samples"] == row["offered"] == 3_000
     # What clients who wait for their answers would have told: one slow write each, of some hundred.
     assert row["uncorrected_ms"]["p99"] < 0.5 * row["response_ms"]["p99"]
-    assert "p99 uncorrected" in (run_folder(out) / "report.html").read_text()
+    assert "uncorrected p99 (ms)" in (run_folder(out) / "report.html").read_text()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports CPU contention")
+def test_attached_sweep_measures_the_cpu_contention_of_local_nodes(tool, tmp_path, make_cluster):
+    cluster = make_cluster(2, 2)
+    cluster.wait_connected()
+    done = tool.run("sweep", "--attach", cluster.leader.url, "--k", "1", "--trials", "1", "--yes",
+                    "--warmup", "0", "--duration", "2s", "--rate", "20", "--no-locust-html",
+                    "--out", tmp_path)  # fmt: skip
+    assert_told(done.returncode, tmp_path)
+    assert "Measuring 1 trial will take about " in done.stderr
+    (row,) = rows_of(tmp_path)
+    assert None not in (row["machine"]["leader_wait"], row["machine"]["followers_wait"])
+    assert "CPU contention of some nodes is unknown" not in " ".join(done.stdout.split())
 
 
 def test_attached_sweep_leaves_quorum_and_delays_as_they_were(tool, tmp_path, make_cluster):
@@ -336,5 +350,6 @@ def test_a_generator_that_gets_no_core_is_stamped(tool, tmp_path):
         output, _ = process.communicate(timeout=60)
     assert process.returncode == 2, output
     (cell,) = json.loads((run_folder(out) / "summary.json").read_text())["cells"]
-    assert (cell["stamp"], "late" in cell["reason"]) == ("generator-bound", True)
+    assert cell["stamp"] == "generator-bound"
+    assert row["reason_code"] in {"lag_share", "send_lag"}
     assert {cell[name]["p50"] for name in ("response_ms", "service_ms")} == {None}

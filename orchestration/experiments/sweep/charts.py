@@ -54,8 +54,8 @@ def draw_quorums(run: Run, summary: Summary) -> Figure:
             figure.text(0.5, 0.5, summary.missing or "No trials.", ha="center", color=GREY)
             return figure
         panels = _panels(summary.cells)
-        place = {"left": 0.1, "right": 0.86, "top": 0.83 if len(panels) == 1 else 0.8}
-        place |= {"bottom": 0.27, "hspace": 0.25, "wspace": 0.12}
+        place = {"left": 0.1, "right": 0.86, "top": 0.86}
+        place |= {"bottom": 0.13, "hspace": 0.2, "wspace": 0.12}
         grid = figure.subplots(
             *(2, len(panels)),
             sharex="col",
@@ -297,7 +297,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     elif any(zones.values()) and len(ks) <= MANY_KS:
         label = f"{'k' if is_narrow else label} and the zone it waits for"
         names = zones | {0: "async"}
-    axes.set_xlabel(label)
+    axes.set_xlabel(label, labelpad=8)
     if len(ks) <= MANY_KS:
         _name_ticks(axes, {k: names[k] for k in ks if names.get(k)})
 
@@ -337,7 +337,7 @@ def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
     axes.axvspan(first, min(max(unsafe) + 0.5, last), color=VERMILLION, alpha=0.1, lw=0, zorder=0)
     if has_label:
         text = f"Shaded: a failure of the {engine.leader_noun}'s zone can lose data"
-        axes.text(0, 1.02, text, transform=axes.transAxes, size=11, color=INK)
+        axes.text(0, 1.025, text, transform=axes.transAxes, size=11, color=INK)
 
 
 # --------------------------------------------------------------------------------------------------

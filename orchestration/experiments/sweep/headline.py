@@ -138,7 +138,9 @@ def _effect(subject: str, cost: Estimate, what: str, base: str, decimals: int) -
     elif high < 0:
         effect, low, high = f"{subject} has a {size} lower {what} than {base}", -high, -low
     else:
-        effect = f"{subject} shows no statistically significant change in {what} from {base}"
+        effect = (
+            f"{subject} shows no statistically significant change in {what} compared with {base}"
+        )
     ends = (fixed(end, decimals, sign=low <= 0) for end in (low, high))
     return effect, f"95% CI: {' to '.join(ends)} ms"
 

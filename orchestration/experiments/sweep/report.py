@@ -102,12 +102,13 @@ def _unknown_contention(run: Run, cells: Sequence[Cell]) -> list[str]:
     if not is_local or Code.CONTENTION_UNKNOWN not in codes:
         return []
     followers = plural(wording.engine_of(run.manifest).follower_noun)
-    return [
+    warning = (
         "Warning: the cluster's address is on this machine, but the CPU contention of some nodes "
         "is unknown. If they competed with the load generator for CPU time, the latencies are too "
         "high. Run quorumeter on another machine. Alternatively, on Linux, run it as the servers' "
-        f"user, connect without a proxy, and name the {followers} with --follower."
-    ]
+        f"user, connect to a port without a proxy, and name the {followers} with --follower."
+    )
+    return [warning]
 
 
 def _is_quick(run: Run) -> bool:

@@ -40,8 +40,6 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
     decimals = page_decimals(cells)
     zones = [zone_waited_for(_trial_of(run, cell)) for cell in cells]
     columns = _key_columns(cells)
-    if any(zones):
-        columns.append(words("waits for zone", [literal(z) or ABSENT for z in zones], rank=2))
     if any(cell.stamp != "ok" for cell in cells):
         columns.append(words("status", [cell.stamp for cell in cells], tones=sections.STAMP_TONES))
     for name in sections.RESPONSE:
@@ -52,6 +50,9 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
         costs = [cell.cost_ms.estimate("mean") if cell.cost_ms else None for cell in cells]
         heading = f"added vs k={min(baselines)}" if len(baselines) == 1 else "added"
         columns.append(_estimates(heading, costs, decimals, spares_at=2, sign=True))
+    if any(zones):
+        names = [literal(zone) or ABSENT for zone in zones]
+        columns.append(words("waits for zone", names, rank=2))
     if any(cell.users or cell.stamp == "saturated" for cell in cells):
         columns.append(Column("requests/s", [fixed(cell.achieved_rate, 0) for cell in cells]))
     if any(cell.parity not in {"match", "none"} for cell in cells):

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -113,6 +114,17 @@ def test_it_is_compared(before, tmp_path, capsys):
     assert [cell["k"] for cell in found["cells"]] == [0, 3]
     assert found["cells"][1]["figures"]["p50"]["base"]
     assert not told.err
+
+
+def test_resuming_it_says_how_long_the_missing_trials_will_take(before, monkeypatch, capsys):
+    lines = (before / "cells.jsonl").read_text().splitlines(keepends=True)
+    (before / "cells.jsonl").write_text("".join(lines[:-1]))
+    manifest = json.loads((before / "manifest.json").read_text())
+    manifest |= {"machine": machine(), "versions": versions(), "status": "interrupted"}
+    (before / "manifest.json").write_text(json.dumps(manifest))
+    measure_nothing(monkeypatch)
+    assert run(["sweep", "--resume", str(before)]) == 0
+    assert re.match(r"Measuring 1 trial will take about \d\d s\.\n", capsys.readouterr().err)
 
 
 def test_it_is_finished_in_its_own_file(before, monkeypatch, capsys):

@@ -19,7 +19,6 @@ from orchestration.experiments.sweep.results import summarise
 from orchestration.runs.records import TrialRow, read_run
 from orchestration.spec.scenario import BURN_IN, PlannedTrial, burn_ins, plan
 from orchestration.system.interrupt import Interrupted
-from orchestration.trials.audit import ENDED_EARLY
 from orchestration.trials.locust import LoadgenError
 from tests.orchestration.experiments.test_sweep import (
     SCENARIO,
@@ -125,12 +124,12 @@ def test_a_machine_that_spoils_all_trials_costs_a_fifth_more_time_at_most():
         ({}, False),
         ({"stamp": "generator-bound"}, True),
         ({"stamp": "machine-bound"}, True),
-        ({"stamp": "invalid", "reason": ENDED_EARLY}, True),
+        ({"stamp": "invalid", "reason_code": "ended_early"}, True),
         ({"stamp": "invalid", "reason": "Locust ended with exit code 1", "offered": 0}, True),
         ({"stamp": "saturated"}, False),
         ({"stamp": "invalid", "reason": "no request succeeded"}, False),
         ({"stamp": "invalid", "errors": {"timeout": 90}}, False),
-        ({"stamp": "invalid", "reason": ENDED_EARLY, "parity": Parity("error")}, False),
+        ({"stamp": "invalid", "reason_code": "ended_early", "parity": Parity("error")}, False),
         ({"stamp": "generator-bound", "parity": Parity("mismatch")}, False),
     ],
 )
@@ -179,8 +178,7 @@ def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
     assert (summary.trials_done, summary.missing) == (4, None)
     k = plan(SCENARIO)[0].k
     assert document(run, summary).notes[-1] == (
-        "1 trial was measured again, disturbed by the load generator or the machine: "
-        f"k={k} (invalid, Locust was killed)."
+        f"1 distorted trial was discarded and repeated. At k={k}, Locust was killed."
     )
 
 

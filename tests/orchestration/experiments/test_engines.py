@@ -121,7 +121,7 @@ def test_what_an_engine_cannot_do_is_refused(axis, tmp_path, options, name):
 
 
 def test_more_members_than_there_can_be_are_refused(tmp_path):
-    with pytest.raises(UsageError, match="nats has 5 members at most"):
+    with pytest.raises(UsageError, match="nats supports at most 5 members"):
         swept(tmp_path, engine="nats", sizes="3,7")
 
 

@@ -96,7 +96,7 @@ def test_page_needs_nothing_but_itself(run_dir):
     assert not re.search(r"@import|url\((?!#)|\bimport\b|fetch\(", text)
     foreign = re.sub(r"http://www\.w3\.org/[\w/]+", "", text).replace(simulated.LEADER_URL, "")
     assert "://" not in foreign
-    title, _, rest = summary.sentence.partition(". ")
+    title, _, rest = summary.headline.partition(". ")
     assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
 
 
@@ -108,8 +108,8 @@ def test_page_does_not_call_threads_of_one_core_separate_cores(tmp_path):
     run_dir = simulated.write_run(tmp_path, rows, machine=machine, scenario={"is_pinned": True})
     SWEEP.write(run_dir)
     text = (run_dir / "report.html").read_text(encoding="utf-8")
-    assert "ran on separate threads of one core: each may have slowed the other" in text
-    assert "separate cores" not in text
+    assert "ran on separate threads of one core, so they may have slowed each other" in text
+    assert "ran on separate cores" not in text
 
 
 @pytest.mark.usefixtures("no_charts")

@@ -18,6 +18,8 @@ from tests.orchestration.report.media import page, printed, text
 
 LAB: dict[str, Any] = {"delay_ms": (0.1, 1.0), "cost_ms": 5.9}
 CLOSED: dict[str, Any] = {"users": 20, "rate": None, "achieved_rate": 2_900.0}
+# A command that starts sweeps of its own, so that its options cannot simply be repeated.
+OTHER = ["quorumeter", "calibrate"]
 
 
 def lab(**changes):
@@ -38,33 +40,34 @@ def test_clients_back_to_back_show_no_order(make_run):
     """The sentence has theory's difference, the machine's part, and the sweep that would show k."""
     run = make_run(lab())
     summary = summarise(run)
-    assert summary.title == "The machine hides what k=3 costs"
-    assert "theory predicts 0.600 ms between k=1 and k=5, and a write took 6." in summary.sentence
-    assert "more than theory, as 20 clients kept it busy." in summary.sentence
+    assert summary.title == "This run cannot show how much latency k=3 adds"
+    assert "link delays add only 0.60 ms from k=1 to k=5" in summary.sentence
+    assert "20 clients kept the machine busy. The overhead was at least 6." in summary.sentence
     assert summary.next_command is not None
     for shown in (page, text, lambda found: printed(found, 200)):
         told = shown(document(run, summary))
         assert summary.next_command in told
-        assert "What each k costs" not in told
+        assert "added vs" not in told
+        assert "Added latency" not in told
         assert not any(order in told for order in NO_ORDER)
 
 
 def test_links_without_a_theory_are_held_to_their_longest_delay(make_run):
     """Clients back to back over links that keep the order: there is no theory, but a limit."""
     sentence = summarise(make_run(lab(delay_model="fifo"))).sentence
-    assert "theory predicts at most 0.900 ms between k=1 and k=5, and a write took 5." in sentence
+    assert "per write, while link delays add at most 0.90 ms from k=1 to k=5" in sentence
 
 
 def test_idle_cores_show_the_same_quorum(make_run):
     """What the machine adds at every k alike hides nothing, be it more than the links take."""
     sentence = summarise(make_run(simulated.sweep(range(1, 6), trials=5, **LAB))).sentence
-    assert sentence.startswith("k=3 costs +")
+    assert sentence.startswith("k=3 adds ")
 
 
 def test_long_delays_show_through_a_closed_loop(make_run):
     """Clients who wait for the links, and not for each other, do measure k."""
     rows = simulated.sweep(**CLOSED)
-    assert summarise(make_run(rows)).sentence.startswith("k=3 costs +")
+    assert summarise(make_run(rows)).sentence.startswith("k=3 adds ")
 
 
 @pytest.mark.parametrize("ks", [(1, 2, 3, 4, 5), (3,), (1,)])
@@ -72,8 +75,8 @@ def test_wait_for_a_core_is_named(make_run, ks):
     """Latencies of such cells are not valid; that the machine took them is what is told."""
     rows = stamped("machine-bound", *ks, ks=range(1, 6), **LAB)
     summary = summarise(make_run(rows))
-    assert summary.title == "The machine hides what k=3 costs"
-    assert "more than theory, as no core was free." in summary.sentence
+    assert summary.title == "This run cannot show how much latency k=3 adds"
+    assert "the nodes had to wait for a CPU. The overhead was" in summary.sentence
     assert not any(order in summary.sentence for order in NO_ORDER)
 
 
@@ -81,7 +84,7 @@ def test_wait_for_a_core_below_long_delays_is_named(make_run):
     """It spoils the figures of k, but theory puts more between the ks than the machine took."""
     summary = summarise(make_run(stamped("machine-bound", 3)))
     assert summary.sentence.startswith(
-        "The machine hides what k=3 costs: nodes and load generator waited for a core. "
+        "This run cannot show how much latency k=3 adds, because the nodes had to wait for a CPU. "
     )
     # What the others cost is as true as it was.
     assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 4, 5]
@@ -95,10 +98,10 @@ def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
     run = make_run(stamped("machine-bound", 0))
     summary = summarise(run)
     (why, compared) = document(run, summary).notes
-    assert why.startswith("k=0: machine-bound, so no valid response time")
-    assert compared.startswith("k=0: the differences from it are still valid")
-    assert summary.sentence.startswith("k=3 costs +")
-    assert "no response times in 1 of 6 rows" in document(run, summary).judgements[0].text
+    assert why.startswith("k=0: latency is not reported because")
+    assert compared.startswith("k=0: the added latencies are still valid")
+    assert summary.sentence.startswith("k=3 adds ")
+    assert document(run, summary).judgements[0].text == "partial, no valid latency at k=0"
     assert not summary.cells[0].is_quotable
     assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 3, 4, 5]
     tail = [cell.cost_ms.p99 for cell in summary.cells if cell.cost_ms]
@@ -122,13 +125,13 @@ def test_cost_that_is_lost_in_the_machines_part_is_not_told(make_run, difference
         more_ms = differences_ms[row["block"]] if row["k"] == 3 else 0.0
         row["response_ms"]["mean"] = row["service_ms"]["mean"] = 9.0 + more_ms
     summary = summarise(make_run(rows))
-    assert summary.title == "The machine hides what k=3 costs"
+    assert summary.title == "This run cannot show how much latency k=3 adds"
     assert (summary.cells[1].cost_ms is not None) == is_told
 
 
 def test_next_command_measures_the_same_on_idle_cores(make_run, capsys):
     """It can be pasted: the same cluster and ks, a tenth of the rate, and a p99 in each trial."""
-    command = summarise(make_run(lab())).next_command
+    command = summarise(make_run(lab(), command=OTHER)).next_command
     assert command is not None
     found = planned(command, capsys)
     assert (found["followers"], found["quorums"]) == (5, [1, 2, 3, 4, 5])
@@ -141,7 +144,7 @@ def test_next_command_has_what_tells_the_cluster(make_run, capsys):
     """Links in order, acknowledgments from disk, and separate cores are asked for again."""
     rows = stamped("saturated", 3, delay_model="fifo", rate=900.0, achieved_rate=700.0)
     scenario = {"is_pinned": True}
-    command = summarise(make_run(rows, ack="fsync", scenario=scenario)).next_command
+    command = summarise(make_run(rows, ack="fsync", scenario=scenario, command=OTHER)).next_command
     assert command is not None
     found = planned(command, capsys)
     assert (found["delay_model"], found["acks"], found["is_pinned"]) == ("fifo", ["fsync"], True)
@@ -157,7 +160,8 @@ def test_next_command_has_what_tells_the_cluster(make_run, capsys):
 )
 def test_next_command_finds_the_cluster(make_run, engine, expected):
     """One that was there, containers, or another store."""
-    command = summarise(make_run(stamped("saturated", 3), engine=engine)).next_command
+    run = make_run(stamped("saturated", 3), engine=engine, command=OTHER)
+    command = summarise(run).next_command
     assert command is not None
     assert command.startswith(f"quorumeter sweep {expected}")
 
@@ -175,7 +179,7 @@ def test_next_rate_leaves_cores_idle_beside_a_costly_engine(make_run):
     """At 7 ms of processor time a write, 100/s would keep the machine busy again."""
     used = {"store_cpu_us": 6_000.0, "generator_cpu_us": 1_000.0}
     command = summarise(make_run(lab(machine=used), machine={"cores": 2})).next_command
-    assert " --rate 30 --duration 34 " in command
+    assert command.endswith(" --rate 30 --duration 34")
 
 
 def test_one_trial_beside_a_busy_machine_is_told_as_the_table_has_it(make_run):
@@ -183,7 +187,7 @@ def test_one_trial_beside_a_busy_machine_is_told_as_the_table_has_it(make_run):
     rows = stamped("machine-bound", 0, ks=(0, 3), trials=1)
     summary = summarise(make_run(rows))
     assert summary.cells[-1].cost_ms is not None
-    assert summary.title.startswith("k=3 took +")
+    assert summary.title.startswith("k=3 had a ")
 
 
 @pytest.mark.parametrize("seed", range(40))
@@ -200,8 +204,8 @@ def test_headline_and_table_say_the_same_of_what_a_quorum_costs(make_run, seed):
     shown = {
         f"k={cell.k}": cell.cost_ms and cell.cost_ms.estimate("mean") for cell in summary.cells
     }
-    if " hides what " in summary.title:
+    if " cannot show " in summary.title:
         cost = shown[summary.title.split()[-2]]
         assert cost is None or (cost.interval and cost.interval[0] <= 0 <= cost.interval[1])
-    elif " costs " in summary.title or " took " in summary.title:
+    elif summary.title.startswith("k=") and "no valid" not in summary.title:
         assert shown[summary.title.split()[0]] is not None

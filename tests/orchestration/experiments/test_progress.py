@@ -54,7 +54,7 @@ def test_lines_have_one_for_each_trial():
     tell(Progress(out))
     assert text.getvalue().splitlines() == [
         "[starting]",
-        "[1/1] block 1 k=3  99.8/s  p50 50.0 ms  p99 99.0 ms  errors 1  replicas match",
+        "[1/1] block 1 k=3  99.8/s  p50 50.0 ms  p99 99.0 ms  1 error",
     ]
 
 
@@ -84,7 +84,7 @@ def test_a_trial_that_does_not_count_says_so():
     progress.trial_set_aside(CELL, ROW | {"stamp": "generator-bound", "reason": "late"})
     burn_in, again = text.getvalue().splitlines()
     assert burn_in.startswith("[not counted] burn-in k=3  99.8/s")
-    assert again.startswith("[to be measured again] block 1 k=3")
+    assert again.startswith("[will be repeated] block 1 k=3")
     assert again.endswith("generator-bound: late")
 
 
@@ -97,9 +97,9 @@ def test_a_terminal_sees_the_running_trial_and_the_replicas():
         progress.row(SECOND)
         out.print(progress._render())
     shown = text.getvalue()
-    for words in ("block 1, k=3", "1/2", "p50 50.0 ms", "errors 1"):
+    for words in ("block 1, k=3", "1/2", "p50 50.0 ms", "1 error"):
         assert words in shown
-    assert "leader at 9, entries behind it: follower1 2, follower2 away" in shown
+    assert "log position 9, replication lag: follower1 2, follower2 disconnected" in shown
 
 
 def test_replicas_that_do_not_answer_do_not_end_the_view():
@@ -147,3 +147,37 @@ def test_a_terminal_that_was_closed_does_not_break_what_writes_to_it():
             raise OSError(5, "Input/output error")
 
     tell(Progress(Console(file=_Forgiving(Closed(), forgives_all=True))))
+
+
+def test_time_remaining_starts_from_the_plan_and_follows_the_pace():
+    out, text = console()
+    now = [0.0]
+    progress = Progress(out, clock=lambda: now[0])
+    progress.announce("10 trials", 100.0)
+    with progress.running(10, 100.0):
+        assert progress.time_left() == "about 100 s left"
+        now[0] = 4.0
+        assert progress.time_left() == "about 96 s left"
+        now[0] = 60.0  # a step that overruns does not use up the time of the others
+        assert progress.time_left() == "about 90 s left"
+        progress.trial_ended(CELL, ROW)
+        progress.show("", advance=9)
+        assert progress.time_left() == ""
+    first, second = text.getvalue().splitlines()
+    assert first == "Measuring 10 trials will take about 100 s."
+    assert second.endswith("(about 3 min left)")
+
+
+def test_a_resumed_run_estimates_only_its_missing_trials():
+    progress = Progress(clock=lambda: 0.0)
+    with progress.running(30, 20.0, done=28):
+        progress.trial_started(CELL, 28)
+        assert progress.time_left() == "about 20 s left"
+
+
+def test_the_bar_shows_the_time_remaining():
+    out, text = console(is_terminal=True)
+    progress = LiveProgress(out, lambda: None, clock=lambda: 0.0)
+    with progress.running(4, 600.0, at_most=True):
+        out.print(progress._render())
+    assert "0/4 up to 10 min left" in text.getvalue()

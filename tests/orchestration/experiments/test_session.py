@@ -167,18 +167,16 @@ def finished(tmp_path, output, ending=COMPLETE, **changes):
 def test_a_breach_is_told_in_one_line_on_stderr(tmp_path, output, capsys):
     """With --json and --quiet too: which threshold, what was measured, where the report is."""
     code, run = finished(tmp_path, output)
-    *progress, told = capsys.readouterr().err.splitlines()
-    page = run.path / "report.html"
-    assert (code, progress) == (99, [] if output.is_quiet else [f"Report: {page}"])
+    told, where = capsys.readouterr().err.splitlines()
+    assert (code, where) == (99, f"Report: {run.path / 'report.html'}")
     assert re.match(r"quorumeter: 1 threshold breached: p99 < 5ms at k=3, measured \d+\.\d", told)
-    assert told.endswith(f"The report is {page}")
 
 
 @pytest.mark.parametrize(
     ("changes", "code", "words"),
     [
-        ({"stamp": "invalid", "reason": "x[y]"}, 2, "2 thresholds unknown: p99 < 5ms at k=3: k=3"),
-        ({"parity": {"status": "mismatch", "replicas": []}}, 1, "the leader at k=0, 3."),
+        ({"stamp": "invalid", "reason": "x[y]"}, 2, "unknown: p99 < 5ms at k=3: no result at k=3"),
+        ({"parity": {"status": "mismatch", "replicas": []}}, 1, "different data at k=0, 3."),
     ],
 )
 def test_what_keeps_a_run_from_0_is_told(tmp_path, changes, code, words, capsys):
@@ -226,7 +224,7 @@ def test_a_latest_of_the_users_is_left_and_told(tmp_path, capsys):
     code, _ = finished(tmp_path, OutputOptions(is_json=True))
     assert code == 99
     assert (tmp_path / "latest" / "thesis.tex").read_text() == "mine"
-    assert "stays as it is" in capsys.readouterr().err
+    assert "was left unchanged" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("options", [{"processes": 2}])
@@ -247,11 +245,11 @@ def test_records_that_a_container_cannot_hold_are_refused(tmp_path, monkeypatch)
     (tmp_path / "memory.max").write_text(f"{2 * 2**30}")
     monkeypatch.setattr(machine, "control_files", lambda *_: [tmp_path / "memory.max"])
     request = SweepRequest(workload="ycsb-c", load={"record_count": 500_000})
-    with pytest.raises(UsageError, match=r"take about 4\.\d GiB .* 2\.0 GiB"):
+    with pytest.raises(UsageError, match=r"need about 4\.\d GiB .* 2\.0 GiB"):
         session.check_machine(to_scenario(request, followers=5, fresh_seed=1))
 
 
-@pytest.mark.parametrize(("duration_s", "told"), [(4.0, ""), (5_000.0, "takes 43.1 h")])
+@pytest.mark.parametrize(("duration_s", "told"), [(4.0, ""), (5_000.0, "take about 43.1 h")])
 def test_a_sweep_of_hours_says_so_when_it_starts(tmp_path, capsys, duration_s, told):
     """Who copied 5000 from a tool that counts in ms would notice it on the next day."""
     start(SweepRequest(out=tmp_path, duration_s=duration_s), fresh_seed=1)

@@ -124,7 +124,7 @@ def test_cell_that_is_not_ok_quotes_no_latency(stamp):
 )
 def test_quoted_figures_say_if_the_machine_was_not_audited(changes, is_noted):
     (cell,) = summary_of(row(1, 0, 9, **changes)).cells
-    assert any("machine not audited" in note for note in cell.notes) == is_noted
+    assert any("CPU contention on the nodes was not" in note for note in cell.notes) == is_noted
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_percentile_needs_samples_beyond_it(writes, missing):
     """p99 takes 1,000 writes in the smallest trial, p95 takes 200; a note says what is missing."""
     cell = summary_of(row(2, 0, 9), row(2, 1, 9, samples=writes)).cells[0]
     assert {name for name in STATISTICS if getattr(cell.response_ms, name) is None} == missing
-    assert {note.split(":")[0] for note in cell.notes} == {f"no {name}" for name in missing}
+    assert {note.partition(" is not reported because ")[0] for note in cell.notes} == missing
 
 
 def test_trial_without_acknowledged_writes_quotes_nothing():
@@ -183,7 +183,7 @@ def test_fifo_and_unknown_delays_have_no_theory():
         assert cell.theory_ms.mean is None
         assert cell.residual_ms.mean is None
         assert cell.response_ms.mean == 30
-        assert any("theory" in note.lower() for note in cell.notes)
+        assert [note.reason.code for note in cell.remarks] == ["no_model"]
 
 
 def test_interrupted_run_says_what_is_missing(make_run):
@@ -191,8 +191,8 @@ def test_interrupted_run_says_what_is_missing(make_run):
     rows = simulated.sweep(writes=5)[:8]
     summary = summarise(make_run(rows, status="interrupted"))
     assert summary.trials_done == 8
-    assert "interrupted: 8 of 18 trials" in (summary.missing or "")
-    assert "k=2, k=3, k=4, k=5" in (summary.missing or "")
+    assert "interrupted after 8 of 18 trials" in (summary.missing or "")
+    assert "k=2, k=3, k=4 and k=5 have fewer" in (summary.missing or "")
 
 
 def test_summary_json_has_the_documented_names(make_run):

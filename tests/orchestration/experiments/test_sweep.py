@@ -176,6 +176,7 @@ def test_a_row_holds_what_was_measured(tmp_path):
     assert row["send_delay_ms"]["max"] == pytest.approx(0.1, rel=0.001)
     assert (row["samples"], row["offered_rate"], row["achieved_rate"]) == (1_000, 100.0, 100.0)
     assert (row["stamp"], row["reason"], row["errors"]) == ("ok", "", {})
+    assert (row["reason_code"], row["reason_values"]) == ("", {})
     assert row["delay_ms"] == [0.0, 10.0]
     assert row["parity"] == {
         "status": "match",
@@ -282,7 +283,7 @@ def test_a_cluster_that_has_changed_does_not_finish_a_run(tmp_path):
     cluster.durable = {"leader": False, "follower": False}
     ending = carry_on(job.run, job.manifest, cluster, lambda _: good_result(), job.done)
     assert ending.status == "failed"
-    assert "not the one that the run began with" in ending.message
+    assert "link delays have changed" in ending.message
     assert manifest(run)["ack"] == "fsync"
     assert len(rows(run)) == 1
 
@@ -346,6 +347,7 @@ def test_a_trial_that_the_generator_could_not_run_is_invalid(tmp_path):
     good, bad, *_ = rows(run)
     assert ending.status == "complete"
     assert (bad["stamp"], bad["reason"]) == ("invalid", "Locust ended with exit code 1")
+    assert bad["reason_code"] == "load_failed"
     assert bad["response_ms"]["p50"] is None
     assert good["stamp"] == "ok"
 
@@ -360,7 +362,7 @@ def test_a_leader_that_dies_ends_the_sweep_with_a_sentence(tmp_path):
 
     ending, run = run_sweep(tmp_path, cluster, trial)
     assert (ending.status, ending.exit_code) == ("failed", 2)
-    assert "leader is gone" in ending.message
+    assert "leader is unreachable" in ending.message
     assert [row["stamp"] for row in rows(run)] == ["ok", "invalid"]
     assert cluster.calls == ["start", "stop"]
 
@@ -466,9 +468,7 @@ def test_what_is_left_of_a_cluster_is_told_beside_how_the_sweep_ended(tmp_path):
 
     ending, _ = run_sweep(tmp_path, Stuck(), interrupted)
     assert (ending.status, ending.exit_code) == ("interrupted", 130)
-    assert ending.message == (
-        "The run was stopped by SIGINT: 0 trials of it are finished. Containers are left."
-    )
+    assert ending.message == ("The run was stopped by SIGINT after 0 trials. Containers are left.")
 
 
 def test_runs_of_the_same_second_get_folders_of_their_own(tmp_path):

@@ -43,7 +43,7 @@ def test_evenly_spaced_writes_over_fifo_links_have_their_own_model(make_run):
         ({"delay_model": "fifo", "rate": None, "users": 3}, "fifo link"),
         ({"delay_model": "fifo", "processes": 2}, "fifo link"),
         ({"delay_ms": None}, "not known"),
-        ({"operation": "read"}, "reads wait for no quorum"),
+        ({"operation": "read"}, "reads do not wait"),
     ],
 )
 def test_what_has_no_model_says_why(make_run, changes, reason):
@@ -59,7 +59,7 @@ def test_links_that_did_not_carry_the_writes_one_by_one_have_no_model(make_run):
     for chunks in (0.9, 1.1):
         told = modelled(make_run, chunks_per_write=chunks)
         assert isinstance(told, str)
-        assert f"{chunks:.2f} messages a write" in told
+        assert f"{chunks:.2f} messages per write" in told
     assert modelled(make_run, chunks_per_write=1.04) == QuorumWait(same_links(5, (0.0, 100.0)), 3)
     assert isinstance(modelled(make_run, k=0, chunks_per_write=2.0), QuorumWait)
 
@@ -73,4 +73,4 @@ def test_writes_that_wait_for_certain_standbys_have_the_model_of_their_links(mak
         run = make_run([row], engine="postgres", scenario=settings)
         assert model_of(run.rows[0]) == QuorumWait(counted, 2)
         _, said = acknowledgment(run).paragraphs
-        assert ("waits for the first k of the list" in said) == (counted != links)
+        assert ("waits for the first k standbys" in said) == (counted != links)

@@ -8,7 +8,6 @@ from orchestration.experiments.sweep.report import document
 from orchestration.experiments.sweep.results import summarise
 from orchestration.findings import threshold_results
 from orchestration.findings.threshold_results import Check, ThresholdResult, finding, result_of
-from orchestration.findings.validity import Reason
 from orchestration.findings.wording import labels
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import printed
@@ -66,7 +65,10 @@ def test_cells_are_named_by_what_tells_them_apart():
     [
         (outcome(check()), "45.2 ms at k=3"),
         (outcome(check(ci95=(44.0, 46.4))), "45.2 ±1.2 ms at k=3"),
-        (outcome(check(9.0), check(40.0, k=5)), "40.0 ms at k=5, the closest of 2 cells"),
+        (
+            outcome(check(9.0), check(40.0, k=5)),
+            "40.0 ms at k=5 (of 2 configurations, the closest to the limit)",
+        ),
         (outcome(check(99.8), unit="/s", limit=95.0), "99.8/s at k=3"),
         (outcome(check(0.0), unit="%", limit=1.0), "0.0% at k=3"),
         (
@@ -75,14 +77,14 @@ def test_cells_are_named_by_what_tells_them_apart():
         ),
         (
             outcome(
-                check(None, status="unknown", reason=Reason("saturated", "9 dropped")),
+                check(None, status="unknown", obstacle="saturated"),
                 status="unknown",
             ),
-            "k=3 saturated",
+            "no result at k=3 (saturated)",
         ),
         (
-            outcome(status="unknown", reason="no cell was measured"),
-            "no cell was measured",
+            outcome(status="unknown", reason="nothing was measured"),
+            "nothing was measured",
         ),
     ],
 )
@@ -133,5 +135,5 @@ def test_console_shows_thresholds_at_any_width(make_run, width):
     assert "…" not in text
     words = re.sub(r"\s", "", text)
     assert "Result:FAILED,1thresholdbreached,4unknown" in words
-    assert "Measurement:valid" in words
+    assert "Measurement:partial,novalidlatencyatk=5" in words
     assert words.count("generator-bound") >= 3

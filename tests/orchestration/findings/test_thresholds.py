@@ -108,44 +108,45 @@ def test_an_objectives_own_text_says_the_same(objective):
 @pytest.mark.parametrize(
     ("text", "place", "expected"),
     [
-        ("", "its end", "mean, max, a percentile such as p99 or p99.9, errors, or rate"),
-        ("p0 < 5ms", "character 1 ('p0 < 5ms')", "mean, max, a percentile"),
-        ("p100 < 5ms", "character 1 ('p100 < 5ms')", "mean, max, a percentile"),
-        ("p999 < 5ms", "character 1 ('p999 < 5ms')", "mean, max, a percentile"),
-        ("p99 of reads < 5ms", "character 8 ('reads < 5ms')", "one of write, read, scan"),
+        ("", "the end", "mean, max, errors, rate or a percentile such as p99 or p99.9"),
+        ("p0 < 5ms", "character 1 ('p0 < 5ms')", "mean, max, errors"),
+        ("p100 < 5ms", "character 1 ('p100 < 5ms')", "mean, max, errors"),
+        ("p999 < 5ms", "character 1 ('p999 < 5ms')", "mean, max, errors"),
+        ("p99 of reads < 5ms", "character 8 ('reads < 5ms')", "write, read, scan"),
         ("p99 = 5ms", "character 5 ('= 5ms')", "<, <=, > or >="),
         ("p99 << 50ms", "character 6 ('< 50ms')", "a number"),
         ("p99 < -5ms", "character 7 ('-5ms')", "a number"),
         ("p99 < infms", "character 7 ('infms')", "a number"),
-        ("p99 < 50", "its end", "a unit of p99 (us, ms, s)"),
-        ("p99 < 50 %", "character 10 ('%')", "a unit of p99"),
-        ("p99 < 50msec", "character 9 ('msec')", "a unit of p99"),
-        ("errors < 1", "its end", "a unit of errors (%)"),
-        ("rate > 5ms", "character 9 ('ms')", "a unit of rate (/s)"),
-        ("p99 < 5ms k=3", "character 11 ('k=3')", "'at k=…' or the end"),
-        ("p99 < 5ms at 3", "character 14 ('3')", "k="),
-        ("p99 < 5ms at k=", "its end", "write quorums from 0 to 20"),
+        ("p99 < 50", "the end", "a unit (us, ms or s)"),
+        ("p99 < 50 %", "character 10 ('%')", "a unit (us, ms or s)"),
+        ("p99 < 50msec", "character 9 ('msec')", "a unit (us, ms or s)"),
+        ("errors < 1", "the end", "a unit (%)"),
+        ("rate > 5ms", "character 9 ('ms')", "a unit (/s)"),
+        ("p99 < 5ms k=3", "character 11 ('k=3')", "'at k=LIST' or nothing more"),
+        ("p99 < 5ms at 3", "character 14 ('3')", "'k='"),
+        ("p99 < 5ms at k=", "the end", "write quorums from 0 to 20"),
         ("p99 < 5ms at k=3-1", "character 16 ('3-1')", "write quorums from 0 to 20"),
         ("p99 < 5ms at k=21", "character 16 ('21')", "write quorums from 0 to 20"),
-        ("p99 < 5ms at k=1 2", "character 18 ('2')", "the end"),
+        ("p99 < 5ms at k=1 2", "character 18 ('2')", "nothing more"),
     ],
 )
 def test_a_text_that_is_no_objective_is_refused_at_its_place(text, place, expected):
     """The sentence shows the text, where it went wrong, what belongs there, and an example."""
     with pytest.raises(UsageError) as refused:
         parse_threshold(text, NAME)
-    assert f"{NAME} was given {text!r}, where {place} should be {expected}" in str(refused.value)
-    assert "write it like 'p99 < 50ms at k=3'." in str(refused.value)
+    assert str(refused.value).startswith(f"{NAME} was given {text!r}, which is invalid: ")
+    assert f"at {place}, expected {expected}" in str(refused.value)
+    assert "Example: 'p99 < 50ms at k=3'." in str(refused.value)
 
 
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("p99 < 3601s", "p99 is at most 3,600,000ms"),
-        ("errors < 101%", "errors is at most 100%"),
-        ("rate > 100001/s", "rate is at most 100,000/s"),
-        ("errors of read < 1%", "errors is always that of all requests"),
-        ("p99 < 5ms" + " " * 300, "at most 200 characters"),
+        ("p99 < 3601s", "p99 cannot exceed 3,600,000ms"),
+        ("errors < 101%", "errors cannot exceed 100%"),
+        ("rate > 100001/s", "rate cannot exceed 100,000/s"),
+        ("errors of read < 1%", "errors always covers all requests"),
+        ("p99 < 5ms" + " " * 300, "longer than 200 characters"),
     ],
 )
 def test_an_objective_beyond_all_measure_is_refused(text, reason):
@@ -168,7 +169,7 @@ def test_equal_objectives_count_once_and_too_many_are_refused():
         "p99 < 5ms",
         "errors < 1%",
     ]
-    with pytest.raises(UsageError, match="101 thresholds; at most 100"):
+    with pytest.raises(UsageError, match="101 thresholds, but at most 100"):
         thresholds.parse_thresholds(["p99 < 5ms"] * 101, NAME)
 
 
@@ -227,14 +228,14 @@ def test_the_worst_cell_decides_and_the_others_are_told():
 @pytest.mark.parametrize(
     ("changes", "text", "reason"),
     [
-        ({"samples": 99}, "p99 < 50ms", "no p99: it takes 1,000 acknowledged writes a trial"),
-        ({"samples": 0}, "p99 < 50ms", "no valid response time: a trial had no acknowledged write"),
-        ({"samples": 0}, "errors < 1%", "no request finished"),
-        ({"response_ms": TrialLatency(1, 2, 3, 4, None)}, "max < 9ms", "no max was recorded"),
+        ({"samples": 99}, "p99 < 50ms", "no p99: it requires 1,000 acknowledged writes per"),
+        ({"samples": 0}, "p99 < 50ms", "no p99: one trial had no acknowledged writes"),
+        ({"samples": 0}, "errors < 1%", "no data: no request finished"),
+        ({"response_ms": TrialLatency(1, 2, 3, 4, None)}, "max < 9ms", "no max: one trial did not"),
         ({"stamp": "saturated", "reason": "too slow"}, "p99 > 50ms", "saturated: too slow"),
         ({"stamp": "generator-bound", "reason": "late"}, "rate > 9/s", "generator-bound: late"),
         ({"stamp": "invalid", "reason": "ended"}, "errors < 1%", "invalid: ended"),
-        ({"achieved_rate": None}, "rate > 9/s", "no request finished"),
+        ({"achieved_rate": None}, "rate > 9/s", "no data: no request finished"),
     ],
 )
 def test_what_may_not_be_quoted_is_unknown_for_a_reason(changes, text, reason):
@@ -314,8 +315,11 @@ def test_a_percentile_of_too_few_requests_is_unknown():
     (check,) = outcome("p99 of read < 5ms", few).checks
     needed = threshold_results.samples_needed("p99")
     assert check.status == "unknown"
-    assert check.reason == f"no p99: it takes {needed:,} reads a trial, one had 2"
-    assert outcome("p99.9 < 5ms", row(1, samples=3)).checks[0].reason.startswith("no p99: it takes")
+    smallest = "and the smallest trial had 2"
+    assert check.reason == f"no p99: it requires {needed:,} reads per trial, {smallest}"
+    assert (
+        outcome("p99.9 < 5ms", row(1, samples=3)).checks[0].reason.startswith("no p99: it requires")
+    )
 
 
 @pytest.mark.parametrize(
@@ -332,9 +336,9 @@ def test_requests_that_failed_count_in_a_cell_that_they_made_invalid(text, statu
 
 def test_a_cell_that_was_not_measured_is_unknown():
     """A name that matches nothing does not pass in silence."""
-    assert outcome("p99 < 50ms").reason == "no cell was measured"
+    assert outcome("p99 < 50ms").reason == "nothing was measured"
     found = outcome("p99 < 50ms at k=1-4", row(1), row(3))
-    assert (found.status, found.reason) == ("unknown", "no cell with k=2,4 was measured")
+    assert (found.status, found.reason) == ("unknown", "k=2,4 was not measured")
     assert [check.status for check in found.checks] == ["passed", "passed"]
 
 

@@ -40,9 +40,9 @@ def test_damage_in_the_middle_is_named(tmp_path):
 
 
 def test_row_of_another_shape_is_refused(tmp_path):
-    """JSON that is no trial raises even at the end, and says what is wrong with it."""
+    """JSON that is not a valid trial raises even at the end, and says what is wrong with it."""
     simulated.write_run(tmp_path, [simulated.trial(0, writes=5, stamp="fine")])
-    with pytest.raises(UnreadableRunError, match=r"line 1 is no trial.*stamp"):
+    with pytest.raises(UnreadableRunError, match=r"line 1 is not a valid trial.*stamp"):
         read_run(tmp_path)
 
 
@@ -79,7 +79,7 @@ def test_file_that_cannot_be_read_is_named_with_the_reason(tmp_path, name):
 def test_run_of_a_newer_schema_is_refused(tmp_path):
     """Fields whose meaning has changed would be read as what they were: the message says so."""
     run_dir = simulated.write_run(tmp_path, simulated.sweep([1], trials=1), schema=3)
-    with pytest.raises(UnreadableRunError, match="schema 3, this version reads 2"):
+    with pytest.raises(UnreadableRunError, match=r"schema 3, but .* only schemas up to 2"):
         read_run(run_dir)
 
 
@@ -89,12 +89,12 @@ def test_run_of_a_newer_schema_is_refused(tmp_path):
         ({"rate": 0}, "rate"),
         ({"rate": -1.5}, "rate"),
         ({"users": 0}, "users"),
-        ({"k": 9}, "k=9 is not within 0..5 followers"),
+        ({"k": 9}, "k=9 is not between 0 and the number"),
         ({"k": -1}, "k=-1"),
-        ({"followers": -1}, "-1 followers"),
-        ({"delay_ms": [100, 0]}, "100 to 0 ms is no range of delays"),
-        ({"delay_ms": [-5, -1]}, "no range of delays"),
-        ({"operation": "fly"}, "there is no operation 'fly'"),
+        ({"followers": -1}, "followers (-1)"),
+        ({"delay_ms": [100, 0]}, "100 to 0 ms is not a valid range"),
+        ({"delay_ms": [-5, -1]}, "not a valid range"),
+        ({"operation": "fly"}, "the operation 'fly' is unknown"),
         ({"stamp": "good"}, "stamp"),
     ],
 )
@@ -102,7 +102,9 @@ def test_trial_that_there_cannot_have_been_is_refused_with_its_line(tmp_path, ch
     """A file that was edited, or comes from elsewhere, ends in a sentence and not in a crash."""
     good, *_ = simulated.sweep([0, 3], trials=1)
     run_dir = simulated.write_run(tmp_path, [good, good | change])
-    with pytest.raises(UnreadableRunError, match=f"line 2 is no trial: .*{re.escape(words)}"):
+    with pytest.raises(
+        UnreadableRunError, match=f"line 2 is not a valid trial: .*{re.escape(words)}"
+    ):
         read_run(run_dir)
 
 

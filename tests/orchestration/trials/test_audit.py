@@ -6,10 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import MachineUse, TrialLatency
 from orchestration.trials.audit import (
-    ENDED_EARLY,
-    MISCOUNTED,
     Evidence,
     audit,
     core_wait_share,
@@ -63,6 +62,7 @@ def late(*shares):
     }
 
 
+SLOW = {"response_ms": TrialLatency(910, 91, 1_450, 1_500)}
 # The store stood still for five seconds.
 STALLED = dict.fromkeys(("response_ms", "service_ms"), TrialLatency(900, 90, 5_000, 5_000, 5_000))
 
@@ -71,12 +71,12 @@ def test_writes_that_no_follower_had_make_a_trial_invalid():
     """They were answered as done, and would pass for quick ones."""
     stamp, reason = audit(replace(GOOD, unconfirmed=1_234))
     assert stamp == "invalid"
-    assert reason.startswith("1,234 writes were answered as done")
+    assert reason == Reason(Code.QUORUM_BYPASSED, {"writes": 1_234})
 
 
 def test_a_trial_that_went_well_is_ok():
     """No stamp, no reason."""
-    assert audit(GOOD) == ("ok", "")
+    assert audit(GOOD) == ("ok", None)
 
 
 @pytest.mark.parametrize(
@@ -108,13 +108,15 @@ def test_a_trial_that_cannot_be_quoted_gets_its_stamp_and_a_reason(changes, stam
     """The generator's faults come before the rate's, and both before the machine's."""
     found, reason = audit(replace(GOOD, **changes))
     assert found == stamp
-    assert reason
+    assert reason is not None
+    assert reason.describe()
 
 
 @pytest.mark.parametrize(
     "changes",
     [
         {"samples": 990, **STALLED},
+        {"send_delay_ms": TrialLatency(p99=149.0), **STALLED},
         {"completed": 951, "samples": 951},
         # The median can be quoted.
         late(0.1, 0.1, 0.9, 0.9),
@@ -129,41 +131,76 @@ def test_a_trial_that_cannot_be_quoted_gets_its_stamp_and_a_reason(changes, stam
 )
 def test_a_stall_or_an_error_of_the_store_stays_ok(changes):
     """What the store does is a result, however bad it looks."""
-    assert audit(replace(GOOD, **changes)) == ("ok", "")
+    assert audit(replace(GOOD, **changes)) == ("ok", None)
 
 
 @pytest.mark.parametrize(
     ("at_the_limit", "beyond", "reason"),
     [
-        ({"completed": 950, "samples": 950}, {"completed": 949, "samples": 949}, "949 of 1000"),
-        ({"samples": 985}, {"samples": 984}, "16 of 1000 requests failed, more than 1%"),
+        ({"completed": 950, "samples": 950}, {"completed": 949, "samples": 949}, "949 of 1,000"),
+        ({"samples": 985}, {"samples": 984}, "16 of 1,000 requests failed (above 1%"),
         ({"generator_cpu_share": 0.95}, {"generator_cpu_share": 0.96}, "used 96% of a core"),
-        ({"pause_ms": 12.5}, {"pause_ms": 13.0}, "took 13 ms from an answer to their next request"),
-        (late(0.2, 0.3, 0.3, 0.3), late(0.21, 0.3, 0.3, 0.3), "at least 21% of every response"),
+        ({"pause_ms": 12.5}, {"pause_ms": 13.0}, "took 13.0 ms between a response and the next"),
+        (late(0.2, 0.3, 0.3, 0.3), late(0.21, 0.3, 0.3, 0.3), "at least 21% of the measured"),
         # 1.2 times what is usual and 10 are allowed, or 5% of the requests more than before.
         (
             {"usually_open": 50.0, "open_at_start": 0, "open_at_end": 70},
             {"usually_open": 50.0, "open_at_start": 0, "open_at_end": 71},
-            "71 requests were open at the end, 71 more than at the start",
+            "the backlog grew by 71 requests during the trial and ended at 71",
         ),
         (
             {"open_at_end": 70, "open_at_start": 20},
             {"open_at_end": 71, "open_at_start": 20},
-            "71 requests were open at the end, 51 more than at the start",
+            "the backlog grew by 51 requests during the trial and ended at 71",
         ),
         (
             {"link_wait_ms": 29.5, "machine": machine(0.4, 0.4)},
             {"link_wait_ms": 29.3, "machine": machine(0.4, 0.4)},
-            "nodes waited for a core, about 20% of the mean service time: try fewer clients",
+            "nodes spent about 20% of the mean service time waiting for a CPU",
+        ),
+        (
+            {"send_delay_ms": TrialLatency(p99=50.0)},
+            {"send_delay_ms": TrialLatency(p99=50.1)},
+            "sent requests 50.1 ms late at p99 (the limit is 50.0 ms)",
+        ),
+        # The limit grows with slow links, and a handful of requests has no p99.
+        (
+            {"send_delay_ms": TrialLatency(p99=200.0), "link_wait_ms": 1_000.0},
+            {"send_delay_ms": TrialLatency(p99=201.0), "link_wait_ms": 1_000.0},
+            "(the limit is 200 ms)",
+        ),
+        (
+            {"send_delay_ms": TrialLatency(p99=149.0), "headline_ok": 99},
+            {"send_delay_ms": TrialLatency(p99=149.0), "headline_ok": 100},
+            "sent requests 149 ms late",
         ),
     ],
 )
 def test_limit_itself_is_allowed_and_what_is_beyond_it_is_told(at_the_limit, beyond, reason):
     """The limits of docs/measurement.md, each from both sides."""
-    assert audit(replace(GOOD, **at_the_limit)) == ("ok", "")
+    assert audit(replace(GOOD, **at_the_limit)) == ("ok", None)
     stamp, found = audit(replace(GOOD, **beyond))
     assert stamp != "ok"
-    assert reason in found
+    assert found is not None
+    assert reason in found.describe()
+
+
+@pytest.mark.parametrize(
+    ("changes", "stamp"),
+    [
+        ({}, "generator-bound"),
+        ({"service_ms": TrialLatency(900, 90, 1_400, 1_400), **SLOW}, "generator-bound"),
+        ({"machine": MachineUse()}, "generator-bound"),
+        ({"k": 0, "link_wait_ms": 0.0}, "generator-bound"),
+        (late(0.1, 0.1, 0.9, 0.9), "generator-bound"),
+        ({"dropped": 5}, "saturated"),
+        ({"samples": 900}, "invalid"),
+        ({"link_wait_ms": 0.0, "machine": machine(0.4, 0.4)}, "machine-bound"),
+    ],
+)
+def test_a_trial_with_a_long_send_delay_is_not_ok(changes, stamp):
+    """This holds even if the median looks fine. Any other problem still decides the status."""
+    assert audit(replace(GOOD, send_delay_ms=TrialLatency(p99=149.0), **changes))[0] == stamp
 
 
 def test_percentiles_with_too_few_samples_do_not_save_a_late_generator():
@@ -190,16 +227,19 @@ def test_generators_share_is_that_of_the_mean_which_is_reported():
 @pytest.mark.parametrize(
     ("others", "remedy"),
     [
-        ({}, "try fewer clients or a lower rate, --pin, or a machine with more cores"),
-        ({"throttled": 0.3}, "a limit on processor time held them back, raise it"),
-        ({"stolen": 0.3}, "the host gave its cores to others, take another machine"),
+        ({}, "Reduce the load, pass --pin"),
+        ({"throttled": 0.3}, "Raise the CPU limit"),
+        ({"stolen": 0.3}, "Use a machine with dedicated cores"),
     ],
 )
 def test_a_busy_machine_is_told_with_what_to_do(others, remedy):
     """By who had the cores: the trial itself, nobody, or another guest of the host."""
     crowded = replace(CROWDED, machine=machine(0.4, 0.4, **others))
-    told = "nodes waited for a core, about 45% of the mean service time"
-    assert audit(crowded) == ("machine-bound", f"{told}: {remedy}")
+    stamp, reason = audit(crowded)
+    assert stamp == "machine-bound"
+    assert reason is not None
+    assert reason.describe().startswith("nodes spent about 45% of the mean service time waiting")
+    assert reason.remedy.startswith(remedy)
 
 
 def test_followers_do_not_matter_where_no_write_waits_for_them():
@@ -274,15 +314,15 @@ def test_a_write_that_was_only_on_links_waited_for_no_core():
 def test_what_is_not_known_of_a_machine_is_no_stamp(changes):
     """Nor is it taken for a good sign: reports say that the machine was not audited."""
     assert core_wait_share(replace(CROWDED, **changes)) is None
-    assert audit(replace(CROWDED, **changes)) == ("ok", "")
+    assert audit(replace(CROWDED, **changes)) == ("ok", None)
 
 
 def test_errors_that_tell_nothing_about_the_store_are_known_by_their_reason():
     """A search for the highest rate must not take them for the store's own."""
-    assert audit(replace(GOOD, has_ended_early=True)) == ("invalid", ENDED_EARLY)
+    assert audit(replace(GOOD, has_ended_early=True)) == ("invalid", Reason(Code.ENDED_EARLY))
     assert audit(replace(GOOD, stored=7)) == (
         "invalid",
-        f"{MISCOUNTED} 7 writes, but 1,100 were answered as done",
+        Reason(Code.WRITES_MISSING, {"stored": 7, "written": 1_100}),
     )
 
 

@@ -163,9 +163,9 @@ def test_locust_reads_no_settings_of_the_users_folders(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("code", "words"),
     [
-        (1, "Locust ended with exit code 1"),
-        (-15, r"Locust \(process 7\) was ended by SIGTERM$"),
-        (-9, "by SIGKILL, as a system does that is short of memory"),
+        (1, "Locust exited with code 1"),
+        (-15, r"Locust \(process 7\) was killed by SIGTERM$"),
+        (-9, "by SIGKILL, which can mean .* out of memory"),
         (-999, "by signal 999"),
     ],
 )
