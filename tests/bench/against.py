@@ -1,8 +1,7 @@
-"""``--against REV``: this tree and a revision in turns, and the ratio of each figure.
+"""``--against REV``: compares the working tree with a revision, metric by metric.
 
-A pair is one turn of each, with a fresh cluster for each turn: so the intervals hold what clusters
-differ by that are started anew, and not only what one cluster's seconds differ by. The order
-alternates, so that a machine that slows down meets both alike.
+Each round measures both versions on new clusters, so the confidence intervals include the variation
+between cluster starts. The order alternates, so that a gradual slowdown affects both equally.
 """
 
 from __future__ import annotations
@@ -10,15 +9,15 @@ from __future__ import annotations
 import contextlib
 import json
 import statistics
-import subprocess
-import sys
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
 import psutil
-from rich.table import Table
 
 from orchestration.load.contract.renamed import rows_path
+from orchestration.text import ABSENT
+from tests.bench.command import run_quorumeter
+from tests.bench.part import new_table
 from tests.bench.ratios import by_figure, paired_ratio, verdict
 from tests.bench.store import require_replicas, run_store
 from tests.bench.tree import check_out, this_tree
@@ -28,6 +27,8 @@ from tests.bench.wrk import run_wrk
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
+
+    from rich.table import Table
 
     from orchestration.engines.kv.cluster import LocalCluster
     from tests.bench.part import Bench
@@ -41,8 +42,6 @@ GENERATOR_RATE_PER_S = 1_000
 GENERATOR_WARMUP_S = 1
 US_PER_S = 1_000_000
 MIB = 2**20
-# A sweep that does not vouch for its figures has measured the generator all the same.
-SWEEP_CODES = (0, 2)
 
 
 class Figure(NamedTuple):
@@ -54,31 +53,32 @@ class Figure(NamedTuple):
 
 
 FIGURES = {
-    "start_s": Figure("six nodes up, s", 2),
-    "writes_per_s": Figure("writes/s, 64 connections", 0, is_more_better=True),
-    "write_p50_ms": Figure("write p50 ms, one connection", 3),
-    "reads_per_s": Figure("reads/s of the leader, 64 connections", 0, is_more_better=True),
-    "leader_us": Figure("leader's CPU µs a write, 64 connections", 1),
-    "followers_us": Figure("followers' CPU µs a write, all five", 1),
-    "lone_leader_us": Figure("leader's CPU µs a write, one connection", 0),
-    "lone_followers_us": Figure("followers' CPU µs, all five, one connection", 0),
-    "leader_mib": Figure("leader's memory MiB after the writes", 0),
-    "disk_writes_per_s": Figure("on disk: writes/s, 64 connections", 0, is_more_better=True),
-    "disk_write_p50_ms": Figure("on disk: write p50 ms, one connection", 3),
-    "generator_us": Figure("generator's CPU µs a request, 1,000/s", 0),
-    "send_delay_p99_ms": Figure("generator's send delay p99 ms, 1,000/s", 3),
+    "start_s": Figure("Startup of six nodes (s)", 2),
+    "writes_per_s": Figure("Writes/s, 64 connections", 0, is_more_better=True),
+    "write_p50_ms": Figure("Write p50, 1 connection (ms)", 3),
+    "reads_per_s": Figure("Leader reads/s, 64 connections", 0, is_more_better=True),
+    "leader_us": Figure("Leader CPU per write, 64 connections (µs)", 1),
+    "followers_us": Figure("CPU of 5 followers per write, 64 connections (µs)", 1),
+    "lone_leader_us": Figure("Leader CPU per write, 1 connection (µs)", 0),
+    "lone_followers_us": Figure("CPU of 5 followers per write, 1 connection (µs)", 0),
+    "leader_mib": Figure("Leader memory after the writes (MiB)", 0),
+    "disk_writes_per_s": Figure("Durable writes/s, 64 connections", 0, is_more_better=True),
+    "disk_write_p50_ms": Figure("Durable write p50, 1 connection (ms)", 3),
+    "generator_us": Figure("Load generator CPU per request at 1,000/s (µs)", 0),
+    "send_delay_p99_ms": Figure("Scheduling lag p99 at 1,000/s (ms)", 3),
 }
 
 
 def measure_against(bench: Bench, revision: str) -> None:
-    """Prints the table of all figures; one round before the first is not counted."""
+    """Print a table of all metrics. An extra first round warms up the machine."""
     with bench.fresh_folder() as folder:
         old, new = check_out(revision, folder), this_tree()
         turns: dict[Tree, list[dict[str, float]]] = {old: [], new: []}
         for number in range(bench.rounds + 1):
             for tree in (old, new) if number % 2 else (new, old):
                 turns[tree].append(measure_turn(bench, tree))
-            bench.console.print(f"[dim]round {number} of {bench.rounds}[/]", highlight=False)
+            finished = f"round {number} of {bench.rounds}" if number else "the warm-up round"
+            bench.console.print(f"[dim]Finished {finished}.[/]", highlight=False)
         counted = {tree: by_figure(found[1:]) for tree, found in turns.items()}
         bench.console.print(ratio_table(counted[old], counted[new], (old.name, new.name)))
 
@@ -86,28 +86,26 @@ def measure_against(bench: Bench, revision: str) -> None:
 def ratio_table(
     old: Mapping[str, list[float]], new: Mapping[str, list[float]], names: tuple[str, str]
 ) -> Table:
-    """One line a figure that both have: both medians, the ratio, its interval, and what it says."""
-    table = Table(
-        title="Medians, and new / old with intervals that hold all at once with 95%", title_style=""
-    )
-    for column in ("", *names, "ratio", "from", "to", ""):
-        table.add_column(column, justify="right" if column in {*names, "ratio"} else "left")
+    """Return one row per metric that both versions report."""
+    title = f"Old: {names[0]}. New: {names[1]}."
+    table = new_table(title, "Metric", "Old", "New", "New/old", "95% CI", "Result")
+    table.caption = "Values are medians. The confidence level applies to all intervals together."
     shared = [name for name in FIGURES if name in old and name in new]
     for name in shared:
         figure = FIGURES[name]
         ratio = paired_ratio(old[name], new[name], comparisons=len(shared))
-        parts = (ratio.value, ratio.low, ratio.high) if ratio else ()
         table.add_row(
             figure.label,
             *(f"{statistics.median(each[name]):,.{figure.decimals}f}" for each in (old, new)),
-            *([f"{part:.3f}" for part in parts] or [""] * 3),
+            f"{ratio.value:.3f}" if ratio else ABSENT,
+            f"{ratio.low:.3f} to {ratio.high:.3f}" if ratio else ABSENT,
             verdict(ratio, is_more_better=figure.is_more_better),
         )
     return table
 
 
 def measure_turn(bench: Bench, tree: Tree) -> dict[str, float]:
-    """All figures of one tree, on clusters of its own that begin empty."""
+    """Measure all metrics of one version, on new, empty clusters."""
     with bench.fresh_folder() as folder:
         requests = write_requests(folder / "puts", puts())
         figures = _in_memory(bench, tree, folder, requests)
@@ -144,7 +142,7 @@ def _in_memory(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[s
 def _write(
     bench: Bench, cluster: LocalCluster, requests: Path, connections: int
 ) -> tuple[LoadResult, tuple[float, float]]:
-    """Loads a cluster; returns also the µs of processor time a write of leader and followers."""
+    """Return the result of a load, and the CPU µs per write of the leader and all followers."""
     leader, *followers = [psutil.Process(node.process.pid) for node in cluster.nodes]
     before = _cpu_s([leader]), _cpu_s(followers)
     run = run_wrk(cluster.leader_url, requests, connections=connections, duration_s=bench.seconds)
@@ -176,7 +174,7 @@ def _store(
 
 
 def _generator(bench: Bench, tree: Tree, url: str, folder: Path) -> dict[str, float]:
-    """What a tree's own sweep costs at a fixed rate; nothing if it does not say."""
+    """Return the overhead of a version's own load generator, as far as that version reports it."""
     options = {
         "attach": url,
         "k": IN_MEMORY["write_quorum"],
@@ -184,17 +182,8 @@ def _generator(bench: Bench, tree: Tree, url: str, folder: Path) -> dict[str, fl
         "trials": 1,
         "warmup": GENERATOR_WARMUP_S,
         "duration": bench.seconds,
-        "out": folder / "reports",
     }
-    command = [sys.executable, "-m", "orchestration", "sweep", "--quiet"]
-    command += [f"--{name}={value}" for name, value in options.items()]
-    done = subprocess.run(
-        command, env=tree.environment(), cwd=folder, capture_output=True, text=True, check=False
-    )
-    if done.returncode not in SWEEP_CODES:
-        raise SystemExit(f"The sweep of {tree.name} ended with {done.returncode}:\n{done.stderr}")
-    # Older trees have runs in other folders of it, and a link to the last one.
-    (run,) = {path.resolve().parent for path in (folder / "reports").rglob("manifest.json")}
+    run = run_quorumeter("sweep", options, folder / "reports", tree.environment())
     row = json.loads(rows_path(run).read_text(encoding="utf-8"))
     found = {"send_delay_p99_ms": row.get("send_delay_ms", {}).get("p99")}
     if row.get("generator_cpu_share") and row.get("achieved_rate"):

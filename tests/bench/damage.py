@@ -1,4 +1,4 @@
-"""Part ``damage``: what each engine says about a file that was damaged after a commit.
+"""Part ``damage``: whether each storage engine detects a file that was corrupted after a commit.
 
 Entries are committed one by one, the files are copied as a crash would leave them, one bit of the
 copy is flipped or its end is cut off, and a process of its own opens it.
@@ -31,11 +31,11 @@ ATTEMPTS = 100
 SEED = 1
 OPEN_TIMEOUT_S = 20
 REFUSED, WHOLE, FEWER, WRONG, DIED = (
-    "refused",
-    "all entries",
-    "fewer entries",
-    "wrong data",
-    "reader died",
+    "Detected",
+    "Data intact",
+    "Entries missing",
+    "Wrong data",
+    "Crashed or hung",
 )
 OUTCOMES = (REFUSED, WHOLE, FEWER, WRONG, DIED)
 
@@ -49,24 +49,26 @@ class Case(NamedTuple):
 
 
 def measure_damage(bench: Bench) -> None:
-    """Prints how often each engine refused a damaged file, and what it showed if it did not."""
+    """Print how often each engine detected the corruption, and what it returned otherwise."""
     cases = {
-        "RocksDB's log": Case(RocksSyncWrite, "rocksdb/*.log"),
-        "SQLite's log": Case(Sqlite, "sqlite-wal"),
-        "SQLite's database": Case(Sqlite, "sqlite", is_closed=True),
+        "RocksDB log": Case(RocksSyncWrite, "rocksdb/*.log"),
+        "SQLite log": Case(Sqlite, "sqlite-wal"),
+        "SQLite database": Case(Sqlite, "sqlite", is_closed=True),
     }
     if has_lmdb():
-        cases["LMDB's map"] = Case(Lmdb, "lmdb/data.mdb")
-    table = Table(title=f"{ENTRIES} entries, opened {ATTEMPTS} times after a damage of each kind")
-    for column in ("", "damage", *OUTCOMES):
+        cases["LMDB data file"] = Case(Lmdb, "lmdb/data.mdb")
+    table = Table(
+        title=f"Outcomes of opening {ATTEMPTS} corrupted copies of a file with {ENTRIES} entries"
+    )
+    for column in ("File", "Corruption", *OUTCOMES):
         table.add_column(column, justify="right" if column in OUTCOMES else "left")
     for name, case in cases.items():
         with bench.fresh_folder() as folder:
             original = _write(case, folder)
-            for damage in (flip_bit, cut_off):
+            for label, damage in (("Flipped bit", flip_bit), ("Truncation", cut_off)):
                 found = _count_outcomes(case, original, damage)
                 counts = [str(found[outcome] or "") for outcome in OUTCOMES]
-                table.add_row(name, damage.__name__.replace("_", " "), *counts)
+                table.add_row(name, label, *counts)
     bench.console.print(table)
 
 

@@ -51,7 +51,7 @@ def measure_durability(bench: Bench) -> None:
     """Counts syncs of the leader and of a follower over some writes on one connection.
 
     Raises:
-        SystemExit: A write was answered that was not synced on both.
+        SystemExit: A write was acknowledged before both nodes had synced it.
     """
     with (
         bench.fresh_folder() as folder,
@@ -64,15 +64,15 @@ def measure_durability(bench: Bench) -> None:
                 stack.enter_context(_trace(node.process.pid, traces[node.node_id]))
             writes = _write(leader.url)
         syncs = {name: parse(path.read_text(encoding="utf-8")) for name, path in traces.items()}
-    table = Table(title=f"{WRITES} writes on one connection, k = all {FOLLOWERS} followers")
-    for column in ("node", "syncs", "writes with one before their answer"):
-        table.add_column(column, justify="left" if column == "node" else "right")
+    table = Table(title=f"{WRITES} writes on one connection, {FOLLOWERS} followers, k={FOLLOWERS}")
+    for column in ("Node", "Syncs", "Writes synced before the response"):
+        table.add_column(column, justify="left" if column == "Node" else "right")
     covered = {name: count_covered(writes, found) for name, found in syncs.items()}
     for name, found in syncs.items():
         table.add_row(name, str(len(found)), f"{covered[name]} of {WRITES}")
     bench.console.print(table)
     if min(covered.values()) < WRITES:
-        raise SystemExit("A write was answered before it was on disk.")
+        raise SystemExit("Durability is violated: a write was acknowledged before it was synced.")
 
 
 def count_covered(writes: list[Interval], syncs: list[Interval]) -> int:
@@ -127,7 +127,9 @@ def _trace(pid: int, path: Path) -> Iterator[None]:
             f"strace is not attached to process {pid}",
         )
         if process.poll() is not None:
-            raise SystemExit(f"strace may not watch process {pid}:\n{log_path.read_text()}")
+            raise SystemExit(
+                f"Cannot attach strace to process {pid}. Its output was:\n{log_path.read_text()}"
+            )
         yield
     finally:
         process.send_signal(signal.SIGINT)
@@ -149,5 +151,5 @@ def _write(url: str) -> list[Interval]:
             body = json.load(answer)
             found.append(Interval(begin_s, time.time()))
             if answer.status != http.client.OK:
-                raise SystemExit(f"{url} refused a write: {body}")
+                raise SystemExit(f"The measurement failed, because {url} rejected a write: {body}")
     return found

@@ -134,7 +134,7 @@ class Lmdb:
 def engines() -> dict[str, Callable[[Path], Engine]]:
     """What can be measured here, by its name in tables."""
     found: dict[str, Callable[[Path], Engine]] = {
-        "append, fdatasync": Append,
+        "Plain file, fdatasync": Append,
         "RocksDB, write": RocksSyncWrite,
         "RocksDB, flush_wal": RocksFlushWal,
         "SQLite": Sqlite,

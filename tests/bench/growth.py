@@ -1,4 +1,4 @@
-"""Part ``growth``: how speed and cost change with what the store has to do, thing by thing.
+"""Part ``growth``: how performance scales with followers, value size, connections and keys.
 
 All clusters run at once and take turns, so that a machine that becomes slower meets all of them.
 """
@@ -17,6 +17,7 @@ from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from rich.table import Table
 
 from orchestration.report import charts as report_charts
+from orchestration.text import exact
 from tests.bench.part import describe_machine
 from tests.bench.store import require_replicas, run_store
 from tests.bench.workload import fill, spread_puts, write_requests
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from tests.bench.part import Bench
 
 CHART = Path("docs/store/growth.png")
-# What a point may be off the straight line between the first and the last.
+# A larger deviation from linear growth is highlighted.
 MOST_OFF = 0.2
 
 
@@ -58,9 +59,9 @@ AXES: Mapping[str, Sequence[int]] = {
 }
 TITLES = {
     "followers": "followers",
-    "value_bytes": "bytes in a value",
+    "value_bytes": "bytes per value",
     "connections": "connections",
-    "keys": "keys in the store",
+    "keys": "keys",
 }
 
 
@@ -87,9 +88,12 @@ class Turn(NamedTuple):
 NAMES = {"leader_us": "leader", "follower_us": "each follower"}
 # What is drawn in each row, and in which colour.
 FIGURES = {
-    "writes/s": {"rate_per_s": report_charts.BLUE},
-    "p50, ms": {"p50_ms": report_charts.BLUE},
-    "CPU-µs a write": {"leader_us": report_charts.BLUE, "follower_us": report_charts.VERMILLION},
+    "Writes/s": {"rate_per_s": report_charts.BLUE},
+    "p50 latency (ms)": {"p50_ms": report_charts.BLUE},
+    "CPU per write (µs)": {
+        "leader_us": report_charts.BLUE,
+        "follower_us": report_charts.VERMILLION,
+    },
 }
 
 
@@ -120,7 +124,7 @@ def measure_growth(bench: Bench) -> None:
         _print_axis(bench, axis, medians)
     with report_charts.style():
         CHART.write_bytes(report_charts.to_png(draw(medians, describe_machine(bench.folder))))
-    bench.console.print(f"Chart: {CHART}")
+    bench.console.print(f"Saved the chart to {CHART}.")
 
 
 def _loads(axis: str) -> list[Load]:
@@ -167,8 +171,13 @@ def _cpu_us(process: psutil.Process) -> float:
 
 def _print_axis(bench: Bench, axis: str, medians: Mapping[Load, Turn]) -> None:
     """Its table, and whether cost grows along a straight line."""
-    table = Table(title=f"By {TITLES[axis]}; else {_rest(axis)}")
-    for column in (TITLES[axis], "writes/s", "p50 ms", "leader µs", "each follower µs", "off line"):
+    table = Table(title=f"Varying the number of {TITLES[axis]}, with {_rest(axis)}")
+    cpu_columns = (
+        "Leader CPU per write (µs)",
+        "Follower CPU per write (µs)",
+        "Total CPU vs. linear",
+    )
+    for column in (TITLES[axis].capitalize(), "Writes/s", "p50 (ms)", *cpu_columns):
         table.add_column(column, justify="right")
     loads = _loads(axis)
     turns = [medians[load] for load in loads]
@@ -209,9 +218,9 @@ def off_line(at: Sequence[float], values: Sequence[float]) -> list[float]:
 def draw(medians: Mapping[Load, Turn], machine: str) -> Figure:
     """Returns the chart: a column for each axis, a row for each figure, one scale in each row."""
     figure = report_charts.new_figure(
-        "What a write costs as the store has more to do",
-        "One thing changes in each column. The write quorum is a majority.",
-        f"Else {_rest('')}.\nWrites in memory, by clients of wrk back to back. {machine}",
+        "How the built-in store scales",
+        "Each column varies one parameter. The leader and k followers always form a majority.",
+        f"Baseline: {_rest('')}.\nIn-memory writes from wrk in a closed loop. {machine}",
     )
     grid = figure.add_gridspec(
         3, len(AXES), left=0.115, right=0.98, top=0.84, bottom=0.17, wspace=0.16, hspace=0.22
@@ -229,7 +238,7 @@ def draw(medians: Mapping[Load, Turn], machine: str) -> Figure:
                 axes.yaxis.set_label_coords(-0.34, 0.5)
                 _name_lines(axes, axis, lines, medians)
             if is_last:
-                axes.set_xlabel(TITLES[axis], size=11)
+                axes.set_xlabel(TITLES[axis].capitalize(), size=11)
     return figure
 
 
@@ -247,7 +256,7 @@ def _draw_lines(
     size = 1_024 if axis == "value_bytes" else 1_000
     axes.set_xticks(places, [_short(place, size) for place in places])
     axes.yaxis.set_major_locator(LogLocator(10, subs=(1.0, 2.0, 5.0)))
-    axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,g}"))
+    axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: exact(value)))
     for each in (axes.xaxis, axes.yaxis):
         each.set_minor_locator(NullLocator())
 

@@ -8,15 +8,13 @@ from __future__ import annotations
 
 import json
 import random
-import resource
 import statistics
-import subprocess
 import sys
 import time
 from heapq import heapreplace
 from typing import TYPE_CHECKING
 
-from rich.table import Table
+from tests.bench.wrk import run_with_usage
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,21 +28,22 @@ KB_PER_GB = 1_000_000 if sys.platform == "linux" else 1_000_000_000
 
 
 def measure_histories(bench: Bench) -> None:
-    """Writes one history, and judges it in some turns."""
+    """Generate one history, and check it once per round."""
     with bench.fresh_folder() as folder:
         path = folder / "history.jsonl"
         write_history(path)
-        times_s = []
+        times_s, memory_gb = [], 0.0
         for _ in range(bench.rounds):
             began_s = time.monotonic()
             command = [sys.executable, "-m", "orchestration", "check", str(path), "--quiet"]
-            subprocess.run(command, check=True)
+            _, usage = run_with_usage(command)
             times_s.append(time.monotonic() - began_s)
-    memory_gb = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss / KB_PER_GB
-    table = Table("a million operations", "median", "goal")
-    table.add_row("from file to verdict, s", f"{statistics.median(times_s):.1f}", f"< {GOAL_S:g}")
-    table.add_row("memory, GB", f"{memory_gb:.2f}", f"< {GOAL_GB:g}")
-    bench.console.print(table)
+            memory_gb = max(memory_gb, usage.ru_maxrss / KB_PER_GB)
+    bench.console.print(f"Checked a history of {OPERATIONS:,} operations.")
+    bench.print_maximum(
+        "Time, including reading the file (s)", statistics.median(times_s), GOAL_S, 1
+    )
+    bench.print_maximum("Peak memory (GB)", memory_gb, GOAL_GB)
 
 
 def write_history(path: Path) -> None:

@@ -1,6 +1,6 @@
-"""One client of each engine without the load generator: its native tool, or a loop of our own.
+"""Reference clients that bypass the load generator: each engine's own tool, or a minimal loop.
 
-Each sends a write, waits for the answer, and sends the next.
+Each connection sends a write, waits for the response, and then sends the next write.
 """
 
 from __future__ import annotations
@@ -8,10 +8,11 @@ from __future__ import annotations
 import csv
 import os
 import re
+import selectors
 import socket
 import statistics
 import time
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
@@ -36,6 +37,7 @@ RECEIVE_BYTES = 4096
 REQUESTS_PER_S = 10_000
 # The body of JetStream's reply, behind the line that says whose it is.
 _REPLY = re.compile(rb"\r\n(\{.*\})\r\n")
+_SET_AND_WAIT_REPLIES = re.compile(rb"\+OK\r\n:(\d+)\r\n")
 
 
 class Target(NamedTuple):
@@ -65,13 +67,13 @@ class Target(NamedTuple):
 
 
 def wrk_kv(target: Target) -> LoadResult:
-    """Our own store, by wrk."""
+    """Write to the built-in store with wrk."""
     requests = write_requests(target.folder / "puts", puts())
     return run_wrk(target.url, requests, connections=1, duration_s=target.seconds)
 
 
 def wrk_etcd(target: Target) -> LoadResult:
-    """The JSON gateway of etcd, by wrk."""
+    """Write to etcd's JSON gateway with wrk."""
     requests = write_requests(target.folder / "puts", etcd_puts())
     return run_wrk(target.url, requests, connections=1, duration_s=target.seconds)
 
@@ -92,21 +94,65 @@ def redis_benchmark(target: Target) -> LoadResult:
 
 
 def set_and_wait(target: Target) -> LoadResult:
-    """``SET`` and ``WAIT`` in one packet, by a raw socket."""
-    commands = [
-        f"SET {key} {value()}\r\nWAIT {target.write_quorum} 1000\r\n".encode() for key in keys()
-    ]
+    """Send ``SET`` and ``WAIT`` in one packet over a raw socket."""
+    commands = _set_and_wait_commands(target)
     with _connect(target) as connection:
 
         def write(number: int) -> bool:
             connection.sendall(commands[number % KEYS])
             received = b""
             while received.count(b"\r\n") < 2:
-                received += connection.recv(RECEIVE_BYTES)
-            answer, replicas = received.split()
-            return answer == b"+OK" and int(replicas.removeprefix(b":")) >= target.write_quorum
+                received += _receive(connection)
+            return _is_replicated(received, target)
 
         return _write_back_to_back(write, target.seconds)
+
+
+def set_and_wait_concurrently(target: Target, connections: int) -> LoadResult:
+    """Run `set_and_wait` on many connections at once, which redis-benchmark cannot do."""
+    commands = _set_and_wait_commands(target)
+    pending: dict[socket.socket, tuple[int, bytes]] = {}  # the send time, and the reply so far
+    latencies_ns: list[int] = []
+    failed, begin_cpu_s = 0, time.process_time()
+
+    def send(connection: socket.socket) -> None:
+        pending[connection] = time.perf_counter_ns(), b""
+        connection.sendall(commands[(len(latencies_ns) + len(pending)) % KEYS])
+
+    with ExitStack() as stack:
+        selector = stack.enter_context(selectors.DefaultSelector())
+        sockets = [stack.enter_context(_connect(target)) for _ in range(connections)]
+        end_s = time.monotonic() + target.seconds
+        for connection in sockets:
+            selector.register(connection, selectors.EVENT_READ, connection)
+            send(connection)
+        while (left_s := end_s - time.monotonic()) > 0:
+            for ready, _ in selector.select(left_s):
+                sent_ns, received = pending[ready.data]
+                received += _receive(ready.data)
+                if received.count(b"\r\n") < 2:
+                    pending[ready.data] = sent_ns, received
+                    continue
+                latencies_ns.append(time.perf_counter_ns() - sent_ns)
+                failed += not _is_replicated(received, target)
+                send(ready.data)
+    return _summary(latencies_ns, failed, target.seconds, time.process_time() - begin_cpu_s)
+
+
+def _set_and_wait_commands(target: Target) -> list[bytes]:
+    text = value()
+    return [f"SET {key} {text}\r\nWAIT {target.write_quorum} 1000\r\n".encode() for key in keys()]
+
+
+def _is_replicated(replies: bytes, target: Target) -> bool:
+    match = _SET_AND_WAIT_REPLIES.fullmatch(replies)
+    return match is not None and int(match[1]) >= target.write_quorum
+
+
+def _receive(connection: socket.socket) -> bytes:
+    if data := connection.recv(RECEIVE_BYTES):
+        return data
+    raise SystemExit("The measurement failed, because the server closed the connection.")
 
 
 def pgbench(target: Target) -> LoadResult:
@@ -142,7 +188,7 @@ def raw_nats(target: Target) -> LoadResult:
             connection.sendall(messages[number % KEYS])
             received = b""
             while (reply := _REPLY.search(received)) is None:
-                received += connection.recv(RECEIVE_BYTES)
+                received += _receive(connection)
             return b'"seq"' in reply[1]
 
         return _write_back_to_back(write, target.seconds)
@@ -209,6 +255,8 @@ def _write_back_to_back(write: Callable[[int], bool], seconds: int) -> LoadResul
 
 
 def _summary(latencies_ns: Sequence[int], failed: int, seconds: int, cpu_s: float) -> LoadResult:
+    if len(latencies_ns) < 2:
+        raise SystemExit("The server responded too rarely to measure. Increase --seconds.")
     percentiles_ns = statistics.quantiles(latencies_ns, n=100)
     succeeded = len(latencies_ns) - failed
     return LoadResult(

@@ -1,4 +1,4 @@
-"""What every part of the bench is given, and what it needs of the machine."""
+"""The context in which each part of the benchmark runs, and checks of the machine."""
 
 from __future__ import annotations
 
@@ -11,30 +11,27 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import psutil
+from rich.table import Table
+
+from orchestration.text import count, exact, fixed, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from rich.console import Console
 
-# Programs that are not Python's, and the Debian package of each.
-PACKAGES = {
-    "git": "git",
-    "strace": "strace",
-    "wrk": "wrk",
-}
 IN_MEMORY = {"ramfs", "tmpfs"}
 
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """How a part runs.
+    """The settings that all parts share.
 
     Attributes:
-        console: where tables go.
-        folder: an empty folder on a disk; the parts' data lie in folders of their own below it.
-        rounds: turns of each candidate; at least 3, for a median.
-        seconds: length of a turn.
+        console: Receives the results.
+        folder: An empty directory on a disk, under which the parts store their data.
+        rounds: How many times each candidate is measured.
+        seconds: The duration of one measurement.
     """
 
     console: Console
@@ -44,57 +41,74 @@ class Bench:
 
     @contextlib.contextmanager
     def fresh_folder(self) -> Iterator[Path]:
-        """An empty folder on the disk that all candidates share, removed at the end."""
+        """Yield a temporary directory on the disk that all candidates use."""
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
             yield Path(folder)
 
-    def print_limit(self, what: str, figure: float, most: float) -> None:
-        """Prints whether a latency or a cost is within what is asked of it."""
-        verdict = "[green]reached[/]" if figure <= most else "[red]missed[/]"
-        self.console.print(f"{what} {figure:.3g}, at most {most:.3g} wanted: {verdict}.")
+    def print_maximum(self, label: str, value: float, maximum: float, decimals: int = 2) -> None:
+        """Print whether a value stays within its target."""
+        target = f"at most {exact(round(maximum, decimals))}"
+        self._print_target(f"{label}: {fixed(value, decimals)}", target, is_met=value <= maximum)
+
+    def print_minimum(self, label: str, value: float, minimum: float, decimals: int = 2) -> None:
+        """Print whether a value reaches its target."""
+        target = f"at least {exact(minimum)}"
+        self._print_target(f"{label}: {fixed(value, decimals)}", target, is_met=value >= minimum)
+
+    def _print_target(self, result: str, target: str, *, is_met: bool) -> None:
+        # A missed target is not an error, because a busy machine misses all of them.
+        verdict = "[green]met[/]" if is_met else "[red]missed[/]"
+        self.console.print(f"{result}. Target ({target}): {verdict}.")
+
+
+def new_table(title: str, first_column: str, *number_columns: str) -> Table:
+    """Return a table with one column of labels, followed by right-aligned columns."""
+    table = Table(first_column, title=title, min_width=min(len(title), 80))
+    for column in number_columns:
+        table.add_column(column, justify="right")
+    return table
 
 
 def require(programs: Iterable[str]) -> None:
-    """Ends the bench with a sentence unless all programs are installed."""
+    """Exit with an error unless all programs are installed."""
     missing = [program for program in programs if shutil.which(program) is None]
     if missing:
-        packages = " ".join(PACKAGES[program] for program in missing)
         raise SystemExit(
-            f"The bench needs {', '.join(missing)}: on Debian apt-get install {packages}, "
-            "or leave out the parts that use it with --parts."
+            f"Cannot run the benchmark without {series(missing)}. On Debian, run "
+            f"`apt-get install {' '.join(missing)}`, or select other parts with --parts."
         )
 
 
 @contextlib.contextmanager
 def disk_folder() -> Iterator[Path]:
-    """A temporary folder that a sync has to write to a disk.
+    """Yield a temporary directory in which a sync reaches a real disk.
 
     Raises:
-        SystemExit: Temporary files are kept in memory here; a sync would cost nothing.
+        SystemExit: Temporary files are stored in memory on this machine.
     """
     with tempfile.TemporaryDirectory(prefix="quorumeter-bench-") as name:
         folder = Path(name).resolve()
         kind = file_system(folder)
         if kind in IN_MEMORY:
             raise SystemExit(
-                f"{folder} is kept in memory ({kind}), where a sync costs nothing: "
-                "let TMPDIR name a folder on a disk."
+                f"Cannot measure disk syncs in {folder}, because it is stored in memory ({kind}). "
+                "Set TMPDIR to a directory on a disk."
             )
         yield folder
 
 
 def file_system(folder: Path) -> str:
-    """The kind of file system that holds a folder, as the system names it."""
+    """Return the type of the file system that contains a directory, such as ext4."""
     mounts = psutil.disk_partitions(all=True)
     holding = [mount for mount in mounts if folder.is_relative_to(mount.mountpoint)]
     return max(holding, key=lambda mount: len(mount.mountpoint)).fstype
 
 
 def describe_machine(folder: Path) -> str:
-    """One line about what the figures below it are of."""
+    """Return a one-line description of the hardware and software."""
     memory_gib = psutil.virtual_memory().total / 2**30
     return (
-        f"{psutil.cpu_count()} cores, {memory_gib:.0f} GiB, {platform.system()} "
+        f"{count(psutil.cpu_count() or 1, 'core')}, {memory_gib:.0f} GiB, {platform.system()} "
         f"{platform.release()}, Python {platform.python_version()}, "
         f"data on {file_system(folder)}."
     )

@@ -1,4 +1,4 @@
-"""Part ``storage``: what a durable commit costs in each engine, and who waits for it."""
+"""Part ``storage``: the latency of a durable commit, and its effect on other threads."""
 
 from __future__ import annotations
 
@@ -30,16 +30,18 @@ SPIN_S = 1.0
 
 
 def measure_storage(bench: Bench) -> None:
-    """Prints commit times, and what a commit leaves to other threads."""
+    """Print commit latencies, and how much committing slows down another thread."""
     if not has_lmdb():
-        bench.console.print("LMDB is left out: it is not installed (pip install lmdb).")
-    bench.console.print(f"Entries of {ENTRY_BYTES} bytes, {COMMITS} commits a turn.")
+        bench.console.print(
+            "Skipping LMDB, which is not installed. To include it, run `pip install lmdb`."
+        )
+    bench.console.print(f"Each round makes {COMMITS} commits. An entry has {ENTRY_BYTES} bytes.")
     _measure_commits(bench)
     _measure_threads(bench)
 
 
 def _measure_commits(bench: Bench) -> None:
-    ways: dict[str, Measure] = {"inline": inline_ms, "by a thread": threaded_ms}
+    ways: dict[str, Measure] = {"calling thread": inline_ms, "worker thread": threaded_ms}
     found_ms: dict[tuple[str, str, int], list[float]] = defaultdict(list)
     for _ in range(bench.rounds):
         for size in SIZES:
@@ -49,10 +51,10 @@ def _measure_commits(bench: Bench) -> None:
                         taken_ms = _with_engine(open_engine, folder, measure, size)
                     found_ms[name, way, size].append(taken_ms)
     for way in ways:
-        table = Table(title=f"ms per commit, {way}")
-        table.add_column("entries a commit")
+        table = Table(title=f"Commit latency in the {way} (ms)")
+        table.add_column("Storage engine")
         for size in SIZES:
-            table.add_column(str(size), justify="right")
+            table.add_column("1 entry" if size == 1 else f"{size} entries", justify="right")
         for name in engines():
             medians_ms = [statistics.median(found_ms[name, way, size]) for size in SIZES]
             table.add_row(name, *(f"{median_ms:.3f}" for median_ms in medians_ms))
@@ -96,8 +98,8 @@ def threaded_ms(engine: Engine, size: int) -> float:
 
 
 def _measure_threads(bench: Bench) -> None:
-    table = Table(title="A thread commits one by one, another computes")
-    for column in ("", "commits/s", "the other's speed"):
+    table = Table(title="One thread commits single entries while another thread computes")
+    for column in ("", "Commits/s", "Relative speed of the other thread"):
         table.add_column(column, justify="right" if column else "left")
     for name, open_engine in engines().items():
         commits_per_s, shares = [], []

@@ -1,18 +1,23 @@
-"""The store under test: a leader and its followers, and whether they hold what was counted."""
+"""Starts the clusters under test, and checks that they contain every acknowledged write."""
 
 from __future__ import annotations
 
 import contextlib
 from typing import TYPE_CHECKING
 
-from orchestration.engines.cluster import ClusterOrder
+from orchestration.engines.cluster import ClusterOrder, make_cluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import LocalCluster
 from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.registry import find
+from orchestration.engines.servers.programs import availability
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
+
+    from orchestration.engines.cluster import Cluster
+    from orchestration.engines.registry import Engine
 
 
 @contextlib.contextmanager
@@ -24,10 +29,10 @@ def run_store(
     is_durable: bool,
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[LocalCluster]:
-    """A cluster that takes writes, for as long as the block lasts.
+    """Run a cluster of the built-in store for the duration of the block.
 
-    Logs lie in ``folder``; the data of a durable one too. The nodes inherit ``environment``, or
-    that of this process.
+    Its logs, and its data if it is durable, are stored in ``folder``. The nodes inherit
+    ``environment``, or by default the environment of this process.
     """
     settings = ClusterOrder(
         place="local",
@@ -44,21 +49,54 @@ def run_store(
             cluster.stop()
 
 
-def require_replicas(cluster: LocalCluster, counted: int) -> int:
-    """Every write that was counted as answered is in the log, and all replicas are equal.
+def why_unavailable(engine_name: str) -> str:
+    """Return why an engine cannot start on this machine, or an empty string if it can."""
+    return availability(find(engine_name)).why_not
 
-    Returns:
-        How many entries the log has had.
+
+@contextlib.contextmanager
+def run_engine(
+    engine: Engine, folder: Path, *, followers: int, write_quorum: int, ack: str, secret: str = ""
+) -> Iterator[Cluster]:
+    """Run a cluster of any engine for the duration of the block, and then check its replicas.
 
     Raises:
-        SystemExit: One is missing somewhere: no figure of this cluster means anything.
+        SystemExit: The replicas differ, so the measurements are invalid.
+    """
+    order = ClusterOrder(
+        place="local",
+        followers=followers,
+        log_dir=folder / "nodes",
+        data_dir=folder / "data" if engine.needs_disk or ack != "memory" else None,
+        ack=ack,
+        secret=secret,
+    )
+    cluster = make_cluster(engine.name, order)
+    try:
+        cluster.start()
+        cluster.set_quorum(write_quorum)
+        yield cluster
+        if (check := cluster.compare()).status not in {"match", "none"}:
+            raise SystemExit(
+                f"The results for {engine.name} are invalid, because the replica check failed: "
+                f"{check}"
+            )
+    finally:
+        cluster.stop()
+
+
+def require_replicas(cluster: LocalCluster, acknowledged: int) -> None:
+    """Check that the log contains every acknowledged write and that all replicas are equal.
+
+    Raises:
+        SystemExit: A write is missing, so the measurements are invalid.
     """
     with NodeClient() as control:
-        parity = check_parity(control, cluster.leader_url, cluster.follower_urls)
+        check = check_parity(control, cluster.leader_url, cluster.follower_urls)
         appended = control.positions(cluster.leader_url).last_seq
-    if appended < counted or parity.status != "match":
+    if appended < acknowledged or check.status != "match":
         raise SystemExit(
-            f"Counted {counted:,} writes, the log holds {appended:,}; replicas: {parity.status}. "
-            "A write that was counted is not on all replicas."
+            "The results are invalid, because an acknowledged write may be missing from a replica. "
+            f"Acknowledged writes: {acknowledged:,}. Entries in the leader's log: {appended:,}. "
+            f"Replica check: {check.status}."
         )
-    return appended

@@ -44,7 +44,7 @@ def test_revision_runs_its_own_code(checkout, tmp_path):
     ]
     assert said == ["committed", "changed"]
     assert trees[0].name.startswith("HEAD (")
-    assert trees[1].name == "this tree, changed"
+    assert trees[1].name == "Working tree (modified)"
 
 
 @pytest.mark.usefixtures("checkout")
@@ -59,5 +59,5 @@ def test_revision_that_is_none_is_refused(revision):
 def test_revision_without_a_store_is_refused(tmp_path):
     """It says what the revision lacks."""
     (tmp_path / "old").mkdir()
-    with pytest.raises(SystemExit, match=r"has no kv_app/__main__\.py"):
+    with pytest.raises(SystemExit, match=r"does not contain kv_app/__main__\.py"):
         tree.check_out("HEAD~1", tmp_path / "old")

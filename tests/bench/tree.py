@@ -37,7 +37,7 @@ class Tree:
 def this_tree() -> Tree:
     """The working tree as it is, with what is not committed."""
     changed = _git("status", "--porcelain", "--untracked-files=no")
-    return Tree("this tree" + (", changed" if changed else ""), (ROOT,))
+    return Tree("Working tree" + (" (modified)" if changed else ""), (ROOT,))
 
 
 def check_out(revision: str, folder: Path) -> Tree:
@@ -55,8 +55,8 @@ def check_out(revision: str, folder: Path) -> Tree:
     archive.unlink()
     if missing := [str(path) for path in NEEDED if not (code / path).is_file()]:
         raise SystemExit(
-            f"{revision} cannot be compared with: it has no {', '.join(missing)}. "
-            "Name a later commit."
+            f"Cannot compare with {revision}, because it does not contain {', '.join(missing)}. "
+            "Specify a later commit."
         )
     return Tree(f"{revision} ({commit[:9]})", (code, *_libraries(code, folder)))
 
@@ -73,8 +73,8 @@ def find_commit(revision: str) -> str:
         )
     except subprocess.CalledProcessError:
         raise SystemExit(
-            f"There is no commit {revision!r} here: name a commit, a branch or a tag of this "
-            "checkout, such as HEAD~1."
+            f"There is no commit {revision!r} in this repository. Specify a commit, branch or "
+            "tag, such as HEAD~1."
         ) from None
 
 
@@ -95,5 +95,5 @@ def _git(*arguments: str) -> str:
             ["git", "-C", str(ROOT), *arguments], check=True, capture_output=True, text=True
         )
     except FileNotFoundError:
-        raise SystemExit("--against needs git, and a checkout that has the revision.") from None
+        raise SystemExit("--against requires git. Install it and try again.") from None
     return done.stdout.strip()

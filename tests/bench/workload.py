@@ -1,4 +1,4 @@
-"""The writes of the bench: the same keys and values for every store, each in its own words."""
+"""The benchmark's requests. Every store receives the same keys and values."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ if TYPE_CHECKING:
 KEYS = 1000
 KEY_BYTES = 16
 VALUE_BYTES = 100
+BATCH_OPERATIONS = 16
 FILL_OPERATIONS = 1000
-# How many different writes there are at most, and how much of them.
+# Limits on the number and the total size of the distinct requests that wrk keeps in memory.
 MAX_SPREAD = 20_000
 MAX_SPREAD_BYTES = 32 << 20
 
@@ -43,6 +44,14 @@ def puts() -> list[Request]:
     """A ``PUT`` of each key."""
     body = json.dumps({"value": value()})
     return [Request("PUT", f"/kv/{key}", body) for key in keys()]
+
+
+def batches() -> list[Request]:
+    """Return ``POST /kv`` requests that together write each key equally often."""
+    operations = [{"op": "put", "key": key, "value": value()} for key in keys()] * BATCH_OPERATIONS
+    starts = range(0, len(operations), BATCH_OPERATIONS)
+    bodies = ({"operations": operations[start : start + BATCH_OPERATIONS]} for start in starts)
+    return [Request("POST", "/kv", json.dumps(body)) for body in bodies]
 
 
 def etcd_puts() -> list[Request]:

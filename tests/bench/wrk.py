@@ -12,6 +12,7 @@ from tests.bench.turns import LoadResult
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+    from resource import struct_rusage
 
 UNITS_MS = {"us": 0.001, "ms": 1.0, "s": 1000.0}
 SCRIPT = Path(__file__).with_name("requests.lua")
@@ -27,12 +28,18 @@ def run_wrk(url: str, requests: Path, *, connections: int, duration_s: int) -> L
 def run_timed(
     command: Sequence[str], environment: Mapping[str, str] | None = None
 ) -> tuple[str, float]:
-    """What a command prints, and the processor time in seconds that it used.
+    """Run a command, and return its output and the CPU time that it used in seconds."""
+    output, usage = run_with_usage(command, environment)
+    return output, usage.ru_utime + usage.ru_stime
 
-    It inherits this process's environment unless it is given one.
+
+def run_with_usage(
+    command: Sequence[str], environment: Mapping[str, str] | None = None
+) -> tuple[str, struct_rusage]:
+    """Run a command, and return its output and its own resource usage.
 
     Raises:
-        subprocess.CalledProcessError: It failed.
+        subprocess.CalledProcessError: The command failed.
     """
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment) as process:
         try:
@@ -45,7 +52,7 @@ def run_timed(
         process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode:
         raise subprocess.CalledProcessError(process.returncode, command, output)
-    return output, usage.ru_utime + usage.ru_stime
+    return output, usage
 
 
 def parse(output: str, cpu_share: float) -> LoadResult:
@@ -58,7 +65,9 @@ def parse(output: str, cpu_share: float) -> LoadResult:
     def find(pattern: str) -> re.Match[str]:
         match = re.search(pattern, output)
         if match is None:
-            raise ValueError(f"wrk printed no {pattern!r}:\n{output}")
+            raise ValueError(
+                f"Cannot parse wrk's output, which does not match {pattern!r}:\n{output}"
+            )
         return match
 
     def percentile_ms(percent: int) -> float:

@@ -1,0 +1,142 @@
+"""Part ``generator``: the load generator's CPU time per request, and its scheduling lag.
+
+The nodes and the load generator share this machine, as they do in a local sweep.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import statistics
+import sys
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from orchestration.analysis.stats import describe_ms
+from orchestration.load.contract.plan import LoadPlan
+from orchestration.system import processes
+from orchestration.text import fixed
+from orchestration.trials.locust import LocustRun, run_locust
+from tests.bench.part import new_table
+from tests.bench.store import run_store
+from tests.bench.workload import puts, write_requests
+from tests.bench.wrk import run_wrk
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from tests.bench.part import Bench
+
+USERS = 16
+WARMUP_S = 2
+PLAIN_LOCUSTFILE = Path(__file__).with_name("plain_locustfile.py")
+US_PER_S = 1e6
+
+
+class Cost(NamedTuple):
+    """The result of one measurement. Only an open loop has a scheduling lag."""
+
+    rate_per_s: float
+    cpu_us: float
+    lag_p99_ms: float | None = None
+
+
+class Candidate(NamedTuple):
+    """A client, which takes a URL, a directory and a duration, and its optional targets."""
+
+    name: str
+    run: Callable[[str, Path, int], Cost]
+    max_cpu_us: float | None = None
+    max_lag_ms: float | None = None
+
+
+def measure_generator(bench: Bench) -> None:
+    """Compare the load generator with plain Locust and wrk, and then run it next to six nodes."""
+    single_node = [
+        Candidate("Open loop at 3,000/s", partial(_load_generator, 3_000), 80),
+        Candidate("Open loop at 8,000/s", partial(_load_generator, 8_000), 45, 1.0),
+        Candidate(f"Closed loop, {USERS} users", partial(_load_generator, 0), 40),
+        Candidate(f"Locust's FastHttpUser, {USERS} users", _plain_locust),
+        Candidate(f"wrk, {USERS} connections", _wrk),
+    ]
+    _compare(bench, single_node, followers=0, write_quorum=0)
+    six_nodes = [
+        Candidate("Open loop at 1,000/s", partial(_load_generator, 1_000), max_lag_ms=1.5),
+        Candidate("Open loop at 2,000/s", partial(_load_generator, 2_000), max_lag_ms=3.0),
+    ]
+    _compare(bench, six_nodes, followers=5, write_quorum=3)
+
+
+def _compare(
+    bench: Bench, candidates: Sequence[Candidate], *, followers: int, write_quorum: int
+) -> None:
+    costs: dict[Candidate, list[Cost]] = {candidate: [] for candidate in candidates}
+    with (
+        bench.fresh_folder() as folder,
+        run_store(
+            folder, followers=followers, write_quorum=write_quorum, is_durable=False
+        ) as cluster,
+    ):
+        for _ in range(bench.rounds):
+            for candidate in candidates:
+                costs[candidate].append(candidate.run(cluster.leader_url, folder, bench.seconds))
+    medians = {candidate: _median(rounds) for candidate, rounds in costs.items()}
+    title = f"Writes to a leader with {followers or 'no'} followers, k={write_quorum}"
+    table = new_table(title, "", "Writes/s", "CPU per request (µs)", "Scheduling lag p99 (ms)")
+    for candidate, cost in medians.items():
+        values = fixed(cost.rate_per_s, 0), fixed(cost.cpu_us, 0), fixed(cost.lag_p99_ms, 2)
+        table.add_row(candidate.name, *values)
+    bench.console.print(table)
+    for (name, _, max_cpu_us, max_lag_ms), cost in medians.items():
+        if max_cpu_us is not None:
+            bench.print_maximum(f"{name}, CPU per request (µs)", cost.cpu_us, max_cpu_us, 0)
+        if max_lag_ms is not None and cost.lag_p99_ms is not None:
+            bench.print_maximum(f"{name}, scheduling lag p99 (ms)", cost.lag_p99_ms, max_lag_ms)
+
+
+def _median(costs: Sequence[Cost]) -> Cost:
+    lags_ms = [cost.lag_p99_ms for cost in costs if cost.lag_p99_ms is not None]
+    return Cost(
+        statistics.median(cost.rate_per_s for cost in costs),
+        statistics.median(cost.cpu_us for cost in costs),
+        statistics.median(lags_ms) if lags_ms else None,
+    )
+
+
+def _load_generator(rate_per_s: float, url: str, folder: Path, seconds: int) -> Cost:
+    plan = LoadPlan(rate_per_s=rate_per_s, warmup_s=WARMUP_S, duration_s=seconds)
+    result = run_locust(
+        LocustRun(scenario="writes", url=url, folder=folder / "trial", plan=plan, users=USERS)
+    )
+    # Both the CPU share and the number of recorded requests include the warm-up.
+    cpu_us = result.generator_cpu_share * (WARMUP_S + seconds) * US_PER_S / result.recorded
+    if not rate_per_s:
+        return Cost(result.ok_rate_per_s, cpu_us)
+    lag_ms = describe_ms(result.operations["write"].histograms["send_delay"])
+    return Cost(result.ok_rate_per_s, cpu_us, lag_ms["p99"])
+
+
+def _wrk(url: str, folder: Path, seconds: int) -> Cost:
+    requests = write_requests(folder / "puts", puts())
+    run = run_wrk(url, requests, connections=USERS, duration_s=seconds)
+    return Cost(run.rate_per_s, run.cpu_share / run.rate_per_s * US_PER_S)
+
+
+def _plain_locust(url: str, folder: Path, seconds: int) -> Cost:
+    result_path, log_path = folder / "plain.json", folder / "locust.log"
+    options = {
+        "locustfile": PLAIN_LOCUSTFILE,
+        "host": url,
+        "users": USERS,
+        "spawn-rate": USERS,
+        "run-time": f"{WARMUP_S + seconds}s",
+    }
+    command = [sys.executable, "-m", "locust", "--headless", "--only-summary"]
+    command += [f"--{name}={value}" for name, value in options.items()]
+    locust = processes.spawn(command, os.environ | {"RESULT_FILE": str(result_path)}, log_path)
+    # Locust exits with code 1 if any request failed.
+    if locust.wait(WARMUP_S + seconds + 60):
+        raise SystemExit(f"Locust's FastHttpUser failed:\n{processes.tail(log_path)}")
+    requests, duration_s, cpu_s = json.loads(result_path.read_bytes())
+    return Cost(requests / duration_s, cpu_s * US_PER_S / requests)
