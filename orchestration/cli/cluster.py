@@ -63,6 +63,7 @@ _BACKGROUND_ENGINES = [name for name in registry.choices() if registry.find(name
         )
     },
 )
+@options.with_layout
 def up(**chosen: Any) -> int:
     """Start a cluster of the built-in store in the background.
 
@@ -215,8 +216,9 @@ def estimate(url: str, **chosen: Any) -> int:
         "Output": (options.json,),
     },
 )
+@options.with_layout
 def predict(
-    scenario_name: str | None,
+    scenario: SweepRequest | None,
     followers: int | None,
     quorums: str | None,
     links: tuple[Link, ...] | None,
@@ -225,16 +227,15 @@ def predict(
 ) -> int:
     """Predict latency and data loss from round-trip times.
 
-    The command calculates its results from a model, and needs no cluster. If every node is in a
-    zone of its own, do not name zones: losing the leader's zone is then the same as losing the
-    leader.
+    The command calculates its results from a model, and needs no cluster. It shows what each k
+    guarantees if nodes or whole zones fail. If no two nodes share a zone, you need not name zones.
     """
     from orchestration.experiments import predict as predict_command
-    from orchestration.spec.scenario_file import read_scenario
 
-    if scenario_name is not None:
-        scenario = read_scenario(scenario_name)
-        links, delay_model = links or scenario.links, delay_model or scenario.delay_model
+    if scenario is not None:
+        delay_model = delay_model or scenario.delay_model
+        if followers is None and len(links or ()) <= 1:
+            followers = scenario.followers
     links = links or same_links(1, registry.KV.delay_ms or (0.0, 0.0))
     number = followers_of(links, followers, registry.DEFAULT_FOLLOWERS)
     ks = limits.parse_quorums(quorums or "all", "--k", number)
@@ -381,6 +382,7 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
         ),
     },
 )
+@options.with_layout
 def web(web_host: str | None, web_port: int | None, quorum: int | None, **chosen: Any) -> int:
     """Watch a cluster under load in the browser.
 

@@ -161,6 +161,7 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
     },
     terms={"Fault types": _FAULTS, "Promotion rules": _RULES},
 )
+@options.with_layout
 def chaos(
     kills: int | None,
     folder: Path | None,

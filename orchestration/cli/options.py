@@ -9,17 +9,25 @@ know them, so the help texts state them.
 
 from collections.abc import Callable, Iterable
 from dataclasses import Field, fields
+from functools import wraps
 from pathlib import Path
 from typing import Any
 
 import click
 
-from orchestration.cli.command import Option, warn
+from orchestration.analysis.links import Link, leaders_zone
+from orchestration.cli.command import Option, old_words, warn
 from orchestration.engines import registry
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.plan import LoadSettings
 from orchestration.spec import limits, request
-from orchestration.spec.links import parse_links
+from orchestration.spec.links import (
+    describe_layout,
+    layout_warnings,
+    parse_links,
+    parse_zone,
+    with_leader_zone,
+)
 from orchestration.spec.target import parse_target
 from orchestration.system import network
 from orchestration.text import exact, series
@@ -126,9 +134,44 @@ def layout(
             help="Round-trip time from the leader to the followers in ms: a range such as 1:2, or "
             "a file with the output of ping. Pass one value for all followers, or a list with one "
             "per follower, such as 1:2,30:40. A value can name its zone, as in a=0.3:0.6,b=1:2. "
-            f"The leader is in the first zone that you name. Default: {delay}.",
+            f"Default: {delay}.",
+        ),
+        Option(
+            "--leader-zone",
+            type=Parsed("ZONE", parse_zone),
+            help="Zone of the leader. It need not contain a follower. Default: the first zone named "
+            "in --delay.",
         ),
     )
+
+
+def with_layout(function: Callable[..., int]) -> Callable[..., int]:
+    """Decorate a command that has the options of `layout`.
+
+    The command receives ``links`` that include the leader's zone and, if it has --scenario, the
+    file's request as ``scenario``. The layout that was understood is reported on stderr.
+    """
+
+    @wraps(function)
+    def run(leader_zone: str | None, links: tuple[Link, ...] | None, **chosen: Any) -> int:
+        from orchestration.spec.scenario_file import read_scenario  # noqa: PLC0415 - slow
+        from orchestration.system.terminal import one_line  # noqa: PLC0415
+
+        in_file = None
+        if (name := chosen.get("scenario")) is not None:
+            chosen["scenario"] = scenario = read_scenario(name, old_words())
+            in_file = None if chosen.get("attach_url") else scenario.links
+        if in_file:
+            leader_zone = leader_zone or in_file[0].leader_zone or None
+        links = with_leader_zone(links or in_file, leader_zone)
+        if links and (len(links) > 1 or leaders_zone(links)[0]):
+            if not chosen.get("is_quiet"):
+                click.echo(one_line(describe_layout(links)), err=True)
+            for warning in layout_warnings(links):
+                warn(one_line(warning))
+        return function(links=links, **chosen)
+
+    return run
 
 
 def delay_model(default: str = "independent for kv; other engines support only fifo") -> Option:
@@ -165,7 +208,7 @@ settings = Option(
 )
 scenario = Option(
     "--scenario",
-    "scenario_name",
+    "scenario",
     metavar="FILE",
     help="Read settings from a TOML file, or from a bundled scenario: zones, wan, disks or "
     "sessions. Options override the scenario.",

@@ -135,6 +135,7 @@ def compare(base: Path, new: Path, **chosen: Any) -> int:
         "Output": (options.dry_run, options.out, options.json, options.quiet),
     },
 )
+@options.with_layout
 def calibrate(
     runs: int | None,
     out: Path | None,
@@ -306,6 +307,7 @@ def _engine_names(text: str, name: str) -> tuple[str, ...]:
     },
 )
 @click.argument("runs", nargs=-1, type=click.Path(path_type=Path))
+@options.with_layout
 def compare_engines(
     runs: tuple[Path, ...],
     names: tuple[str, ...] | None,

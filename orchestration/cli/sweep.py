@@ -153,8 +153,9 @@ OUTPUT = (
         "Output": OUTPUT,
     },
 )
+@options.with_layout
 def sweep(
-    scenario_name: str | None,
+    scenario: SweepRequest | None,
     resume_dir: Path | None,
     *,
     is_strict: bool,
@@ -182,7 +183,7 @@ def sweep(
     if resume_dir is not None:
         _refuse_beside_resume()
         return sweep_command.resume(resume_dir, output)
-    request = _request(scenario_name, chosen)
+    request = _request(scenario, chosen)
     fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     if is_dry_run:
         return sweep_command.dry_run(request, fresh_seed=fresh_seed, is_json=is_json)
@@ -202,19 +203,17 @@ def _refuse_beside_resume() -> None:
         raise UsageError(f"--resume uses the settings of the original run. Omit {series(chosen)}.")
 
 
-def _request(scenario_name: str | None, chosen: dict[str, Any]) -> SweepRequest:
+def _request(scenario: SweepRequest | None, chosen: dict[str, Any]) -> SweepRequest:
     """Combine options, scenario file and environment, in this order of precedence."""
     if chosen.pop("durable"):
         if chosen["acks"] is not None:
             raise UsageError("--durable is short for --ack memory,fsync. Pass only one of them.")
         chosen["acks"] = ("memory", "fsync")
     chosen["is_pinned"] = chosen["is_pinned"] or None
-    request, noted = SweepRequest.from_options(chosen), old_words()
-    if scenario_name is not None:
-        from orchestration.spec.scenario_file import read_scenario
-
-        request = request.over(read_scenario(scenario_name, noted))
-    warn_of_old_words(noted)
+    request = SweepRequest.from_options(chosen)
+    if scenario is not None:
+        request = request.over(scenario)
+    warn_of_old_words(old_words())
     return options.drop_unused(with_environment(request, os.environ))
 
 
@@ -295,6 +294,7 @@ def parse_precision(text: str, name: str) -> float:
         "Output": OUTPUT,
     },
 )
+@options.with_layout
 def saturate(
     objective: str,
     precision: float,

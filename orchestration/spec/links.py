@@ -179,7 +179,8 @@ def describe_layout(links: Sequence[Link]) -> str:
         low, high = (exact(round(end, 3)) for end in (link.min_ms, link.max_ms))
         where = f" in zone {link.zone}" if link.zone else " without a zone" * bool(zone)
         delay = low if low == high else f"{low} to {high}"
-        groups.append(f"{count(links.count(link), 'follower')}{where} at {delay} ms")
+        followers = count(links.count(link), "follower") if len(links) > 1 else "every follower"
+        groups.append(f"{followers}{where} at {delay} ms")
     return f"Layout: {'; '.join([leader, *groups])}."
 
 

@@ -238,6 +238,8 @@ class SweepRequest:
             base = replace(base, rate_per_s=None, users=None)
         if self.workload == "seed":
             base = replace(base, rate_per_s=None)
+        if len(self.links or ()) > 1 and self.links != base.links:
+            base = replace(base, followers=None)
         ignored = _ignored(self.workload or "mixed", is_closed=self.users is not None)
         base = replace(base, load=_without(base.load, ignored))
         if self.workers is not None or self.expected_workers is not None:

@@ -14,13 +14,14 @@ from importlib import resources
 from pathlib import Path
 from typing import Any, NoReturn
 
+from orchestration.analysis.links import Link
 from orchestration.engines import registry
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract import renamed
 from orchestration.spec import limits
 from orchestration.spec.follower_tables import TableError, read_followers
 from orchestration.spec.limits import Choice
-from orchestration.spec.links import parse_links
+from orchestration.spec.links import parse_links, parse_zone, with_leader_zone
 from orchestration.spec.request import SweepRequest, parse_acks
 from orchestration.spec.scenario import WORKLOADS
 from orchestration.spec.target import parse_target
@@ -132,6 +133,10 @@ def _name(value: Any, key: str) -> str:
     return value
 
 
+def _zone(value: Any, key: str) -> str:
+    return parse_zone(_of(str, "a name in quotes")(value, key), key)
+
+
 def _settings(value: Any, key: str) -> tuple[str, ...]:
     if not isinstance(value, dict) or {*map(type, value.values())} - {int, float, str}:
         raise bad_value(key, value, "a table of strings and numbers")
@@ -158,6 +163,7 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "cluster.in": ("place", _typed(Choice(("local", "compose")).parse)),
     "cluster.followers": ("followers", _typed(limits.FOLLOWERS.parse)),
     "cluster.delay_ms": ("links", _typed(parse_links)),
+    "cluster.leader_zone": ("leader_zone", _zone),
     "cluster.delay_model": ("delay_model", _typed(Choice(registry.DELAY_MODELS).parse)),
     "cluster.ack": ("acks", _typed(parse_acks, ",")),
     "cluster.settings": ("settings", _settings),
@@ -187,7 +193,7 @@ class _Reader:
         self._text = text
         self._noted = noted
         folder = Path(path).parent
-        self._keys = {
+        self._keys: Mapping[str, tuple[str, Read]] = {
             **KEYS,
             "followers": ("links", partial(read_followers, beside=folder)),
             "cluster.delay_ms": ("links", _typed(partial(parse_links, beside=folder))),
@@ -210,6 +216,8 @@ class _Reader:
         options.pop("", None)
         if "followers" in values:
             self._count_followers(values, options)
+        if zone := options.pop("leader_zone", None):
+            options["links"] = self._with_leader_zone(options.get("links"), zone)
         if options["name"] in RESERVED_NAMES:
             self._fail(
                 self._line("name"),
@@ -250,6 +258,16 @@ class _Reader:
         # A single link would otherwise stand for any number of followers.
         if described == 1 and "attach_url" not in options:
             options["followers"] = 1
+
+    def _with_leader_zone(
+        self, links: tuple[Link, ...] | None, zone: str
+    ) -> tuple[Link, ...] | None:
+        if links is None:
+            self._fail(
+                self._line("cluster.leader_zone"),
+                "cluster.leader_zone requires cluster.delay_ms or [[followers]] tables",
+            )
+        return with_leader_zone(links, zone)
 
     def _fail(self, line: int, message: str) -> NoReturn:
         end = "" if message.endswith((".", "?")) else "."

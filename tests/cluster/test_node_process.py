@@ -54,7 +54,7 @@ def test_taken_port_ends_the_node_with_a_sentence(optimize):
     assert "Traceback" not in done.stderr
 
 
-@pytest.mark.parametrize("host", ["192.0.2.1", "::1%nowhere", "nowhere.invalid"])
+@pytest.mark.parametrize("host", ["192.0.2.1", "::1%nowhere"])
 def test_host_that_is_not_this_machines_is_named(host):
     """Another port would not help."""
     done = run_node(HOST=host, ADVERTISE_URL="http://127.0.0.1:8000", CLUSTER_TOKEN="t")

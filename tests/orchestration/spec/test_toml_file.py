@@ -129,7 +129,7 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
         (
             "[cluster]\nack = 'paper'\n",
             2,
-            "'paper', but it must be a list of memory, fsync, ",
+            "'paper', but it must be one or more of memory, fsync, ",
         ),
         ("[cluster]\ndelay_model = 'lifo'\n", 2, "it must be independent or fifo."),
         ("[cluster]\nengine = 'redish'\n", 2, "cluster.engine was given 'redish'"),
@@ -148,12 +148,16 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
         (
             "[sweep]\ntrials = 1\nk = true\n",
             3,
-            "it must be write quorums from 0 to 20 (the followers)",
+            "it must be a list of write quorums from 0 to 20 (the number of followers)",
         ),
         ("[sweep]\nk = [1,\n'b']\n", 3, "sweep.k was given '1,b'"),
-        ("[sweep]\nsize = [1, 2]\n", 2, "sweep.size was given '1,2', but it must be odd numbers"),
+        (
+            "[sweep]\nsize = [1, 2]\n",
+            2,
+            "sweep.size was given '1,2', but it must be a list of odd cluster sizes",
+        ),
         ("thresholds = 'p99 < 1s'\n", 1, "it must be a list of strings."),
-        ("[load]\nread_share = 50\n", 2, "a number from 0 to 1 (0 none, 1 all)."),
+        ("[load]\nread_share = 50\n", 2, "a number from 0 to 1 (the fraction of reads)."),
         ("[load]\narrivals = ['poisson']\n", 2, "it must be constant or poisson."),
         ("[cluster]\npin = 1\n", 2, "it must be true or false."),
         (
@@ -210,7 +214,7 @@ def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_pa
         ("[sweep]\nk = 0-3\n", "Strings must be in quotes"),
         (f"[sweep]\nseed = {'9' * 5_000}", "is not valid TOML: Exceeds the limit"),
         (f"thresholds = {'[' * 3_000}", "is not valid TOML: "),
-        ("[load]\nrate = 10\nusers = 3\n", "give one of the two"),
+        ("[load]\nrate = 10\nusers = 3\n", "Pass only one of them"),
         ("[cluster]\nattach = 'http://a'\nack = 'fsync'\n", "DATA_DIR"),
         ("#" * (MAX_FILE_BYTES + 1), "larger than"),
     ],
