@@ -259,8 +259,9 @@ def test_partition_that_is_interrupted_counts_as_a_failover_with_data_loss(tool,
     options = ("--k", "0", "--followers", "2", "--kills", "1", "--faults", "isolate")
     with tool.started("chaos", *options, "--rate", "100", "--out", tmp_path) as run:
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
-        log = run_folder(tmp_path) / "nodes" / "k0-0" / "leader.log"
-        wait_until(lambda: "isolated" in log.read_text(), "the leader is partitioned", 40)
+        logs = [*run_folder(tmp_path).glob("nodes/k0-0/follower*.log")]
+        # A partition that ends before the promotion loses nothing.
+        wait_until(lambda: any("epoch 2" in log.read_text() for log in logs), "a promotion", 40)
         run.send_signal(signal.SIGINT)
         printed, _ = run.communicate(timeout=60)
     assert run.returncode == 130, printed
