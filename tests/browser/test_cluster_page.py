@@ -5,7 +5,6 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from orchestration.text import ABSENT
 from tests.cluster.test_web import playing
 from tests.cluster.tool import Tool
 
@@ -76,7 +75,7 @@ def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
         expect_acknowledged(page, r"[45]\d")
         press(page, "Write quorum k", "5")
         sentence.to_have_text("Each write waits for 5 of 5 followers.")
-        expect(page.locator("#notes")).to_contain_text("of the leader and any 4 followers.")
+        expect(page.locator("#notes")).to_contain_text("of the leader plus 4 followers.")
         expect(page.locator("#waits .good")).to_have_text(re.compile(r"k=5[\d.]+ ms"))
         press(page, "follower5", "Freeze")
         sentence.to_have_text("Writes need 5 followers, but 4 are reachable.")
@@ -110,7 +109,7 @@ def test_lesson_on_what_k_buys(tool, new_page, assert_usable, tmp_path):
             press(page, "Writes/s", rate)
             expect_acknowledged(page, seen)
         expect(page.locator("tbody tr").first).to_contain_text(
-            "k=3, follower2 partitioned, link delay none, 10 writes/s"
+            "k=3, follower2 partitioned, no link delay, 10 writes/s"
         )
         assert_usable(page)
         saved_url = save(page, tmp_path)
@@ -206,7 +205,7 @@ def test_postgres_page_shows_each_click_while_a_standby_is_dead(tool, new_page, 
         headline.to_have_text("Each write waits for 1 of 2 standbys.", **soon)
         state = web.until(lambda state: state["rows"] and "k=1, st" in state["rows"][0]["name"])
         acknowledged = {row["name"]: row["acknowledged"] for row in state["rows"]}
-        assert acknowledged.get("k=2, standby2 killed", "0") in {"0", ABSENT}
+        assert acknowledged.get("k=2, standby2 killed", "0") == "0"
         press(page, "follower1", "Partition")
         headline.to_have_text("Writes need 1 standby, but none is reachable.", **soon)
         press(page, "Write quorum k", "0")

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import httpx
 import pytest
 
+from orchestration.experiments.web.command import MOST_WAITING_CLICKS
 from orchestration.text import ABSENT
 from tests.cluster.nodes import wait_until
 from tests.cluster.test_kept_cluster import served, tool
@@ -167,6 +168,25 @@ def test_k_option_sets_the_first_quorum(tool):
     with playing(tool, "--followers", "2", "--k", "2") as web:
         assert web.shown()["chosen"]["k"] == "2"
     assert tool.run("web", "--followers", "1", "--k", "2").returncode == 64
+
+
+def test_leader_can_be_alone_in_its_zone(tool):
+    with playing(tool, "--leader-zone", "a", "--delay", "b=1,b=2") as web:
+        state = web.click("k", "1", then="also survives a failure of the leader's whole zone, a")
+    assert [card["facts"][0] for card in state["cards"]] == ["zone a", "zone b", "zone b"]
+    assert "--leader-zone a " in state["command"]
+    assert tool.run(*state["command"].split()[1:], "--dry-run").returncode == 0
+
+
+def test_ignored_click_is_reported(tool):
+    """Raising k on a partitioned leader takes until it times out, so later clicks queue up."""
+    with playing(tool, "--followers", "1") as web:
+        web.click("k", "0", then="any follower")
+        web.click("isolate", "leader", then="is partitioned")
+        web.click("k", "1")
+        for _ in range(MOST_WAITING_CLICKS + 1):
+            web.click("load", "0")
+        web.until(lambda state: "was ignored" in state["problem"])
 
 
 def test_cluster_that_forms_anew_has_a_leader_again(tool):

@@ -11,7 +11,7 @@ from typing import Any
 
 import psutil
 
-from orchestration.analysis.links import Link, leaders_zone, range_of, same_links
+from orchestration.analysis.links import Link, each_of, leaders_zone, range_of, same_links
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.engines import faults
 from orchestration.engines.cluster import Cluster, Node, Promotion, wait_until
@@ -37,6 +37,8 @@ ASK_TIMEOUT_S = 0.7
 RECOVERY_TIMEOUT_S = 10.0
 # Quorum waits and shares cover the writes of this many polls: about five seconds.
 RECENT_LOOKS = 10
+# A wait is labeled with a zone only if that zone completed more than this fraction of the quorums.
+USUAL_SHARE = 2 / 3
 
 
 def _fault_of(mark: processes.ProcessMark | None) -> State | None:
@@ -59,7 +61,8 @@ class OwnStore:
         # The leader knows its followers by other URLs if they are containers.
         self._reached = dict(cluster.follower_urls)
         self._names = {url: url for url in (cluster.leader_url, *self._reached.values())}
-        self._zones = dict(zip(self._names, zones_of(links), strict=False))
+        zones = zones_of(each_of(links, len(self._reached)))
+        self._zones = dict(zip(self._names, zones, strict=False))
         self._first_leader = cluster.leader_url
         first = control.delays(cluster.leader_url)
         self._delays = {f"{low}:{high}": Delays(low, high) for low, high in DELAYS_MS}
@@ -172,7 +175,7 @@ class OwnStore:
             zones = Counter[str]()
             for url, card in followers.items():
                 zones[card.zone] += ranks[url, k]
-            zone = max(+zones, key=zones.__getitem__, default="")
+            zone = next((name for name in zones if zones[name] > USUAL_SHARE * zones.total()), "")
             has_enough = times.total() >= SAMPLES_NEEDED["p50"]
             view.waits.append((median_low(times.elements()) if has_enough else None, zone))
         writes = sum(ranks[url, 1] for url in followers)

@@ -313,7 +313,7 @@ class Playground:
         self.may_begin = False
         self._looking, self._writing = threading.Lock(), threading.Lock()
         self._start_s = time.monotonic()
-        self._problem = ""
+        self._problem = self._ignored = ""
         self._doing: Click | None = None
         page = render_template("cluster", **template_values(engine))
         replace_file(folder / live.PAGE_FILE, page.encode())
@@ -327,10 +327,15 @@ class Playground:
     def listen(self, pipe: Any) -> None:
         """Take Locust's messages until it ends."""
         for line in io.BufferedReader(pipe):
-            with suppress(msgspec.MsgspecError, Full), self._changing() as at_s:
+            with suppress(msgspec.MsgspecError), self._changing() as at_s:
                 message: Any = msgspec.json.decode(line, type=Click | Second | Offered)
                 if isinstance(message, Click):
-                    self.clicks.put_nowait(message)
+                    try:
+                        self.clicks.put_nowait(message)
+                    except Full:
+                        self._ignored = "A click was ignored, because too many others were waiting."
+                    else:
+                        self._ignored = ""
                 elif isinstance(message, Second):
                     self.may_begin = False
                     if self._doing:
@@ -402,7 +407,7 @@ class Playground:
             with self.clicks.mutex:
                 pending = [self._doing, *self.clicks.queue]
             state = self._board.state(at_s) | {
-                "problem": self._problem,
+                "problem": self._problem or self._ignored,
                 "pending": [click for click in pending if click and click != OPENED],
             }
             replace_file(self._folder / live.STATE_FILE, msgspec.json.encode(state))

@@ -56,6 +56,7 @@ class Row:
 
     acknowledged: LatencyCounts = field(default_factory=LatencyCounts)
     latencies_ms: tuple[float | None, ...] = (None, None, None)
+    seconds: int = 0
     unknown: int = 0
     refused: int = 0
     lost: int | None = None
@@ -63,6 +64,7 @@ class Row:
 
     def add(self, second: Second) -> None:
         self.acknowledged.add_all(LatencyCounts(second.acknowledged))
+        self.seconds += 1
         self.unknown += second.unknown
         self.refused += second.refused
         total = self.acknowledged.total
@@ -99,10 +101,13 @@ def predicted_ms(view: View, rate_per_s: float) -> float | None:
     return None if isinstance(model, str) else round(model.percentiles_ms([50])[0], 2) or None
 
 
-def delays_text(delays: str) -> str:
+def _delays_text(delays: str) -> str:
+    """Describe delays briefly; the button shows those of each link."""
+    if "," in delays:
+        return "link delay per follower"
     if delays in {"", "0:0"}:
-        return "none"
-    return delays.replace(":", "\N{EN DASH}").replace(",", ", ") + " ms"
+        return delays and "no link delay"
+    return "link delay " + delays.replace(":", "\N{EN DASH}") + " ms"
 
 
 class Board:
@@ -140,7 +145,7 @@ class Board:
         ]
         return Configuration(
             view.k,
-            view.delays and f"link delay {delays_text(view.delays)}",
+            view.delays,
             count(offered.users, "client") if offered.users else load,
             ", ".join(faults + [f"no {leader}"] * (not view.leader)),
         )
@@ -160,8 +165,7 @@ class Board:
             self._leader_name = view.leader.name
         now = self._configuration
         self._ledger.record(now, view, at_s)
-        delay = "delay by link" if "," in view.delays else f"delay {delays_text(view.delays)}"
-        settings = {"--k": f"k={now.k}", "--delay": delay, "--rate": now.load}
+        settings = {"--k": f"k={now.k}", "--delay": _delays_text(now.delays), "--rate": now.load}
         facts = {option: (text, Rank.REQUESTED) for option, text in settings.items()}
         facts |= {card.name: self._fact_of(card) for card in view.cards}
         changed = [subject for subject, fact in facts.items() if fact != self._facts.get(subject)]
@@ -302,19 +306,19 @@ class Board:
 
     def _results(self) -> dict[str, Any]:
         """Return the table, newest row first, and the conditions that all its rows share."""
-        shared = _shared(key.delays for key in self._rows) + _shared(key.load for key in self._rows)
+        shared = _shared(_delays_text(key.delays) for key in self._rows)
+        shared += _shared(key.load for key in self._rows)
         columns = zip(*(row.latencies_ms for row in self._rows.values()), strict=True)
         decimals = [latency_decimals(column) for column in columns]
         rows = []
         for key, row in reversed(self._rows.items()):
-            conditions = f"k={key.k}", key.faults, key.delays, key.load
+            conditions = f"k={key.k}", key.faults, _delays_text(key.delays), key.load
             p50, p99, longest = map(fixed, row.latencies_ms, decimals)
             counts = {
                 "acknowledged": row.acknowledged.total,
                 "unknown": row.unknown,
                 "refused": row.refused,
             }
-            is_measured = any(counts.values())
             rows.append(
                 {
                     "name": ", ".join(text for text in conditions if text and text not in shared),
@@ -324,7 +328,7 @@ class Board:
                     "p99": p99,
                     "max": longest,
                 }
-                | {name: f"{total:,}" if is_measured else ABSENT for name, total in counts.items()}
+                | {name: f"{total:,}" if row.seconds else ABSENT for name, total in counts.items()}
             )
         return {"rows": rows, "shared": ", ".join(shared)}
 

@@ -71,12 +71,13 @@ def status_of(view: View, engine: Engine) -> Status:
     if zone := guaranteed.leader_zone:
         verb = "also survives" if zone.keeps_writes else "can be lost in"
         durability.append(f"It {verb} a failure of the {leader}'s whole zone, {zone.zone}.")
-    availability = [
-        f"Writes keep their quorum if up to {count(spare, f'more {follower}')} "
-        f"{'fails' if spare == 1 else 'fail'}."
-        if spare
-        else f"Writes lose their quorum if one more {follower} fails."
-    ]
+    another = f"more {follower}" if reachable < followers else follower
+    if spare > 1:
+        availability = [f"Writes keep their quorum if up to {count(spare, another)} fail."]
+    else:
+        availability = [
+            f"Writes {'keep' if spare else 'lose'} their quorum if one {another} fails."
+        ]
     needed = followers - guaranteed.failures_without_loss + 1
     if "quorum" in engine.promotes and reachable < needed:
         availability.append(
@@ -91,7 +92,7 @@ def status_of(view: View, engine: Engine) -> Status:
 
 def _durability(failures: int, engine: Engine) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
-    others = f" and any {count(failures - 1, follower)}" if failures > 1 else ""
+    others = f" plus {count(failures - 1, follower)}" if failures > 1 else ""
     conditions = []
     if not engine.keeps_acknowledged:
         conditions.append(f"a {follower} that has the write is promoted")

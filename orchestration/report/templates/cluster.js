@@ -1,6 +1,6 @@
 // Draws the state that `quorumeter web` writes (experiments/web/page.py), and sends it the clicks.
 
-const POLL_MS = 400;
+const POLL_MS = 300, PENDING_POLL_MS = 100;
 const SETTINGS = { k: 'Write quorum k', delays: 'Link delay', load: 'Writes/s' };
 const ACTIONS = { freeze: 'Freeze', thaw: 'Resume', kill: 'Kill', start: 'Start',
   isolate: 'Partition', reconnect: 'Reconnect', lead: 'Promote', force: 'Force promotion',
@@ -123,16 +123,18 @@ const send = (action, value) =>
   fetch('click', { method: 'POST', body: JSON.stringify({ action, value }) });
 
 async function follow() {
+  let isWaiting = false;
   try {
     const answer = await fetch('state'), isFirst = !state;
     state = await answer.json();
     mayAct = answer.headers.get('May-Act') === '1';
+    isWaiting = mayAct && state.pending.length > 0;
     if (isFirst && mayAct) send('opened');
     show(mayAct ? '' : 'read-only');
   } catch {
     patch($('#problem'), 'Cannot reach quorumeter web. The page shows the last known state.');
   }
-  setTimeout(follow, POLL_MS);
+  setTimeout(follow, isWaiting ? PENDING_POLL_MS : POLL_MS);
 }
 
 $('main').onclick = ({ target, detail }) => {

@@ -77,9 +77,9 @@ def forced(kept, epoch=2):
         (
             view(1),
             "kv",
-            "failure of the leader. Writes keep their quorum if up to 2 more followers",
+            "failure of the leader. Writes keep their quorum if up to 2 followers",
         ),
-        (view(2, "Uuuf"), "kv", "and any 1 follower. Writes lose their quorum if one more"),
+        (view(2, "Uuuf"), "kv", "plus 1 follower. Writes lose their quorum if one more"),
         (view(1, "Uuuf"), "kv", "a safe promotion requires 3 reachable followers"),
         (
             view(3, "Uuuk"),
@@ -133,7 +133,7 @@ def test_row_has_no_write_of_another_setting(turns):
             float(row[p].replace(",", "")) for p in ("p50", "p99")
         ]
         for row in board.state(99)["rows"]
-        if row["acknowledged"].replace(",", "").isdigit()
+        if row["acknowledged"] != "0"
     }
     assert rows == {k: [1_000 * k + 500] * 2 for k in rows}
     assert rows.keys() >= {k for k, seconds in turns if seconds >= 5}
@@ -276,7 +276,7 @@ def test_suggested_sweep_keeps_the_zones_when_a_button_has_set_the_delays():
 
 
 def test_mongodb_needs_a_majority_whatever_k_is():
-    assert "up to 1 more secondary fails" in said(view(1), "mongodb")
+    assert "keep their quorum if one secondary fails" in said(view(1), "mongodb")
     for k in (0, 1):
         assert "majority" in said(view(k, "Uuff"), "mongodb")
 
