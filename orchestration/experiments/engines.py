@@ -269,6 +269,8 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 # --------------------------------------------------------------------------------------------------
 # A comparison of engines in sentences.
 
+# With more engines than this, the first sentence gives only the range.
+NAMED_IN_HEADING = 2
 NOT_RESOLVED = "\N{ALMOST EQUAL TO}"
 
 
@@ -290,9 +292,11 @@ def sentence(comparison: EngineComparison) -> str:
     if not significant:
         return "None of these engines shows a statistically significant added latency."
     decimals = _decimals(comparison.measured)
-    amounts = series(
-        f"{fixed(added, decimals)} ms on {name}" for added, name in sorted(significant)
-    )
+    significant.sort()
+    amounts = series(f"{fixed(added, decimals)} ms on {name}" for added, name in significant)
+    if len(significant) > NAMED_IN_HEADING:
+        ends = dict.fromkeys(fixed(significant[end][0], decimals) for end in (0, -1))
+        amounts = f"{' to '.join(ends)} ms. The increase is {amounts}"
     step = "Raising k from its smallest measured value to the next"
     if len(steps) == 1:
         step = "Raising k from {} to {}".format(*steps.pop())
@@ -325,7 +329,7 @@ CAPTION = (
     "Latencies are in ms. The value after ± is the margin of the 95% confidence interval. The "
     "added p50 is relative to the smallest k of the same engine. Client CPU is the CPU time that "
     "the load generator spent per request. It is part of every latency and depends on the "
-    "engine's client library."
+    "engine's client library. The engine kv is the built-in store."
 )
 ORDER_CAPTION = (
     f"Engines are sorted from fastest to slowest. The sign {NOT_RESOLVED} means that noise or the "
@@ -335,6 +339,7 @@ ORDER_CAPTION = (
 
 def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
+    guarantees = {find(name).name: text for name, text in comparison.promises.items()}
     return Document(
         name="engines",
         index_url=f"../{INDEX}",
@@ -374,7 +379,7 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
                 columns=_missing(measured),
                 look="words",
             ),
-            Terms(heading="Documented guarantees", terms=comparison.promises),
+            Terms(heading="Documented guarantees", terms=guarantees),
         ],
         footnote=footnote,
     )
@@ -433,8 +438,8 @@ def _meanings(comparison: EngineComparison) -> list[Column]:
     return [
         words("engine", [result.engine for result in at_largest_k]),
         words("version", [literal(result.version) for result in at_largest_k]),
-        words("meaning of an acknowledgment", [result.meaning for result in at_largest_k]),
-        words("at the largest k, a write waits for", [result.waits_for for result in at_largest_k]),
+        words("meaning", [result.meaning for result in at_largest_k]),
+        words("the largest k waits for", [result.waits_for for result in at_largest_k]),
     ]
 
 

@@ -171,10 +171,10 @@ def _arrange(figure: Figure) -> tuple[Bbox, Bbox]:
     from matplotlib.text import Text
     from matplotlib.transforms import Bbox
 
-    for text in figure.findobj(Text):
-        text.set_text(printable(text.get_text()))
+    for label in figure.findobj(Text):
+        label.set_text(printable(label.get_text()))
     # Otherwise a text is measured with the renderer, and at the resolution, of its last file.
-    renderer = FigureCanvasAgg(figure).get_renderer()
+    renderer = FigureCanvasAgg(figure).get_renderer()  # type: ignore[no-untyped-call]
     to_inches = figure.dpi_scale_trans.inverted()
     around = {text.get_gid(): text for text in figure.texts if text.get_gid() in _TEXT_SIDES}
     parts = [part for part in figure.get_children()[1:] if part not in around.values()]

@@ -83,7 +83,8 @@ def _engine(run: Run) -> list[str]:
     return [text]
 
 
-def settings(run: Run) -> Facts:
+def settings(run: Run, **changes: Any) -> Facts:
+    """Return the settings of a run; `changes` adds some, or hides those that are None."""
     manifest = run.manifest
     values = {
         "engine": manifest.engine,
@@ -97,7 +98,7 @@ def settings(run: Run) -> Facts:
     }
     if not any(name.startswith("read") for row in run.rows for name in row.operations):
         values |= {"read_share": None, "read_from": None}
-    return facts(manifest, values)
+    return facts(manifest, values | changes)
 
 
 def facts(manifest: Any, settings: Mapping[str, Any]) -> Facts:

@@ -100,7 +100,8 @@ def _curves(comparison: Comparison) -> Curves:
     views: dict[str, dict[str, list[Point]]] = {name: {} for name in ("mean", *PERCENTILES)}
     # What distinguishes configurations besides k, such as ", fsync".
     variants = [label.partition(",")[1:] for label in labels(comparison.cells)]
-    colours, dashed = {}, set()
+    colours: dict[str, str] = {}
+    dashed: set[str] = set()
     for cell, variant in zip(comparison.cells, variants, strict=True):
         lines = {run: run + "".join(variant) for run in RUN_COLOURS}
         colours |= {line: RUN_COLOURS[run] for run, line in lines.items()}
@@ -422,6 +423,7 @@ def draw_spectra(comparison: Comparison, base: Run, new: Run) -> Figure:
         if not shown:
             figure.text(0.5, 0.5, "There are too few samples.", ha="center", color=GREY)
             return figure
+        figure.supxlabel("percentile", y=0.125, size=12)
         rows = math.ceil(len(shown) / PANELS_PER_ROW)
         columns = math.ceil(len(shown) / rows)
         grid = figure.add_gridspec(

@@ -71,7 +71,8 @@ def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
             columns=points(summary),
             folded=f"Show {count(tried, 'rate')}",
         ),
-        sections.settings(search.run),
+        # The search chooses the rates and the number of trials.
+        sections.settings(search.run, rate_per_s=None, trials=None, SLO=summary.objective),
         sections.every_trial(search.run),
     ]
 

@@ -73,6 +73,23 @@ def test_json_claims_no_change_only_within_a_calibrated_margin(base, margin, cap
     }
 
 
+@pytest.mark.parametrize("deviation", [0.001, 0.05, 0.3])
+@pytest.mark.parametrize("margin", [None, 1, 20, 80])
+def test_no_change_in_json_has_its_whole_interval_within_the_margin(
+    base, slower, deviation, margin, capsys
+):
+    store_floor(
+        base.parents[1] / "noise_floor.json", deviation={"3": dict.fromkeys(FIGURES, deviation)}
+    )
+    option = ["--margin", f"{margin}%"] if margin else []
+    assert run(["compare", str(base), str(slower), "--json", *option]) == 0
+    for cell in json.loads(capsys.readouterr().out)["cells"]:
+        for metric in cell["figures"].values():
+            widest = max(map(abs, metric["change_percent"]))
+            assert metric["verdict"] != "no change" or widest <= (margin or -1)
+            assert metric["verdict"] == metric["finding"]
+
+
 @pytest.mark.usefixtures("no_charts")
 def test_labels_of_the_runs_are_shown(base, tmp_path, capsys):
     new = simulated.write_run(tmp_path / "new", simulated.sweep([1, 3], 5), label="*fast* disks")

@@ -1,6 +1,7 @@
 """Several engines on one page: what is compared, in which words, and what is not resolved."""
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -83,6 +84,12 @@ def test_order_names_all_engines_from_the_quickest_on(make_run):
 def test_sentence_names_the_step_that_was_measured(make_run):
     found = compare_engines([make_run(simulated.sweep([0, 3]), engine="valkey")])
     assert engines_results.sentence(found).startswith("Raising k from 0 to 3 increases")
+
+
+def test_first_sentence_gives_the_range_of_many_engines(make_run):
+    run = make_run(simulated.sweep([0, 3]), engine="valkey")
+    sentence = engines_results.sentence(compare_engines([slowed(run, by) for by in (2, 1, 3)]))
+    assert re.match(r".* by (\S+) to (\S+) ms\. The increase is \1 ms on .* and \2 ms on", sentence)
 
 
 def test_two_runs_of_an_engine_stand_apart(make_run):

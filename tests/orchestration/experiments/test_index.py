@@ -1,11 +1,14 @@
 """``quorumeter runs`` and ``index.html`` list every run that is there."""
 
 import json
+import re
 import shutil
+from urllib.parse import unquote
 
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.system.terminal import one_line
 from tests.cluster.tool import ROOT
 
 
@@ -106,3 +109,17 @@ def test_index_of_the_user_stays_and_the_list_is_printed(root, capsys):
 @pytest.mark.parametrize("label", ["two\nlines", "x" * 201])
 def test_label_is_one_short_line(label):
     assert run(["sweep", "--dry-run", "--label", label]) == 64
+
+
+@pytest.mark.parametrize(
+    "name", ["`a`*b*", "<b>c", "d#e?f%41", "two\nlines", "\x1b[2Jg"], ids=ascii
+)
+def test_folder_name_stays_text_and_its_link_works(root, capsys, name):
+    (root / "sweep").rename(root / name)
+    assert run(["runs", "--out", str(root)]) == 0
+    assert one_line(name) in capsys.readouterr().out
+    page = (root / "index.html").read_text("utf-8")
+    links = re.findall('<a href="(.*?)">', page)
+    assert len(links) == 4
+    assert all((root / unquote(link)).is_file() for link in links)
+    assert not re.search("<b>c|\x1b", page)

@@ -146,6 +146,8 @@ def test_different_sweeps_differ_in_their_classes_or_settings(make_run):
         attached | {"attach_url": "http://10.0.0.2:8000"},
     ]
     roots = [suite_with(make_run, **options) for options in sweeps]
+    classes = {name for root in roots for name, _ in names_of(root)}
+    assert classes == {f"quorumeter.{name}.cells" for name in ("writes", "mixed", "wan", "seed")}
     found = [{(*name, settings_of(root)) for name in names_of(root)} for root in roots]
     assert len(set.union(*found)) == sum(map(len, found))
 
