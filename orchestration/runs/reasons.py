@@ -231,7 +231,7 @@ class _ValueFormatter(Formatter):
         number = _span(fixed(end, 0) for end in ends)
         if not format_spec:
             return number
-        return f"{number} {format_spec if ends == (1,) else plural(format_spec)}"
+        return f"{number} {format_spec if number == '1' else plural(format_spec)}"
 
 
 def _span(ends: Iterable[str]) -> str:

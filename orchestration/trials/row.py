@@ -113,7 +113,7 @@ def reason_fields(reason: Reason | None, engine: str) -> dict[str, Any]:
 
 def _in_zones(found: Sequence[Link], given: Sequence[Link]) -> Sequence[Link]:
     """Return the links of a cluster, which does not know its zones, with those of the scenario."""
-    if not any(link.zone for link in given):
+    if not any(link.zone or link.leader_zone for link in given):
         return found
     pairs = zip(found or given, given, strict=True)
     return [replace(wanted, delay_ms=link.delay_ms, ack_ms=link.ack_ms) for link, wanted in pairs]

@@ -89,8 +89,9 @@ def _measurement(summary: Summary) -> Judgement:
     if summary.verdict == "violated" or len(invalid) in {0, len(keys)}:
         return sections.measured(summary.verdict, summary.status)
     extent = "unknown" if summary.verdict == "unknown" else "partial"
-    what = "baseline" if results.lacks_baseline(summary.cells) else "latency"
-    text = f"{extent}, no valid {what} at {wording.listed(invalid, among=keys)}"
+    text = f"{extent}, no valid latency at {wording.listed(invalid, among=keys)}"
+    if results.lacks_baseline(summary.cells):
+        text = f"{extent}, no valid baseline at k={min(key.k for key in keys)}"
     stopped = "" if summary.status == "complete" else f" (run {summary.status})"
     return Judgement("Measurement", f"{text}{stopped}", "doubtful")
 

@@ -56,7 +56,7 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
     if any(cell.users or cell.stamp == "saturated" for cell in cells):
         columns.append(Column("requests/s", [fixed(cell.achieved_rate, 0) for cell in cells]))
     if any(cell.parity not in {"match", "none"} for cell in cells):
-        checks = [cell.parity for cell in cells]
+        checks: list[str] = [cell.parity for cell in cells]
         columns.append(words("replica check", checks, tones=sections.PARITY_TONES))
     if any(cell.errors or cell.dropped for cell in cells):
         columns.append(words("errors", [sections.errors(cell) for cell in cells], rank=1))
@@ -94,7 +94,7 @@ def _estimates(
         heading,
         [with_interval(estimate, decimals, sign=sign) for estimate in estimates],
         rank=1 if heading == "p95" else 0,
-        short=[fixed(value and value.value, decimals, sign=sign) for value in estimates],
+        short=[fixed(value.value if value else None, decimals, sign=sign) for value in estimates],
         spares_at=spares_at,
     )
 

@@ -174,7 +174,7 @@ def test_valkey_promotes_who_holds_most(tmp_path, require_server):
         assert cluster.promote("most-received") == cluster.leader_url != old.url
         assert cluster.contents(cluster.leader_url) == {"key": "value"}
         assert {one.url: one.status for one in cluster.compare().replicas}[old.url] == "error"
-        with pytest.raises(ClusterError, match="cannot choose a new leader by the rule luck"):
+        with pytest.raises(ClusterError, match="does not support the promotion rule luck"):
             cluster.promote("luck")
     finally:
         cluster.stop()

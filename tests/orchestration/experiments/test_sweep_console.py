@@ -45,7 +45,7 @@ def test_a_stall_that_waiting_clients_would_miss_is_pointed_out(make_run):
     [
         (stamped("generator-bound", 0), [], "unknown, no valid baseline at k=0", 2),
         (stamped("saturated", 0), [], "unknown, no valid baseline at k=0", 2),
-        (stamped("invalid", 0, 1), [], "unknown, no valid baseline at k=0, 1", 2),
+        (stamped("invalid", 0, 1), [], "unknown, no valid baseline at k=0", 2),
         (stamped("invalid", 1, ks=(1, 2)), [], "unknown, no valid baseline at k=1", 2),
         (stamped("invalid", 0, trials=1), [], "unknown, no valid baseline at k=0", 2),
         (
