@@ -215,7 +215,7 @@ class Board:
 
     def _row(self, configuration: Configuration) -> Row:
         """Return a row, and make it the newest. A row with data loss is never dropped."""
-        row = self._rows[configuration] = self._rows.pop(configuration, None) or Row()
+        row = self._rows[configuration] = self._rows.pop(configuration, Row())
         droppable = [key for key, other in self._rows.items() if not other.has_loss]
         if len(droppable) > MOST_ROWS:
             del self._rows[droppable[0]]
@@ -228,11 +228,11 @@ class Board:
             row = self._row(configuration)
             row.lost = (row.lost or 0) + loss.writes
             self._losses.append(loss)
-        if not lost and (configuration := self._ledger.configuration_before(failover)):
+        if not lost and (last := self._ledger.configuration_before(failover)):
             if failover.is_forced:
-                self._row(configuration).is_at_risk = True
+                self._row(last).is_at_risk = True
             elif failover.kept is not None:
-                row = self._row(configuration)
+                row = self._row(last)
                 row.lost = row.lost or 0
         self._failovers.append((at_s, *wording.failover_text(failover, lost, self._engine)))
         if failover.is_forced:

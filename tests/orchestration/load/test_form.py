@@ -53,7 +53,7 @@ def test_advice_for_an_unknown_name_works():
     headers = {"Host": "lab.example:8089"}
     refused = why_foreign("GET", "/", headers, own_names=own_names("127.0.0.1"))
     assert refused is not None
-    assert refused.endswith("start it with --web-host and that name.")
+    assert refused.endswith("pass that name to --web-host.")
     assert why_foreign("GET", "/", headers, own_names=own_names("lab.example")) is None
 
 

@@ -145,7 +145,7 @@ def test_users_beyond_the_first_add_no_load_and_are_told(leader_url, tmp_path):
     ("arguments", "message"),
     [
         (["--record-count=many"], "--record-count must be a whole number, not 'many'"),
-        (["--host=ftp://x"], "'ftp://x' is not a node's address"),
+        (["--host=ftp://x"], "'ftp://x' is not a valid node URL"),
         ([], "Pass the leader's URL"),
     ],
 )
@@ -225,7 +225,7 @@ def test_web_form_of_a_folder_offers_its_scenarios(web_url):
         ({"record_count": ""}, "--record-count must be a whole number"),
         ({"keys": ""}, "--record-count must be a whole number"),
         ({"duration": "soon"}, "--duration must be a number"),
-        ({"write_quorum": "3"}, "0, the number of followers"),
+        ({"write_quorum": "3"}, "the number of followers, 0"),
         ({"host": "http://127.0.0.1:1"}, "Check that the leader is running"),
     ],
 )

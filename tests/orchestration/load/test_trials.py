@@ -98,7 +98,7 @@ def test_a_quorum_out_of_range_starts_nothing(leader_url, tmp_path):
     plan = LoadPlan(duration_s=1, write_quorum=4)
     with pytest.raises(LoadgenError) as caught:
         run_locust(trial_of(leader_url, tmp_path, plan=plan))
-    assert "0, the number of followers" in caught.value.reason
+    assert "the number of followers, 0" in caught.value.reason
     assert not list(tmp_path.glob("process-*.json"))
 
 
@@ -174,7 +174,7 @@ def test_a_killed_locust_is_an_error(leader_url, tmp_path):
     underway.end()
     assert isinstance(underway.outcome, LoadgenError)
     assert "left no result" in str(underway.outcome)
-    assert f"(process {underway.locust.pid}) was ended by SIGKILL" in str(underway.outcome)
+    assert f"(process {underway.locust.pid}) was killed by SIGKILL" in str(underway.outcome)
 
 
 @FORKS

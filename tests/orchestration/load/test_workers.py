@@ -127,7 +127,7 @@ def test_workers_from_elsewhere_carry_the_load_until_the_sweep_is_over(
 ):
     """They may come before the sweep, and end with it."""
     others = [Elsewhere(tmp_path / name, address) for name in ("one", "two")]
-    assert "No sweep awaits workers" in others[0].first_line()
+    assert "Waiting for a sweep to start" in others[0].first_line()
     told: list[str] = []
     with Workers(WorkerOrder(2, address), tmp_path, say=told.append) as workers:
         result = run_locust(trial_of(leader_url, tmp_path / "trial", workers, 2))
@@ -135,7 +135,7 @@ def test_workers_from_elsewhere_carry_the_load_until_the_sweep_is_over(
     assert f"`quorumeter worker {address}`" in told[0]
     for other in others:
         code, words = other.end()
-        assert (code, "is over" in words) == (0, True), words
+        assert (code, "has ended" in words) == (0, True), words
 
 
 def test_a_worker_waits_for_the_name_of_the_sweep_too(address, monkeypatch, capsys):
@@ -153,7 +153,7 @@ def test_a_worker_waits_for_the_name_of_the_sweep_too(address, monkeypatch, caps
     with socket.create_server(address):
         worker._connected(address._replace(host="sweep.example")).close()
     told = capsys.readouterr().err
-    assert told.count("No sweep awaits workers at sweep.example") == 1
+    assert told.count("Waiting for a sweep to start at sweep.example") == 1
     assert "Name or service not known" in told
 
 
@@ -182,7 +182,7 @@ def test_a_worker_of_another_version_is_refused(tmp_path, address):
             workers._admit(server)
         assert not workers._present
         code, words = other.end()
-    assert re.search(r"has quorumeter \S+ and the sweep 9\.9: install the same", told[0])
+    assert re.search(r"runs quorumeter \S+, but the sweep runs 9\.9\. Install the same", told[0])
     assert (code, told[0] in words) == (64, True), words
 
 
@@ -201,7 +201,9 @@ def test_a_port_that_is_taken_is_reported_before_any_wait(tmp_path, address, tak
     with (
         socket.create_server((HOST, port)),
         Workers(WorkerOrder(1, address), tmp_path, say=print) as workers,
-        pytest.raises(UsageError, match=rf":{port} \(Address already in use\): give --master-bind"),
+        pytest.raises(
+            UsageError, match=rf":{port} \(Address already in use\)\. Pass --master-bind"
+        ),
     ):
         workers.gather()
 
