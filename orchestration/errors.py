@@ -7,7 +7,7 @@ from typing import ClassVar, Final
 from orchestration.load.contract.passwords import has_password
 
 # --------------------------------------------------------------------------------------------------
-# The exit codes; docs/reports.md explains them.
+# The exit codes; docs/reference/commands.md explains them.
 
 
 class ExitCode(IntEnum):

@@ -268,7 +268,7 @@ def reproduce(
     """Reproduce known failures of replicated databases.
 
     Each failure in NAMES runs on its own small local cluster. Without NAMES, the command lists the
-    failures. docs/choosing.md cites their sources.
+    failures. docs/reference/known-failures.md cites their sources.
 
     The command exits with code 0 if every failure occurred, 1 if one did not occur, and 2 if one
     could not be tested, for example because its database is not installed.

@@ -93,7 +93,7 @@ def _manual() -> Path:
     from importlib.metadata import files  # noqa: PLC0415 - only here, and it takes a while
 
     for path in files("quorumeter") or ():
-        if path.match("docs/reports.md"):
+        if path.match("docs/tutorial.md"):
             return Path(str(path.locate())).resolve().parents[1]
     return Path(__file__).parents[2]
 

@@ -139,8 +139,8 @@ def layout(
         Option(
             "--leader-zone",
             type=Parsed("ZONE", parse_zone),
-            help="Zone of the leader. It need not contain a follower. Default: the first zone named "
-            "in --delay.",
+            help="Zone of the leader. It need not contain a follower. Default: the first zone "
+            "named in --delay.",
         ),
     )
 
@@ -154,7 +154,7 @@ def with_layout(function: Callable[..., int]) -> Callable[..., int]:
 
     @wraps(function)
     def run(leader_zone: str | None, links: tuple[Link, ...] | None, **chosen: Any) -> int:
-        from orchestration.spec.scenario_file import read_scenario  # noqa: PLC0415 - slow
+        from orchestration.spec.scenario_file import read_scenario  # noqa: PLC0415
         from orchestration.system.terminal import one_line  # noqa: PLC0415
 
         in_file = None
@@ -203,7 +203,7 @@ settings = Option(
     "settings",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Engine setting, such as synchronous_standbys=FIRST for postgres. docs/engines.md lists "
+    help="Engine setting, such as synchronous_standbys=FIRST for postgres. docs/reference/engines.md lists "
     "the settings. Can be repeated.",
 )
 scenario = Option(

@@ -416,8 +416,8 @@ def check(file: Path, **chosen: Any) -> int:
     """Check a history of operations for consistency violations.
 
     A history records the operations that clients sent to a database, and their outcomes. FILE is
-    either JSON Lines with one operation per line, or a Jepsen register history. docs/histories.md
-    describes both formats. Pass - to read standard input.
+    either JSON Lines with one operation per line, or a Jepsen register history.
+    docs/guides/histories.md describes both formats. Pass - to read standard input.
 
     The command exits with code 0 if the history is valid, 1 if it violates the consistency model,
     and 2 if the result is unknown.

@@ -2,7 +2,8 @@
 
 The added latency of a k is its paired difference from the smallest k of the same engine. Between
 engines only total latency can be compared, and that includes the client library: a library that
-needs 0.3 ms of CPU time per request adds that to each. docs/reports.md explains ``engines.json``.
+needs 0.3 ms of CPU time per request adds that to each. docs/reference/run-files.md explains
+``engines.json``.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ Lines = dict[str, list[Point]]
 
 
 class ListedRun(msgspec.Struct, kw_only=True):
-    """A row of the list; docs/reports.md explains the fields."""
+    """A row of the list; docs/reference/run-files.md explains the fields."""
 
     folder: str
     started_at: datetime

@@ -1,7 +1,8 @@
 """The results of each configuration of a run, with confidence intervals and predictions.
 
-A configuration (`Cell`) is one combination of scenario, ack, rate, users and k. docs/reports.md
-explains its fields. A result that is not valid is null, and ``remarks`` has the reasons.
+A configuration (`Cell`) is one combination of scenario, ack, rate, users and k.
+docs/reference/run-files.md explains its fields. A result that is not valid is null, and ``remarks``
+has the reasons.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ def read(path: Path) -> History:
         raise HistoryError(f"Cannot read {path}: its gzip data is damaged ({error}).") from error
     except HistoryError as error:
         raise HistoryError(
-            f"Cannot read {path}: {error}. See docs/histories.md for the format."
+            f"Cannot read {path}: {error}. See docs/guides/histories.md for the format."
         ) from error
 
 

@@ -63,7 +63,7 @@ class Outcome(StrEnum):
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """An operation on one key. docs/histories.md describes each field."""
+    """An operation on one key. docs/guides/histories.md describes each field."""
 
     process: int | str
     kind: Kind

@@ -1,4 +1,4 @@
-"""Reads the files of a run as typed records; docs/reports.md explains their fields.
+"""Reads the files of a run as typed records; docs/reference/run-files.md explains their fields.
 
 Unknown fields are ignored, so that an older version can make the report of a newer one's run.
 """

@@ -35,8 +35,6 @@ SEND_LAG_SAMPLES: Final = 100
 # After a stall of the store, the flood of responses delays the load generator. If the service time
 # is this many times the lag, the stall is the result, and the trial must not be discarded.
 STALL_RATIO: Final = 10.0
-ENDED_EARLY: Final = "the load ended before its plan was done"
-MISCOUNTED: Final = "the store counted"
 
 
 class Timed(Protocol):

@@ -259,11 +259,11 @@ def test_a_noise_floor_is_used(stored, capsys, *, has_runs):
 # --- files for programs ---------------------------------------------------------------------------
 
 
-def test_a_verdict_of_the_first_version_is_found(stored, capsys):
-    """Where nothing changed; today's word stands beside it, and alone where a margin was given."""
+def test_no_change_is_not_claimed_without_a_margin_that_is_met(stored, capsys):
+    """b25db94 and af77791e claimed it for any interval within the noise, which was wrong."""
     folder = run_in(stored / "finished")
     (cell, *_) = printed(capsys, "compare", folder, folder)["cells"][::-1]
-    assert cell["figures"]["mean"]["verdict"] == "no change"
+    assert cell["figures"]["mean"]["verdict"] == "within noise"
     assert cell["figures"]["mean"]["finding"] == "within noise"
     (cell, *_) = printed(capsys, "compare", folder, folder, "--margin", "0.1%")["cells"][::-1]
     assert cell["figures"]["mean"]["verdict"] == "within noise"

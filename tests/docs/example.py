@@ -1,23 +1,26 @@
-"""`nox -s example`: measures reports/example anew, and writes its figures into the pages.
+"""`nox -s example`: measures reports/example again, and writes its results into the pages.
 
-That takes half an hour on a machine that does nothing else. ``--draw`` draws the reports anew from
-the figures that are there, as after a change of their looks.
+That takes half an hour on an idle machine. ``--draw`` only rebuilds the reports and the pages from
+the stored runs.
 """
 
 import argparse
 import io
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
+import textwrap
 from contextlib import redirect_stdout
 from pathlib import Path
 from unittest.mock import patch
 
 import msgspec
 
+from orchestration.cli.main import run as run_command
 from orchestration.experiments.advise import report
 from orchestration.experiments.advise.results import Advice
 from orchestration.experiments.saturate.results import sustained_in_words
@@ -26,12 +29,13 @@ from orchestration.experiments.sweep.results import summarise
 from orchestration.report.media import print_document
 from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console
-from orchestration.text import ABSENT
+from orchestration.text import series
 from tests.docs.pages import ROOT
 
 EXAMPLE = ROOT / "reports" / "example"
 README = ROOT / "README.md"
-REPORTS = ROOT / "docs" / "reports.md"
+SWEEPS = ROOT / "docs" / "guides" / "sweeps.md"
+NETWORK = ROOT / "docs" / "guides" / "network.md"
 # A region with three zones, and a follower far away; the leader stands in zone a.
 ALL = ("--seed=7", "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35")
 # Each run with its folder in the example, and what it is called with.
@@ -81,54 +85,52 @@ def draw():
 
 
 def figures():
-    """What the README shows of the example: a row per k, the advice, and the chart."""
+    """What the README shows of the example: the layout, a row per k, and the recommendation."""
     advice = json.loads((EXAMPLE / "advice" / "advice.json").read_text("utf-8"))
-    summary = json.loads((EXAMPLE / "summary.json").read_text("utf-8"))
-    (main,) = (cell for cell in summary["cells"] if summary["title"].startswith(f"k={cell['k']} "))
     (zones,) = advice["zones"].values()
     leader, *others = zones.values()
-    objective = next(one["sustained"]["objective"] for one in advice["options"] if one["sustained"])
+    options = advice["options"]
+    objective = next(option["sustained"]["objective"] for option in options if option["sustained"])
     heads = [
         "Write quorum k",
-        "Waits for zone",
-        "p50 latency",
-        "p99 latency",
+        "Median write latency",
         "Failovers with data loss",
-        "Forced promotions",
-        f"Max writes/s ({objective})",
+        "Failovers that risked data loss",
+        f"Max writes/s (with {objective})",
     ]
-    rows = []
-    for one in advice["options"]:
-        times_ms, goods, sustained = one["price"]["response_ms"], one["goods"], one["sustained"]
-        zone = others[one["k"] - 1] if one["k"] else ""
-        rows.append(
-            [
-                str(one["k"]),
-                zone or "none",
-                *(
-                    f"{times_ms[name]:.1f} ms" if times_ms[name] else ABSENT
-                    for name in ("p50", "p99")
-                ),
-                f"{goods['losing']} of {goods['faults']}" if goods else "not tested",
-                f"{goods['forced']} of {goods['faults']}" if goods else "not tested",
-                sustained_in_words(sustained["found"], sustained["rate"])
-                if sustained
-                else "not tested",
-            ]
-        )
-    table = "\n".join(f"| {' | '.join(row)} |" for row in [heads, ["--:"] * len(heads), *rows])
-    chosen = report.sentence(msgspec.convert(advice, Advice))
-    layout = f"One leader in zone {leader}, and followers in zones {', '.join(others)}:"
-    return f"""{layout}
+    rows = [heads, ["--:"] * len(heads), *map(row_of, options)]
+    table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
+    links = read_run(EXAMPLE).rows[0].links
+    assert [link.zone for link in links] == others
+    times = series(f"{link.min_ms:g} to {link.max_ms:g} ms" for link in links)
+    chosen = report.sentence(msgspec.convert(advice, Advice)).replace(". ", ".** ", 1)
+    layout = (
+        f"The cluster in the chart has a leader in zone {leader}, and one follower in each of the "
+        f"zones {series(others)}. A zone is a group of machines that can fail together. The "
+        f"round-trip times from the leader to these followers are {times}."
+    )
+    paragraphs = (layout, RISK, f"**{chosen}")
+    layout, *after = (textwrap.fill(text, 130, break_on_hyphens=False) for text in paragraphs)
+    return "\n\n".join([layout, table, *after])
 
-{table}
 
-*{chosen} [The whole memo](reports/example/advice/report.md).*
+RISK = (
+    "A failover *risked data loss* if no remaining follower was guaranteed to have every "
+    "acknowledged write, so that the promotion had to be forced. With k=1 that happened whenever "
+    "the leader's zone failed, because the only follower that had to acknowledge could be the one "
+    "in the same zone."
+)
 
-![Response time of writes against the write quorum k](reports/example/quorum_vs_latency.png)
 
-*{summary["title"]}; the links account for {main["theory_ms"]["mean"]:.1f} ms of that.
-Dots are trials, dashed lines the theory. [The report](reports/example/report.md).*"""
+def row_of(option):
+    goods, sustained = option["goods"], option["sustained"]
+    return [
+        str(option["k"]),
+        f"{option['price']['response_ms']['p50']:.1f} ms",
+        f"{goods['losing']} of {goods['faults']}" if goods else "not tested",
+        f"{goods['forced']} of {goods['faults']}" if goods else "not tested",
+        sustained_in_words(sustained["found"], sustained["rate"]) if sustained else "not tested",
+    ]
 
 
 def with_figures(page):
@@ -138,21 +140,30 @@ def with_figures(page):
     return f"{before}{BEGIN}\n\n{figures()}\n\n{END}{after}"
 
 
-def printed():
-    """What the sweep has printed."""
-    run = read_run(EXAMPLE)
-    with patch.dict(os.environ, COLUMNS="80"), redirect_stdout(io.StringIO()) as output:
-        print_document(make_console(), document(run, summarise(run)))
+def printed_by(print_output):
+    with patch.dict(os.environ, COLUMNS="88"), redirect_stdout(io.StringIO()) as output:
+        print_output()
     return "\n".join(map(str.rstrip, output.getvalue().splitlines())).strip("\n")
 
 
-def with_sample(page):
-    before, found, rest = page.partition("```text\n")
-    assert found, "docs/reports.md has no block of text"
-    return f"{before}{found}{printed()}\n```{rest.partition('```')[2]}"
+def with_output(page, output):
+    before, start, rest = page.partition("```text\n")
+    assert start, "the page has no block of text"
+    return f"{before}{start}{output}\n```{rest.partition('```')[2]}"
 
 
-PARTS = {README: with_figures, REPORTS: with_sample}
+def with_sweep(page):
+    run = read_run(EXAMPLE)
+    page_of_run = document(run, summarise(run))
+    return with_output(page, printed_by(lambda: print_document(make_console(), page_of_run)))
+
+
+def with_prediction(page):
+    command = re.search(r"^\$ quorumeter (predict .*)", page, re.MULTILINE)[1]
+    return with_output(page, printed_by(lambda: run_command(command.split())))
+
+
+PARTS = {README: with_figures, SWEEPS: with_sweep, NETWORK: with_prediction}
 
 
 def main():

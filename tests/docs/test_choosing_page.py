@@ -1,4 +1,4 @@
-"""docs/choosing.md: its tables are what the tool has."""
+"""The documented faults, rules, requirements and known failures are those of the tool."""
 
 import re
 
@@ -10,12 +10,14 @@ from orchestration.experiments.gallery import STORIES
 from tests.docs.pages import ROOT, inline_code_of, table_after
 from tests.orchestration.engines.runbooks.memos import memo_for
 
-PAGE = ROOT / "docs" / "choosing.md"
+PAGE = ROOT / "docs" / "guides" / "choosing-k.md"
+FAILOVERS = PAGE.with_name("failovers.md")
+FAILURES = ROOT / "docs" / "reference" / "known-failures.md"
 
 
 def test_gallery_has_every_story_with_its_source():
     """In the order of the list that the command prints."""
-    rows = table_after(PAGE, "Known failures")
+    rows = table_after(FAILURES, "Cases")
     assert [(name.strip("`"), title.replace("`", "")) for name, title, _ in rows] == [
         (story.name, story.title) for story in STORIES.values()
     ]
@@ -32,7 +34,7 @@ def test_sql_is_what_the_runbook_tests_execute():
 
 def test_table_of_faults_has_every_fault_and_engine():
     """A cell says yes, no, or the engine that has the fault."""
-    rows = table_after(PAGE, "Faults")
+    rows = table_after(FAILOVERS, "Faults")
     assert [row[0] for row in rows] == [f"`{fault}`" for fault in FAULTS]
     for fault, _, own, others, _ in rows:
         for engine in ENGINES.values():
@@ -40,12 +42,12 @@ def test_table_of_faults_has_every_fault_and_engine():
             is_there = fault.strip("`") in injectable(engine, [*engine.acks][-1], has_relays=True)
             assert (cell.startswith("yes") or cell == f"`{engine.name}`") == is_there, fault
     attached = {row[0]: row[-1] for row in rows if row[-1] != "no"}
-    assert attached == {"`isolate`": "yes, of `kv`, with `--allow-faults`"}
+    assert attached == {"`isolate`": "built-in store, with `--allow-faults`"}
 
 
 def test_table_of_rules_has_every_rule():
     """Those of all engines."""
-    rows = table_after(PAGE, "Who leads next")
+    rows = table_after(FAILOVERS, "Promotion rules")
     assert {row[0].strip("`") for row in rows} == {*RULES}
     assert {rule for engine in ENGINES.values() for rule in engine.promotes} == {*RULES}
 

@@ -115,7 +115,7 @@ def test_every_option_in_a_sentence_exists(page):
 
 @pytest.mark.parametrize(
     ("page", "heading", "names"),
-    [("benchmarks", "Parts", PARTS), ("testing", "Campaigns", CAMPAIGNS)],
+    [("store/benchmarks", "Parts", PARTS), ("testing", "Campaigns", CAMPAIGNS)],
 )
 def test_table_has_all_parts_and_campaigns(page, heading, names):
     rows = table_after(ROOT / "docs" / f"{page}.md", heading)

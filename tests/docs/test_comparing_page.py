@@ -1,4 +1,4 @@
-"""docs/comparing.md: its fields and verdicts are those of the code."""
+"""docs/guides/comparing.md: its fields and verdicts are those of the code."""
 
 from typing import get_args
 
@@ -13,7 +13,7 @@ from orchestration.experiments.compare.results import (
 )
 from tests.docs.pages import ROOT, fields_below, table_after
 
-PAGE = ROOT / "docs" / "comparing.md"
+PAGE = ROOT / "docs" / "guides" / "comparing.md"
 
 
 @pytest.mark.parametrize(

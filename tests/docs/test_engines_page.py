@@ -1,4 +1,4 @@
-"""docs/engines.md: its table is what the registry says."""
+"""The documented engines, containers and privileges are those of the code."""
 
 import re
 from collections import defaultdict
@@ -7,10 +7,13 @@ import yaml
 
 from orchestration.engines.registry import ENGINES
 from orchestration.text import ABSENT
-from tests.docs.pages import ROOT
+from tests.docs.pages import ROOT, table_after
 from tests.orchestration.engines.owners import RIGHTS
 
-PAGE = (ROOT / "docs" / "engines.md").read_text(encoding="utf-8")
+PAGE, CLUSTERS, EXISTING = (
+    (ROOT / "docs" / f"{name}.md").read_text(encoding="utf-8")
+    for name in ("reference/engines", "guides/clusters", "guides/existing-cluster")
+)
 
 COMPOSE_FILE = ROOT / "docker-compose.engines.yml"
 
@@ -50,7 +53,7 @@ def test_each_profile_has_three_containers():
         (profile,), (published,) = service["profiles"], service["ports"]
         ports[profile].append(published.split(":")[1])
     rows = re.findall(
-        r"^\| `(\w+)` \| `\w+://[\w@.]+:(\d+)\S*` \| (\d+), (\d+) \|", PAGE, re.MULTILINE
+        r"^\| `(\w+)` \| `\w+://[\w@.]+:(\d+)\S*` \| (\d+), (\d+) \|", CLUSTERS, re.MULTILINE
     )
     assert {name: list(found) for name, *found in rows} == ports
     assert ports.keys() <= ENGINES.keys()
@@ -72,5 +75,14 @@ def test_passwords_come_from_the_environment():
 
 def test_every_right_is_on_the_page():
     """Those without which the tests try to attach."""
-    missing = [right for rights in RIGHTS.values() for right in rights if right not in PAGE]
+    missing = [right for rights in RIGHTS.values() for right in rights if right not in EXISTING]
     assert missing == ["CREATE ON DATABASE postgres"]
+
+
+def test_oldest_versions_are_those_that_are_checked():
+    rows = table_after(ROOT / "docs" / "reference" / "engines.md", "Tested versions")
+    documented = {
+        name.lower().replace("postgresql", "postgres"): oldest for name, _, oldest in rows
+    }
+    checked = {name: engine.program.oldest or "Not checked" for name, engine in ENGINES.items()}
+    assert documented == {name: oldest for name, oldest in checked.items() if name != "kv"}

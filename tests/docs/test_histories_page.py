@@ -1,4 +1,4 @@
-"""docs/histories.md: its examples do what it says, and its tables are the format."""
+"""docs/guides/histories.md: its examples do what it says, and its tables are the format."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from orchestration.cli.main import run
 from orchestration.histories.operation import Kind, Operation, Outcome
 from tests.docs.pages import ROOT, inline_code_of, table_after
 
-PAGE = ROOT / "docs" / "histories.md"
+PAGE = ROOT / "docs" / "guides" / "histories.md"
 
 
 def block_of(language):
@@ -37,7 +37,7 @@ def test_example_in_python_runs():
 
 def test_each_field_and_word_is_explained():
     """The tables have all of them, by the names that files have."""
-    rows = table_after(PAGE, "The format")
+    rows = table_after(PAGE, "File format")
     fields = {name for row in rows for name in re.findall(r"`(\w+)`", row[0])}
     assert fields == {*Operation.__struct_encode_fields__}
     assert {*Kind, *Outcome} <= set(inline_code_of(PAGE))

@@ -10,7 +10,7 @@ from orchestration.analysis.wait import MS_PER_S
 from orchestration.engines.registry import OWN_RULE, find, settings_of
 from orchestration.engines.runbooks.base import Policy, runbook_of
 from orchestration.experiments.advise.results import leaving_zone, recommended_ack, resume_command
-from orchestration.experiments.chaos.results import share
+from orchestration.experiments.chaos.results import loss_bound, share
 from orchestration.report.document import Passage, Section
 from orchestration.report.markup import code, literal
 from orchestration.spec.limits import format_quorums
@@ -258,12 +258,14 @@ def _guarantees(policy: Policy) -> Iterator[str]:
 
 def _losses_seen(option: Option) -> list[str]:
     goods = option.goods
-    if goods is None or goods.losing_share_at_most is None:
+    if goods is None or not goods.faults:
         return []
+    highest = loss_bound(goods)
+    if highest is None:
+        return ["In testing, writes were lost that could not be attributed to a failover."]
     # At k=0 the bound holds for the links of this run only.
-    bound = f" (95% upper bound: {share(goods.losing_share_at_most)} per failover)" * (option.k > 0)
-    failovers = count(goods.faults, "failover")
-    return [f"In testing, {goods.losing} of {failovers} lost data{bound}."]
+    bound = f" (95% upper bound: {share(highest)} per failover)" * (option.k > 0)
+    return [f"In testing, {goods.losing} of {count(goods.faults, 'failover')} lost data{bound}."]
 
 
 def _tested(option: Option) -> Iterator[str]:

@@ -15,7 +15,12 @@ from orchestration.experiments.advise.results import (
     MISSED,
     UNKNOWN,
 )
-from orchestration.experiments.chaos.results import losses_in_words
+from orchestration.experiments.chaos.results import (
+    downtimes_in_words,
+    failovers_with_loss,
+    fault_name,
+    losses_in_words,
+)
 from orchestration.experiments.saturate.results import sustained_in_words
 from orchestration.findings.wording import with_interval
 from orchestration.report import charts as report_charts
@@ -252,11 +257,7 @@ def _lost(option: Option) -> str:
     if option.goods is None:
         return NOT_TESTED
     # At k=0 losses depend on the link delays, so the bound of this run holds for no other network.
-    return (
-        losses_in_words(option.goods)
-        if option.k
-        else f"{option.goods.losing} of {option.goods.faults}"
-    )
+    return losses_in_words(option.goods) if option.k else failovers_with_loss(option.goods)
 
 
 def _writes_lost(option: Option) -> str:
@@ -269,18 +270,15 @@ def _writes_lost(option: Option) -> str:
         return f"median {median:,.0f}, max {most:,.0f}{scaled}"
     scale = option.writes_lost[1] / max(map(max, by_fault.values()))
     texts = (
-        f"{fault}: median {scale * statistics.median(lost):,.0f}, max {scale * lost[-1]:,.0f}"
+        f"{fault_name(fault, find(option.engine))}: "
+        f"median {scale * statistics.median(lost):,.0f}, max {scale * lost[-1]:,.0f}"
         for fault, lost in by_fault.items()
     )
     return f"{'; '.join(texts)}{scaled}"
 
 
 def _outage(option: Option) -> str:
-    if option.goods is None:
-        return ABSENT
-    return "; ".join(
-        f"{kind}: {option.goods.outage_in_words(kind)}" for kind in option.goods.outages
-    )
+    return downtimes_in_words(option.goods, find(option.engine)) if option.goods else ABSENT
 
 
 def _reasons(advice: Advice) -> list[Column]:

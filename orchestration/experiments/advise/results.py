@@ -1,6 +1,6 @@
 """Cost, losses and highest rate of each write quorum, and whether they meet the requirements.
 
-docs/reports.md explains each field of ``advice.json``.
+docs/reference/run-files.md explains each field of ``advice.json``.
 """
 
 from __future__ import annotations

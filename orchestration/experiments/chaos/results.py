@@ -1,6 +1,6 @@
 """The results of a chaos run: its records, ``summary.json``, and its sentences.
 
-docs/reports.md explains each field of the files.
+docs/reference/run-files.md explains each field of the files.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The highest rate that each k sustains: ``saturation.json``, and its results in words.
 
-docs/reports.md explains the fields. A latency is the median over the trials at a rate: if their
-p99s are 45, 48 and 61 ms, it is 48 ms.
+docs/reference/run-files.md explains the fields. A latency is the median over the trials at a rate:
+if their p99s are 45, 48 and 61 ms, it is 48 ms.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The results of a sweep: ``summary.json`` and the exit code.
 
-docs/reports.md explains each field of the file.
+docs/reference/run-files.md explains each field of the file.
 """
 
 from __future__ import annotations

@@ -339,7 +339,7 @@ _encode = msgspec.json.Encoder().encode
 
 
 class HistoryWriter:
-    """Writes the history of a group, an operation a line; docs/histories.md has the format."""
+    """Writes the history of a group, in the format of docs/guides/histories.md."""
 
     def __init__(self, path: str) -> None:
         self._file = Path(path).open("wb")  # noqa: SIM115 - `close` does

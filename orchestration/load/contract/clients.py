@@ -39,7 +39,7 @@ class ClientsPlan:
     seed: int  # for keys and operations
     is_linearizable: bool  # whether reads request the newest value
     is_idempotent: bool  # whether the store applies a write and its retries once
-    history: str  # the file for all operations, as docs/histories.md describes it
+    history: str  # the file for all operations, as docs/guides/histories.md describes it
     tag: str = ""  # part of all keys and values, so that they differ from existing ones
 
 

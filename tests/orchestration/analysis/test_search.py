@@ -15,7 +15,6 @@ from orchestration.engines.cluster import Parity
 from orchestration.findings.validity import judge_answers
 from orchestration.runs.records import OperationRow, TrialLatency, TrialRow
 from orchestration.spec.thresholds import parse_threshold
-from orchestration.trials.audit import ENDED_EARLY, MISCOUNTED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -377,11 +376,11 @@ def row(**changes):
         ({"stamp": "invalid", "reason": "errors", "errors": {"timeout": 500}}, "missed"),
         ({"stamp": "invalid", "reason": "it ended early", "samples": 0}, "void"),
         (
-            {"stamp": "invalid", "reason": ENDED_EARLY, "errors": {"timeout": 500}},
+            {"stamp": "invalid", "reason_code": "ended_early", "errors": {"timeout": 500}},
             "void",
         ),
         (
-            {"stamp": "invalid", "reason": f"{MISCOUNTED} 1", "errors": {"timeout": 500}},
+            {"stamp": "invalid", "reason_code": "writes_missing", "errors": {"timeout": 500}},
             "void",
         ),
         ({"stamp": "invalid", "reason": "replicas differ"}, "void"),

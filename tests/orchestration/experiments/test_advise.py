@@ -477,14 +477,16 @@ def test_a_loss_is_told_for_each_kind_of_fault():
         column.heading: column.texts[0]
         for column in columns(advise([], [summary], Conditions(**KNOWN)))
     }
-    assert shown["writes lost"] == "crash: median 9, max 9; isolate: median 3,000, max 3,000"
-    assert "isolate writes are lost" in shown["write downtime"]
+    assert (
+        shown["writes lost"] == "crash: median 9, max 9; network partition: median 3,000, max 3,000"
+    )
+    assert "network partition: none (split brain)" in shown["write downtime"]
     assert "loss events per year" not in shown
 
 
 def test_a_violation_of_k_0_alone_is_no_bad_news():
     (judgement,) = chaos_report.document(run_with_losses(10), losses(10)).judgements
-    assert judgement.text == "k=0 loses writes, as expected; k=1-3 kept all"
+    assert judgement.text == "data loss at k=0 (expected), none observed at k=1-3"
     assert losses(10).verdict == "violated"
 
 

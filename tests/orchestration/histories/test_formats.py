@@ -127,7 +127,7 @@ def test_bad_line_is_named_with_what_is_wrong(bad, words, tmp_path):
     told = str(found.value)
     assert told.startswith(f"Cannot read {path}: line 4 ")
     assert words in told
-    assert told.endswith("See docs/histories.md for the format.")
+    assert told.endswith("See docs/guides/histories.md for the format.")
 
 
 def test_file_of_a_newer_program_is_refused():

@@ -178,7 +178,7 @@ def test_value_that_comes_back_after_its_deletion_needs_no_search():
     ],
 )
 def test_rule_of_the_register(history, verdict):
-    """Each rule that docs/histories.md names has its history."""
+    """Each rule that docs/guides/histories.md names has its history."""
     assert check_register(history).verdict is verdict
 
 

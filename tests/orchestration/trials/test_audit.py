@@ -177,7 +177,7 @@ def test_a_stall_or_an_error_of_the_store_stays_ok(changes):
     ],
 )
 def test_limit_itself_is_allowed_and_what_is_beyond_it_is_told(at_the_limit, beyond, reason):
-    """The limits of docs/measurement.md, each from both sides."""
+    """The limits of docs/reference/measurement.md, each from both sides."""
     assert audit(replace(GOOD, **at_the_limit)) == ("ok", None)
     stamp, found = audit(replace(GOOD, **beyond))
     assert stamp != "ok"

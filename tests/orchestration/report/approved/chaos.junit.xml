@@ -7,11 +7,13 @@
       <property name="engine" value="postgres" />
       <property name="followers" value="2" />
       <property name="rule" value="quorum" />
+      <property name="label" value="" />
+      <property name="settings" value="ack=fsync, delay_ms=1:3, engine=postgres, followers=2, rate_per_s=200" />
     </properties>
-    <testcase classname="quorumeter.chaos.ack=fsync, delay_ms=1:3, engine=postgres, followers=2, rate_per_s=200.quorums" name="k=0 keeps acknowledged writes" time="0.000">
-      <failure type="violated" message="violated: 1 of 2 faults cost acknowledged writes">1 of 2 (at most 97%)</failure>
+    <testcase classname="quorumeter.chaos.quorums" name="k=0 keeps acknowledged writes" time="0.000">
+      <failure type="violated" message="violated: 1 of 2 faults caused data loss">1 of 2 (at most 97%)</failure>
     </testcase>
-    <testcase classname="quorumeter.chaos.ack=fsync, delay_ms=1:3, engine=postgres, followers=2, rate_per_s=200.quorums" name="k=1 keeps acknowledged writes" time="0.000" />
-    <system-out>Losing the leader cost acknowledged writes at k=0 (in 1 of 2 faults); it cost none at k=1 in 2 faults, so that the true share of such faults is at most 78% (95% confidence).</system-out>
+    <testcase classname="quorumeter.chaos.quorums" name="k=1 keeps acknowledged writes" time="0.000" />
+    <system-out>Failovers lost data at k=0 (1 of 2). No data was lost at k=1 in 2 failovers (95% upper bound: 78% per failover).</system-out>
   </testsuite>
 </testsuites>

@@ -10,10 +10,12 @@
       <property name="followers" value="5" />
       <property name="ack" value="memory" />
       <property name="version" value="0.1.0" />
+      <property name="label" value="" />
+      <property name="settings" value="" />
     </properties>
     <testcase classname="quorumeter.writes.cells" name="any" time="0.000">
-      <error type="not measured" message="not measured: No trial was finished, so the cost of a quorum is unknown.">not measured: No trial was finished, so the cost of a quorum is unknown.</error>
+      <error type="not measured" message="not measured: No trial finished, so the run has no results.">not measured: No trial finished, so the run has no results.</error>
     </testcase>
-    <system-out>No trial was finished, so the cost of a quorum is unknown.</system-out>
+    <system-out>No trial finished, so the run has no results.</system-out>
   </testsuite>
 </testsuites>

@@ -10,9 +10,11 @@
       <property name="followers" value="2" />
       <property name="ack" value="fsync" />
       <property name="version" value="0.2.0" />
+      <property name="label" value="" />
+      <property name="settings" value="acks=fsync, delay_ms=1:3, duration_s=2, engine=postgres, followers=2, rate_per_s=100" />
     </properties>
-    <testcase classname="quorumeter.writes.acks=fsync, delay_ms=1:3, duration_s=2, engine=postgres, followers=2, rate_per_s=100.cells" name="k=0" time="6.000" />
-    <testcase classname="quorumeter.writes.acks=fsync, delay_ms=1:3, duration_s=2, engine=postgres, followers=2, rate_per_s=100.cells" name="k=1" time="6.000" />
-    <system-out>k=1 costs +2.94 ms on average over k=0. Each write is on the leader and 1 follower: it survives the loss of the leader if a node that has it leads next; writes go on with up to 1 follower down.</system-out>
+    <testcase classname="quorumeter.writes.cells" name="k=0" time="6.000" />
+    <testcase classname="quorumeter.writes.cells" name="k=1" time="6.000" />
+    <system-out>k=1 adds 2.9 ms to mean write latency compared with k=0 (95% CI: 2.7 to 3.1 ms). This summary uses k=1 because it is the smallest write quorum that puts each write on a majority of the 3 nodes. Durability: acknowledged writes survive the failure of the primary, if the most up-to-date standby is promoted. Availability: writes continue with up to 1 of 2 standbys down.</system-out>
   </testsuite>
 </testsuites>

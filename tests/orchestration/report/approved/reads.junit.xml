@@ -10,9 +10,11 @@
       <property name="followers" value="3" />
       <property name="ack" value="mixed" />
       <property name="version" value="0.1.0" />
+      <property name="label" value="" />
+      <property name="settings" value="leader_url=http://127.0.0.1:8000, workload=reads" />
     </properties>
-    <testcase classname="quorumeter.writes.leader_url=http://127.0.0.1:8000, workload=reads.cells" name="k=2, 50/s" time="20.000" />
-    <testcase classname="quorumeter.writes.leader_url=http://127.0.0.1:8000, workload=reads.cells" name="k=2, 1,200/s" time="20.000" />
-    <system-out>k=2 answers in 0.674 ms on average. A write survives the loss of the leader and 1 follower while the others' memory lasts; writes go on with up to 1 follower down.</system-out>
+    <testcase classname="quorumeter.writes.cells" name="k=2, 50/s" time="20.000" />
+    <testcase classname="quorumeter.writes.cells" name="k=2, 1,200/s" time="20.000" />
+    <system-out>The mean read latency at k=2 is 0.67 ms. No other write quorum was measured for comparison. Durability: acknowledged writes survive the failure of the leader and 1 follower, if the most up-to-date follower is promoted. Writes may be acknowledged before a follower has them on disk, so this requires that the remaining nodes keep running. Availability: writes continue with up to 1 of 3 followers down.</system-out>
   </testsuite>
 </testsuites>

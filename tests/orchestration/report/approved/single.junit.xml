@@ -10,8 +10,10 @@
       <property name="followers" value="1" />
       <property name="ack" value="memory" />
       <property name="version" value="0.1.0" />
+      <property name="label" value="" />
+      <property name="settings" value="" />
     </properties>
     <testcase classname="quorumeter.writes.cells" name="k=1" time="10.000" />
-    <system-out>k=1 answers in 0.631 ms on average. A write survives the loss of the leader while the others' memory lasts; writes stop while any follower is down.</system-out>
+    <system-out>The mean write latency at k=1 is 0.63 ms. No other write quorum was measured for comparison. Durability: acknowledged writes survive the failure of the leader, if the most up-to-date follower is promoted. Writes are acknowledged before a follower has them on disk, so this requires that the remaining nodes keep running. Availability: if any follower is down, the leader rejects writes.</system-out>
   </testsuite>
 </testsuites>

@@ -1,4 +1,4 @@
-"""What docs/running.md says of scenario files is what can be written."""
+"""What docs/reference/scenarios.md says of scenario files is what can be written."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orchestration.spec.scenario import WORKLOADS
 from orchestration.spec.scenario_file import KEYS, TABLES, read_scenario, shipped_scenarios
 from tests.docs.pages import ROOT, table_after
 
-PAGE = ROOT / "docs" / "running.md"
+PAGE = ROOT / "docs" / "reference" / "scenarios.md"
 
 
 def test_settings_are_those_of_a_file():

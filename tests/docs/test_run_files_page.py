@@ -1,4 +1,4 @@
-"""docs/reports.md: fields, exit codes and the sample are the tool's; so is the README's example."""
+"""The documented fields, exit codes and sample outputs are those of the tool."""
 
 import json
 import signal
@@ -7,21 +7,25 @@ from dataclasses import fields, is_dataclass
 import msgspec
 import pytest
 
+from orchestration.analysis.guarantees import Guarantees, ZoneFailure
 from orchestration.engines import cluster
 from orchestration.errors import ExitCode, of_signal
 from orchestration.experiments import engines as engines_results
 from orchestration.experiments.advise import results as advise_results
 from orchestration.experiments.chaos import results as chaos_results
+from orchestration.experiments.predict import Prediction
 from orchestration.experiments.saturate import results as saturate_results
 from orchestration.experiments.sweep import results as sweep_results
 from orchestration.findings import cells, threshold_results
 from orchestration.runs import folder, records
 from tests.docs import example
-from tests.docs.pages import fields_below, inline_code_of, table_after
+from tests.docs.pages import ROOT, fields_below, inline_code_of, table_after
 
-PAGE = example.REPORTS
+PAGE = ROOT / "docs" / "reference" / "run-files.md"
+COMMANDS = PAGE.with_name("commands.md")
+SWEEP, CHAOS = "summary.json of a sweep", "Files of chaos"
 TRIALS = "trials.jsonl and set_aside.jsonl"
-OTHERS = "Files of chaos, advise and compare-engines"
+OTHERS = "Files of advise and compare-engines"
 
 
 def names_of(structure):
@@ -32,19 +36,19 @@ def names_of(structure):
 @pytest.mark.parametrize(
     ("heading", "group", "structure"),
     [
-        ("summary.json", "", sweep_results.Summary),
-        ("summary.json", "thresholds[]", threshold_results.ThresholdResult),
-        ("A cell", "", cells.Cell),
-        ("A cell", "a latency", cells.Difference),
+        (SWEEP, "", sweep_results.Summary),
+        (SWEEP, "thresholds[]", threshold_results.ThresholdResult),
+        ("A configuration", "", cells.Cell),
+        ("A configuration", "a latency", cells.Difference),
         (TRIALS, "", records.TrialRow),
         (TRIALS, "machine", records.MachineUse),
         ("saturation.json", "", saturate_results.SaturationSummary),
         ("saturation.json", "results[]", saturate_results.QuorumResult),
         ("saturation.json", "points[]", saturate_results.Point),
-        (OTHERS, "summary.json", chaos_results.ChaosSummary),
-        (OTHERS, "goods[]", chaos_results.QuorumOutcome),
-        (OTHERS, "rounds.jsonl", chaos_results.Round),
-        (OTHERS, "parts.jsonl", chaos_results.Part),
+        (CHAOS, "summary.json", chaos_results.ChaosSummary),
+        (CHAOS, "goods[]", chaos_results.QuorumOutcome),
+        (CHAOS, "rounds.jsonl", chaos_results.Round),
+        (CHAOS, "parts.jsonl", chaos_results.Part),
         (OTHERS, "advice.json", advise_results.Advice),
         (OTHERS, "options[]", advise_results.Option),
         (OTHERS, "engines.json", engines_results.EngineComparison),
@@ -95,14 +99,19 @@ def test_timeline_columns_are_named_in_their_order():
 
 def test_exit_codes_are_all_explained():
     """Each code stands in the page's table once, and no other does."""
-    shown = [int(code) for row in table_after(PAGE, "Exit codes") for code in row[0].split(",")]
+    shown = [int(code) for row in table_after(COMMANDS, "Exit codes") for code in row[0].split(",")]
     of_signals = [of_signal(number) for number in (signal.SIGINT, signal.SIGTERM)]
     assert shown == [*ExitCode, *of_signals]
-    rows = {row[0]: row[1] for row in table_after(PAGE, "Exit codes")}
+    rows = {row[0]: row[1] for row in table_after(COMMANDS, "Exit codes")}
     assert f"{of_signal(signal.SIGHUP)} by a closed terminal" in rows["130, 143"]
 
 
-@pytest.mark.parametrize("page", [example.README, PAGE], ids=lambda page: page.name)
+@pytest.mark.parametrize("page", example.PARTS, ids=lambda page: page.name)
 def test_page_has_the_figures_of_the_example(page):
     text = page.read_text(encoding="utf-8")
     assert example.PARTS[page](text) == text
+
+
+def test_fields_of_a_prediction_are_explained():
+    wanted = names_of(Prediction) | names_of(Guarantees) | names_of(ZoneFailure)
+    assert wanted <= set(inline_code_of(example.NETWORK))
