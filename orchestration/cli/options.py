@@ -203,8 +203,8 @@ settings = Option(
     "settings",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Engine setting, such as synchronous_standbys=FIRST for postgres. docs/reference/engines.md lists "
-    "the settings. Can be repeated.",
+    help="Engine setting, such as synchronous_standbys=FIRST for postgres. "
+    "docs/reference/engines.md lists the settings. Can be repeated.",
 )
 scenario = Option(
     "--scenario",

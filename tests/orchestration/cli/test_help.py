@@ -55,7 +55,7 @@ def test_introduction_names_databases_main_commands_and_the_manual(output):
     assert {"sweep", "chaos", "advise", "web"} <= set(suggested)
     for name, *arguments in map(str.split, suggested):
         cli.commands[name].make_context(name, arguments)
-    assert (Path(text.rpartition("The manual is in ")[2].strip()) / "reports.md").is_file()
+    assert (Path(text.rpartition("The manual is in ")[2].strip()) / "tutorial.md").is_file()
 
 
 def test_commands_are_listed_in_sections_with_a_whole_summary_on_one_line(output):

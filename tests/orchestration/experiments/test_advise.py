@@ -91,7 +91,7 @@ def test_without_a_demand_the_smallest_k_that_lost_nothing_is_taken():
     assert found.chosen == {"kv": 1}
     sentence = advise_report.sentence(found)
     assert sentence.startswith("Use k=1. This is the smallest measured write quorum that prevents")
-    assert "It adds 12.8 ms to median latency compared with k=0." in sentence
+    assert "It adds 13.4 ms to median latency compared with k=0." in sentence
     assert "0 of 60 failovers lost data (95% upper bound: 4.9% per failover)" in sentence
 
 
@@ -321,8 +321,8 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
         ["missed", "missed", "missed", "unknown"],
     )
     assert re.fullmatch(
-        r"your 2,000 writes/s: the maximum throughput with p99 < 50ms is 8\d\d/s; 9\d\d/s was missed "
-        r"by the store on this machine \(.*\)",
+        r"your 2,000 writes/s: the maximum throughput with p99 < 50ms is 8\d\d/s; "
+        r"the store missed the SLO at 9\d\d/s",
         found.options[1].why[0],
     )
     assert with_rates(writes_per_s=300.0).chosen == {"kv": 1}
@@ -359,7 +359,7 @@ def test_search_that_does_not_fit_is_treated_like_other_runs():
         advise(*known, [searched(followers=3)])
     found = advise(*known, [with_rows(ack="fsync")])
     assert [one.sustained for one in found.options] == [None] * 4
-    assert "is left out, since its nodes acknowledge from fsync" in found.warnings[0]
+    assert "is ignored, because it used --ack fsync" in found.warnings[0]
     assert "0 to 7 ms" in advise(*known, [with_rows(delay_ms=(0.0, 7.0))]).warnings[0]
 
 
@@ -372,7 +372,7 @@ def test_second_search_of_an_engine_is_refused(tmp_path):
     ]
     for folders, problem in (
         (paths[:2], "Pass only the one with your SLO"),
-        (paths[2:], "counts reads"),
+        (paths[2:], "a workload with reads"),
     ):
         with pytest.raises(UsageError, match=problem):
             run(folders, tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)

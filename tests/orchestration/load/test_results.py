@@ -177,7 +177,7 @@ def test_a_result_of_another_version_is_refused_with_both_numbers(tmp_path):
     path = write_process(tmp_path, 0, trial_of({}).to_json())
     document = json.loads(path.read_text(encoding="utf-8"))
     path.write_text(json.dumps(document | {"schema": 1}), encoding="utf-8")
-    with pytest.raises(ResultsError, match="schema 1, but .* reads schema 2"):
+    with pytest.raises(ResultsError, match=r"schema 1, but .* reads schema 2"):
         read_process(path)
 
 
