@@ -412,7 +412,10 @@ def _obstacle(
 def _how_to_restore(preview: PromotionPreview) -> str:
     nodes = "node" if len(preview.missing) == 1 else "nodes"
     names = f" ({', '.join(preview.missing)})" if preview.missing else ""
-    return f"Restart or reconnect the missing {nodes}{names}."
+    return (
+        f"Reconnect the missing {nodes}{names}. A restart helps only if the data is on disk "
+        "(DATA_DIR)."
+    )
 
 
 def _how_to_see_all(view: ClusterView) -> str:
@@ -472,6 +475,13 @@ def _ask(question: str) -> str:
         return "Nothing was changed, because there was no input. Pass --yes to skip the question."
 
 
+NODE_LEGEND = (
+    "The epoch is a number that increases with each failover, and the log epoch is the one that "
+    "the node's data belongs to. A node has all log entries up to its position. Newest is its "
+    "highest entry, and gaps counts the entries that it is missing below that."
+)
+
+
 def _show_nodes(console: Console, view: ClusterView, target: NodeStatus | None) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
     for heading in ("node", "url", "role", "epoch", "log epoch", "position", "newest", "gaps"):
@@ -487,6 +497,7 @@ def _show_nodes(console: Console, view: ClusterView, target: NodeStatus | None) 
         shown_name = "?" if known_name == one_line(url) else known_name
         table.add_row(shown_name, url, Text("unreachable", style="red"), *[""] * 5)
     print_whole(console, table)
+    console.print(NODE_LEGEND, style="dim")
     console.print()
 
 
@@ -517,7 +528,7 @@ def _requirements(preview: PromotionPreview) -> list[str]:
     return [
         *lines,
         f"Reachable followers: {preview.survivors} of {preview.followers}{required}.",
-        "The old leader is unreachable or has lost its data.",
+        "The old leader's data is not available.",
     ]
 
 

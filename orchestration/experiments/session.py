@@ -417,7 +417,7 @@ def order_of(session: Session, kind: ClusterKind, guard: SignalGuard, secret: st
         data_dir=run.make_node_data().joinpath(*ack, *size) if has_disk else None,
         ack=kind.ack,
         delay_ms=scenario.delay_ms,
-        links=scenario.links,
+        links=scenario.links[: kind.followers],
         delay_model=scenario.delay_model,
         delay_seed=delay_seed_of(session),
         settings=settings_of(engine, scenario.settings),

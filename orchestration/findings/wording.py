@@ -52,24 +52,26 @@ def ack_meaning(ack: str, engine: str = KV.name) -> str:
 
 
 def load(row: TrialRow) -> str:
-    """Return how the load was offered: "100 requests/s (open loop)"."""
+    """Return how the load was offered: "100 requests/s"."""
     if row.rate is not None:
-        return f"{exact(row.rate)} requests/s (open loop)"
+        return f"{exact(row.rate)} requests/s"
     if row.users is not None:
         return f"{count(row.users, 'client')} (closed loop)"
     return "closed loop"
 
 
 def delays(of: TrialRow | Scenario) -> str:
-    """Return the link delays: "link delays of 0 to 100 ms (uniform, independent)"."""
+    """Return the link delays: "simulated link delays of 0 to 100 ms"."""
     if of.delay_ms is None:
         return "the cluster's own link delays"
     low, high = (exact(round(end, 3)) for end in of.delay_ms)
     if not of.delay_ms[1]:
         return "no link delays"
-    kind = "different per link" if len({*of.links}) > 1 else "the same on all links"
-    details = ", ".join(filter(None, [kind if of.links else "uniform", of.delay_model]))
-    return f"link delays of {low if low == high else f'{low} to {high}'} ms ({details})"
+    varies = ", depending on the link" * (len({*of.links}) > 1)
+    order = " (FIFO)" * (of.delay_model == "fifo")
+    return (
+        f"simulated link delays of {low if low == high else f'{low} to {high}'} ms{varies}{order}"
+    )
 
 
 def network(run: Run) -> str:
@@ -189,9 +191,10 @@ def footnote(run: Run, how: str = "") -> str:
         followers = count(sizes[-1], engine_of(manifest).follower_noun)
         sentences.append(
             f"Measured on {store_name(manifest.engine)} with {'up to ' * (len(sizes) > 1)}"
-            f"{followers} and {delays(first)}. {how or f'{load(first)}, {trials(run.rows)}'}."
+            f"{followers} and {delays(first)}. {how or f'Load: {load(first)}, {trials(run.rows)}'}."
         )
-    where = " · ".join(filter(None, [machine_line(manifest.machine), manifest.run]))
+    labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}
+    where = " ".join(f"{label}: {text}." for label, text in labeled.items() if text)
     ack = f"Acknowledgment: {ack_meaning(manifest.ack, manifest.engine)}."
     return "\n".join(line for line in (" ".join(sentences), ack, where) if line)
 
@@ -260,3 +263,14 @@ def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) 
         return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
     # A margin that is rounded to 0 would claim that there is no uncertainty.
     return f"{text} ±{fixed(half and max(half, 10.0**-decimals), decimals)}"
+
+
+def with_ends(estimate: Estimate | None, decimals: int) -> str:
+    """Return "+4.1 (3.9 to 4.4)", or "+4.1" for a single trial."""
+    if estimate is None:
+        return ABSENT
+    value = fixed(estimate.value, decimals, sign=True)
+    if estimate.interval is None:
+        return value
+    low, high = (fixed(end, decimals) for end in estimate.interval)
+    return f"{value} ({low} to {high})"

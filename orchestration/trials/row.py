@@ -80,7 +80,7 @@ def trial_row(
         "k": trial.k,
         **_load(scenario, trial),
         "delay_ms": list(facts.delay_ms) if facts.delay_ms else None,
-        "links": msgspec.to_builtins(_in_zones(facts.links, scenario.links)),
+        "links": msgspec.to_builtins(_in_zones(facts.links, scenario.links[:followers])),
         "delay_model": facts.delay_model,
         "followers": followers,
         "started_at": started_at,

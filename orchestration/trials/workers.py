@@ -429,7 +429,7 @@ def how_ended(pid: int, exit_code: int) -> str:
     with suppress(ValueError):
         killed = f"Locust (process {pid}) was killed by {signal.Signals(-exit_code).name}"
         is_kill = -exit_code == getattr(signal, "SIGKILL", None)
-        return f"{killed}, which can mean that the machine ran out of memory" if is_kill else killed
+        return f"{killed} (possibly out of memory)" if is_kill else killed
     return f"Locust (process {pid}) was killed by signal {-exit_code}"
 
 

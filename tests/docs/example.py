@@ -93,7 +93,7 @@ def figures():
     objective = next(option["sustained"]["objective"] for option in options if option["sustained"])
     heads = [
         "Write quorum k",
-        "Median write latency",
+        "Added write latency (median)",
         "Failovers with data loss",
         "Failovers that risked data loss",
         f"Max writes/s (with {objective})",
@@ -102,12 +102,12 @@ def figures():
     table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
     links = read_run(EXAMPLE).rows[0].links
     assert [link.zone for link in links] == others
-    times = series(f"{link.min_ms:g} to {link.max_ms:g} ms" for link in links)
+    followers = series(f"`{link.zone}` ({link.min_ms:g} to {link.max_ms:g} ms)" for link in links)
     chosen = report.sentence(msgspec.convert(advice, Advice)).replace(". ", ".** ", 1)
     layout = (
-        f"The cluster in the chart has a leader in zone {leader}, and one follower in each of the "
-        f"zones {series(others)}. A zone is a group of machines that can fail together. The "
-        f"round-trip times from the leader to these followers are {times}."
+        "The example simulates a cluster that spans four *zones*, which are groups of machines "
+        f"that can fail together. The leader is in zone `{leader}`. There is one follower in each "
+        f"zone, with these round-trip times to the leader: {followers}."
     )
     paragraphs = (layout, RISK, f"**{chosen}")
     layout, *after = (textwrap.fill(text, 130, break_on_hyphens=False) for text in paragraphs)
@@ -115,18 +115,19 @@ def figures():
 
 
 RISK = (
-    "A failover *risked data loss* if no remaining follower was guaranteed to have every "
-    "acknowledged write, so that the promotion had to be forced. With k=1 that happened whenever "
-    "the leader's zone failed, because the only follower that had to acknowledge could be the one "
-    "in the same zone."
+    "A *failover* replaces a failed leader with one of its followers. It *risked data loss* if "
+    "none of the remaining followers was certain to have every acknowledged write. With k=1, a "
+    "write can be acknowledged while it exists only in zone `a`, so every failure of that zone was "
+    "a risk. The test lost nothing at k=1 only because the writes reached another zone in time."
 )
 
 
 def row_of(option):
     goods, sustained = option["goods"], option["sustained"]
+    median_ms = option["price"]["response_ms"]["p50"]
     return [
         str(option["k"]),
-        f"{option['price']['response_ms']['p50']:.1f} ms",
+        f"+{option['added_ms']:.1f} ms" if option["k"] else f"baseline: {median_ms:.1f} ms",
         f"{goods['losing']} of {goods['faults']}" if goods else "not tested",
         f"{goods['forced']} of {goods['faults']}" if goods else "not tested",
         sustained_in_words(sustained["found"], sustained["rate"]) if sustained else "not tested",

@@ -84,5 +84,5 @@ def test_oldest_versions_are_those_that_are_checked():
     documented = {
         name.lower().replace("postgresql", "postgres"): oldest for name, _, oldest in rows
     }
-    checked = {name: engine.program.oldest or "Not checked" for name, engine in ENGINES.items()}
+    checked = {name: engine.program.oldest or "No minimum" for name, engine in ENGINES.items()}
     assert documented == {name: oldest for name, oldest in checked.items() if name != "kv"}

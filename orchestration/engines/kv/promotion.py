@@ -390,8 +390,8 @@ def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPr
         )
     elif not is_here and floor == 0:
         reason = (
-            "the old leader is unreachable or has lost its data, and with k=0 it may have "
-            "acknowledged writes that no follower received"
+            "with k=0 the old leader may have acknowledged writes that no follower received, and "
+            "its data is not available"
         )
     elif not is_here and survivors < required:
         reason = (

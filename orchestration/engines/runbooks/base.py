@@ -177,7 +177,7 @@ def reach_followers(policy: Policy) -> str:
             needed, f"All {needed} {plural(noun)}"
         )
     where = f" outside the {policy.engine.leader_noun}'s zone" if wait.among else ""
-    return f"{which}{where} must be reachable; otherwise a promotion can lose acknowledged writes."
+    return f"{which}{where} must be reachable for a failover without data loss."
 
 
 def runbook_of(policy: Policy) -> Runbook:

@@ -22,6 +22,8 @@ def runbook(policy: Policy) -> Runbook:
         "write to disk."
     )
     memory = "The nodes keep writes only in memory, so a power failure on all nodes loses all data."
+    has_majority = 2 * policy.needed_for_failover > policy.followers + 1
+    majority = " A majority of all nodes must also be reachable." * (not has_majority)
     return Runbook(
         configuration=(
             Step("For a new cluster, set this variable on the leader.", variables, "sh"),
@@ -48,15 +50,17 @@ def runbook(policy: Policy) -> Runbook:
             fence_old_leader(policy),
             Step(
                 (
-                    f"{reach_followers(policy)} An election also requires a majority of the "
-                    "nodes. Run this command with the URL of any reachable node. It chooses the "
-                    "new leader, and refuses to promote one if too few nodes are reachable."
+                    f"{reach_followers(policy)}{majority} Run this command with the URL of any "
+                    "reachable node. It chooses the new leader, and refuses to promote one if too "
+                    "few nodes are reachable."
                 ),
                 "quorumeter failover --node NODE_URL",
                 "sh",
             ),
         ),
-        rollback=(Step("Send the same request to the leader with the previous value."),),
+        rollback=(
+            Step("Repeat the request under Configuration, with the previous `write_quorum`."),
+        ),
     )
 
 

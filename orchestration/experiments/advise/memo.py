@@ -109,8 +109,13 @@ def reasons(option: Option, advice: Advice) -> str:
         goal = f"copies every acknowledged write outside the {engine.leader_noun}'s zone"
     subject = f"On {option.engine}, k={option.k}" if advice.has_several_engines else "This"
     sentences = [f"{subject} is the smallest measured write quorum that {goal}."]
+    if option.k:
+        sentences.append(
+            f"Each write waits for acknowledgments from {option.k} of the "
+            f"{_followers(policy, option.followers)}."
+        )
     if policy.wait.among:
-        sentences.append(f"Only {plural(engine.follower_noun)} in other zones count toward it.")
+        sentences.append(f"Only {plural(engine.follower_noun)} in other zones count.")
     priced = _priced_as(option, advice, policy)
     cost = priced.price.cost_ms if priced and priced.price else None
     if cost is not None and cost.p50 is not None:
@@ -191,6 +196,16 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
         yield "The change in p99 latency is not statistically significant."
     elif p99 is not None:
         yield f"p99 latency rises by {_with_interval(p99)}."
+        baseline = next(
+            other.price
+            for other in advice.options
+            if (other.engine, other.k) == (option.engine, cost.against)
+        )
+        if baseline and baseline.response_ms.p99 is None:
+            yield (
+                f"The sweep does not report p99 at k={cost.against} because it is imprecise, but "
+                "its error is at most 20% of this increase."
+            )
     if policy.engine.has_row_locks and cost.mean and cost.mean > 0:
         yield (
             "A commit holds its row locks while it waits, so transactions that update the same row "
@@ -248,10 +263,12 @@ def _guarantees(policy: Policy) -> Iterator[str]:
         return
     present, *followers = policy.zones
     zone = literal(policy.zones[present])
+    neighbors = _followers(policy, policy.followers - len(policy.outside_zone_of(present)))
+    whole_zone = f"zone {zone}, which contains the {leader} and {neighbors}"
     if not policy.survives_zone_of(present):
-        yield f"It can be lost if the {leader}'s whole zone ({zone}) fails."
+        yield f"It can be lost in a failure of {whole_zone}."
         return
-    yield f"It also survives the failure of the {leader}'s whole zone ({zone})."
+    yield f"It also survives the failure of {whole_zone}."
     if exposed := [code(name) for name in followers if not policy.survives_zone_of(name)]:
         yield f"That no longer holds after a failover to {series(exposed, 'or')}."
 
@@ -276,6 +293,11 @@ def _tested(option: Option) -> Iterator[str]:
     if zone := goods.outages.get("zone"):
         losing = len(goods.lost_by_fault.get("zone", ()))
         yield f"Of these, {zone.faults} followed a zone failure, and {losing} of those lost data."
+    if goods.idle:
+        yield (
+            f"The total omits {count(goods.idle, 'fault')} that occurred between writes, because "
+            "such faults are too easy to survive."
+        )
     if goods.forced:
         yield (
             f"{goods.forced} of the promotions had to be forced, because no reachable node was "

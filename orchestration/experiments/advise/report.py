@@ -22,7 +22,7 @@ from orchestration.experiments.chaos.results import (
     losses_in_words,
 )
 from orchestration.experiments.saturate.results import sustained_in_words
-from orchestration.findings.wording import with_interval
+from orchestration.findings.wording import with_ends
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, VERMILLION
 from orchestration.report.document import (
@@ -51,17 +51,21 @@ if TYPE_CHECKING:
 
 
 TONES: dict[str, Tone] = {MET: "good", MISSED: "bad", UNKNOWN: "doubtful"}
+ASSESSMENTS: Final = {MET: "safe", MISSED: "unsafe", UNKNOWN: "inconclusive"}
 NOT_TESTED = "not tested"
 EVIDENCE = (
-    "Added latency is compared with the smallest k; ± gives its 95% confidence interval. The "
-    "percentage in parentheses is the 95% upper bound on the probability that a failover loses "
-    "data. A promotion is forced when no reachable node is guaranteed to have every acknowledged "
-    "write."
+    "Added latency is compared with the smallest k, with its 95% confidence interval in "
+    'parentheses. "At most" is the 95% upper bound on the probability that a failover loses data. '
+    "A promotion is forced when no reachable node is guaranteed to have every acknowledged write. "
+    "Data loss was then possible, even if none occurred."
 )
 DETAILS = (
-    "Writes lost counts acknowledged writes per failover, over the failovers that lost any. Write "
-    "downtime is the median time without an acknowledged write. Spare nodes is the number of "
-    "nodes, besides the leader, that can fail without blocking writes."
+    '"Writes lost" is the number of acknowledged writes that one failover lost, among the failovers '
+    'with data loss. "Write downtime" is the median time without an acknowledged write.'
+)
+SPLIT_BRAIN = (
+    "In a split brain, the partitioned leader keeps acknowledging writes, and those writes are "
+    "lost."
 )
 RATES = (
     "Max writes/s is the highest throughput that met the SLO, with clients and all nodes on one "
@@ -154,7 +158,7 @@ def _judgement(advice: Advice) -> Judgement:
     faults = min(outcome.faults for outcome in taken)
     is_sure = all((outcome.losing_share_at_most or 0.0) <= memo.SURE_SHARE for outcome in taken)
     return Judgement(
-        "Failovers without data loss", f"{faults} of {faults}", "good" if is_sure else "doubtful"
+        "Failovers with data loss", f"0 of {faults}", "good" if is_sure else "doubtful"
     )
 
 
@@ -172,11 +176,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
     key = Column("k", quorums, is_key=True)
     evidence = [
         key,
-        words(
-            "meets requirements" if has_needs else "prevents data loss",
-            [ANSWERS[option.answer] for option in options],
-            tones={ANSWERS[answer]: tone for answer, tone in TONES.items()},
-        ),
+        _answers(options) if has_needs else _assessments(options),
         Column("added p50 (ms)", [_added(option, "p50", decimals) for option in options]),
         Column("failovers with data loss", [_lost(option) for option in options]),
         Column("forced promotions", [_forced(option) for option in options]),
@@ -187,7 +187,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         words("writes lost", [_writes_lost(option) for option in options]),
         words("write downtime", [_outage(option) for option in options]),
         Column(
-            "spare nodes",
+            "follower failures that writes tolerate",
             [
                 str(option.goods.followers_may_fail) if option.goods else ABSENT
                 for option in options
@@ -197,12 +197,36 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
     capacity = [*_losses_per_year(advice), *_rates(options)]
     return (
         Table(columns=evidence, caption=lambda _: EVIDENCE, look="main"),
-        Table(heading="Further results", columns=details, caption=lambda _: DETAILS, look="words"),
+        Table(
+            heading="Further results",
+            columns=details,
+            caption=lambda _: _details_caption(options),
+            look="words",
+        ),
         Table(
             columns=[key, *capacity] if capacity else [],
             caption=lambda _: _rates_caption(options),
         ),
     )
+
+
+def _answers(options: Sequence[Option]) -> Column:
+    tones = {ANSWERS[answer]: tone for answer, tone in TONES.items()}
+    return words("meets requirements", [ANSWERS[option.answer] for option in options], tones=tones)
+
+
+def _assessments(options: Sequence[Option]) -> Column:
+    texts = [ASSESSMENTS[option.answer] if option.goods else NOT_TESTED for option in options]
+    tones = {ASSESSMENTS[answer]: tone for answer, tone in TONES.items()}
+    return words("assessment", texts, tones=tones)
+
+
+def _details_caption(options: Sequence[Option]) -> str:
+    outcomes = [option.goods for option in options if option.goods]
+    is_split = any(
+        outcome.is_split_brain(fault) for outcome in outcomes for fault in outcome.outages
+    )
+    return f"{DETAILS} {SPLIT_BRAIN}" if is_split else DETAILS
 
 
 def _forced(option: Option) -> str:
@@ -220,7 +244,7 @@ def _added(option: Option, name: str, decimals: int) -> str:
     estimate = option.price.cost_ms.estimate(name)
     if name == "p99" and memo.is_noise(estimate):
         return "not significant"
-    return with_interval(estimate, decimals, sign=True)
+    return with_ends(estimate, decimals)
 
 
 def _losses_per_year(advice: Advice) -> list[Column]:

@@ -170,7 +170,8 @@ def _completed(one: Round, plan: ChaosPlan) -> Round:
     """
     if one.is_blocked is not None:
         return one
-    is_short = plan.followers_left(one.fault) < one.k
+    # The built-in store lowers k in a promotion, to the number of followers that remain.
+    is_short = plan.followers_left(one.fault) < one.k and not find(plan.engine).is_own
     return replace(
         one,
         is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
@@ -277,7 +278,7 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
         if fault not in self.outages:
             return ABSENT
         if self.is_split_brain(fault):
-            return "none (split brain)"
+            return "split brain"
         if self.outages[fault].blocked:
             return "until repaired"
         return f"{fixed(self.outages[fault].median_ms / MS_PER_S, 2)} s"

@@ -131,9 +131,14 @@ def _subtitle(cells: Sequence[Cell]) -> str:
         sentences.append("Dashed lines show the latency predicted from the link delays.")
     if any(cell.residual_ms.mean is not None for cell in cells):
         sentences.append("Overhead is the measured mean minus the prediction.")
-        if any(cell.theory_mean_error_ms for cell in cells):
-            sentences.append("Overhead within a gray band can be sampling noise.")
+        if any(_has_visible_band(cell) for cell in cells):
+            sentences.append("In the lower panel, values within a gray band can be noise.")
     return " ".join(sentences)
+
+
+def _has_visible_band(cell: Cell) -> bool:
+    overhead_ms = cell.residual_ms.mean
+    return overhead_ms is not None and abs(overhead_ms) < 10 * (cell.theory_mean_error_ms or 0.0)
 
 
 def _draw_response(
@@ -295,7 +300,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     if engine.axis == "size":
         label, names = "write quorum k", {k: count(2 * k + 1, "member") for k in ks}
     elif any(zones.values()) and len(ks) <= MANY_KS:
-        label = f"{'k' if is_narrow else label} and the zone it waits for"
+        label = f"{'k' if is_narrow else label} and the zone of the k-th reply"
         names = zones | {0: "async"}
     axes.set_xlabel(label, labelpad=8)
     if len(ks) <= MANY_KS:

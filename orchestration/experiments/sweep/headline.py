@@ -155,7 +155,10 @@ def _why_this_k(run: Run, cells: Sequence[Cell], cell: Cell) -> str:
     if cell.k != _majority(manifest):
         return f"{intro} largest write quorum that was measured."
     nodes = count(manifest.followers + 1, "node")
-    return f"{intro} smallest write quorum that puts each write on a majority of the {nodes}."
+    return (
+        f"{intro} smallest write quorum that puts each write on a majority of the {nodes}. For a "
+        "recommendation, use `quorumeter advise`."
+    )
 
 
 def _hint_at_delays(run: Run, cells: Sequence[Cell]) -> str:

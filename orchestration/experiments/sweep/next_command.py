@@ -90,13 +90,13 @@ def _own_words(run: Run, cells: Sequence[Cell]) -> list[str] | None:
     # The seed workload takes its settings from the environment, and has no fixed rate.
     if command[1:2] == ["sweep"] and run.manifest.scenario.get("workload") != "seed":
         return ["quorumeter", *command[1:]]
-    given = [
-        (name, value)
-        for name in ("--delay", "--leader-zone", "--password-file")
-        for value in _values(command, name)[-1:]
-    ]
+    # compare-engines does not pass a list of delays on to engines that vary their size.
+    is_list = any("," in value for value in _values(command, "--delay")[-1:])
+    has_delay = _values(command, "--delay") and not (is_list and _has_plain_range(run))
+    names = ("--delay", "--leader-zone", "--password-file") if has_delay else ("--password-file",)
+    given = [(name, value) for name in names for value in _values(command, name)[-1:]]
     first = run.rows[0]
-    if not _values(command, "--delay"):
+    if not has_delay:
         if not _has_plain_range(run):
             return None
         engine = ENGINES.get(run.manifest.engine, KV)

@@ -8,7 +8,7 @@ from orchestration.analysis.guarantees import guarantees, layout_of
 from orchestration.analysis.links import each_of, same_links
 from orchestration.engines.registry import OWN_RULE, waits_for_first
 from orchestration.report.markup import literal
-from orchestration.text import count, series
+from orchestration.text import count, plural, series
 
 if TYPE_CHECKING:
     from orchestration.analysis.guarantees import Guarantees, Layout
@@ -55,17 +55,19 @@ def _durability(promised: Guarantees, ack: str, engine: Engine) -> str:
     condition = "" if is_automatic else f", if the most up-to-date {follower} is promoted"
     sentences = [f"Durability: acknowledged writes survive the failure of {failed}{condition}."]
     if (own := promised.leader_zone) and own.keeps_writes:
-        sentences.append(f"They also survive the failure of zone {literal(own.zone)}.")
-    if ack not in ON_DISK:
-        verb = "are" if ack == "memory" else "may be"
         sentences.append(
-            f"Writes {verb} acknowledged before a {follower} has them on disk, so this requires "
-            "that the remaining nodes keep running."
+            f"They also survive the failure of zone {literal(own.zone)}, where the {leader} is."
+        )
+    if ack not in ON_DISK:
+        verb = "acknowledge" if ack == "memory" else "may acknowledge"
+        sentences.append(
+            f"{plural(follower).capitalize()} {verb} from memory, so writes can still be lost if "
+            "the remaining nodes also crash or lose power."
         )
     if engine.fallback_s is not None:
         sentences.append(
-            f"It does not apply to writes that the {leader} acknowledges after it has stopped "
-            "waiting for the write quorum."
+            f"The guarantee does not cover writes that the {leader} acknowledges after it has "
+            "stopped waiting for the write quorum."
         )
     return " ".join(sentences)
 

@@ -86,6 +86,13 @@ def _measurement(summary: Summary) -> Judgement:
     """Return the verdict. It is "valid" only if every configuration has a valid latency."""
     keys = [cell.key for cell in summary.cells]
     invalid = [cell.key for cell in summary.cells if not cell.is_quotable]
+    is_lagging = any(
+        note.reason.code == Code.LAG_IN_STATISTIC and note.missing
+        for cell in summary.cells
+        for note in cell.remarks
+    )
+    if summary.verdict == "valid" and summary.status == "complete" and is_lagging and not invalid:
+        return Judgement("Measurement", "valid for the values shown", "good")
     if summary.verdict == "violated" or len(invalid) in {0, len(keys)}:
         return sections.measured(summary.verdict, summary.status)
     extent = "unknown" if summary.verdict == "unknown" else "partial"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from orchestration.engines.registry import counted
 from orchestration.experiments.sweep.headline import page_decimals
 from orchestration.findings import wording
 from orchestration.findings.notes import merge_notes
-from orchestration.findings.wording import labels, listed, with_interval
+from orchestration.findings.wording import labels, listed, with_ends, with_interval
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
 from orchestration.report.markup import literal
@@ -52,7 +53,7 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
         columns.append(_estimates(heading, costs, decimals, spares_at=2, sign=True))
     if any(zones):
         names = [literal(zone) or ABSENT for zone in zones]
-        columns.append(words("waits for zone", names, rank=2))
+        columns.append(words("zone of k-th reply", names, rank=2))
     if any(cell.users or cell.stamp == "saturated" for cell in cells):
         columns.append(Column("requests/s", [fixed(cell.achieved_rate, 0) for cell in cells]))
     if any(cell.parity not in {"match", "none"} for cell in cells):
@@ -64,9 +65,13 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
 
 
 def zone_waited_for(trial: TrialRow) -> str:
-    """Return the zone of the follower that usually completes the quorum, or ""."""
+    """Return the zone of the follower that usually completes the quorum: "b", "b or c", or ""."""
     links = counted(each_of(trial.links, trial.followers), trial.k, trial.engine_settings)
-    return links[nearest_first(links)[trial.k - 1]].zone if 0 < trial.k <= len(links) else ""
+    if not 0 < trial.k <= len(links):
+        return ""
+    last_ms = links[nearest_first(links)[trial.k - 1]].median_ms
+    equally_far = (link.zone for link in links if math.isclose(link.median_ms, last_ms))
+    return series(filter(None, dict.fromkeys(equally_far)), "or")
 
 
 def _trial_of(run: Run, cell: Cell) -> TrialRow:
@@ -161,7 +166,7 @@ def added_latency_table(cells: Sequence[Cell]) -> Table:
         words("configuration", [label for label, _, _ in rows]),
         words("baseline", [baseline for _, baseline, _ in rows]),
         *(
-            Column(name, [_with_ends(added.estimate(name), decimals) for _, _, added in rows])
+            Column(name, [with_ends(added.estimate(name), decimals) for _, _, added in rows])
             for name in sections.RESPONSE
         ),
         Column("blocks", [str(added.blocks) for _, _, added in rows]),
@@ -175,17 +180,6 @@ def added_latency_table(cells: Sequence[Cell]) -> Table:
     return Table(
         heading="Added latency", columns=columns, caption=lambda _: caption, is_detail=True
     )
-
-
-def _with_ends(estimate: Estimate | None, decimals: int) -> str:
-    """Return "+4.1 (3.9 to 4.4)", or "+4.1" for a single trial."""
-    if estimate is None:
-        return ABSENT
-    value = fixed(estimate.value, decimals, sign=True)
-    if estimate.interval is None:
-        return value
-    low, high = (fixed(end, decimals) for end in estimate.interval)
-    return f"{value} ({low} to {high})"
 
 
 def operations_table(cells: Sequence[Cell]) -> Table:

@@ -36,9 +36,8 @@ _UNITS: Final[Mapping[str, _Unit]] = {
 }
 # Words in the header of the column to read; the first kind that any column has decides.
 _COLUMN_WORDS: Final = (
-    {"rtt", "latency", "round", "roundtrip", "delay", "duration", "elapsed", "response"},
-    {*_UNITS},
-    {"ping", "value"},
+    {"rtt", "latency", "round", "roundtrip", "delay", "duration", "response"},
+    {*_UNITS, "ping", "value", "elapsed"},
     {"time"},
 )
 _NOT_A_LATENCY: Final = {"timestamp", "date", "epoch", "unix", "seq", "id", "code", "size"}
@@ -111,6 +110,10 @@ def _delimiter(lines: Sequence[str]) -> str:
     if delimiter := next((mark for mark in "\t;|" if mark in first), ""):
         return delimiter
     is_decimal_comma = bool(_VALUE.fullmatch(first)) and not first.endswith(",")
+    if first.partition(",")[2].strip().casefold() in _UNITS and not _starts_with_row_numbers(
+        lines[1:]
+    ):
+        return ";"  # a single title such as "RTT, ms"
     if "," in first and (not is_decimal_comma or _starts_with_row_numbers(lines)):
         return ","
     last = lines[-1].split()
@@ -132,8 +135,30 @@ def _is_header(cells: Sequence[str]) -> bool:
 
 
 def _words(title: str) -> list[str]:
-    """Split "RoundtripTime (µs)" into roundtrip, time and μs."""
-    return re.findall(r"[^\W\d_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", title).casefold())
+    """Split "RoundtripTime (µs)" into roundtrip, time and μs, but do not split "mS"."""
+    return re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z]{2})(?=[A-Z])", " ", title).casefold())
+
+
+def _unit_of(title: str) -> _Unit | None:
+    """Return the unit in a header. A short word such as "us" is one only at the end."""
+    words = _words(title)
+    units = {
+        _UNITS[word]
+        for index, word in enumerate(words, start=1)
+        if word in _UNITS and (index == len(words) or word not in {"s", "us", "ns"})
+    }
+    if len(units) > 1:
+        raise UnreadableError(f"names two units in its header, {quoted(title)}. Keep only one.")
+    return next(iter(units), None)
+
+
+def _is_clock(index: int, rows: Sequence[_Row]) -> bool:
+    """Whether a column only ever increases, as row numbers and elapsed times do."""
+    try:
+        numbers = [float(row.cells[index].replace(",", ".")) for row in rows]
+    except (IndexError, ValueError):
+        return False
+    return all(earlier < later for earlier, later in pairwise(numbers))
 
 
 def _column(header: Sequence[str], rows: Sequence[_Row]) -> int:
@@ -145,8 +170,12 @@ def _column(header: Sequence[str], rows: Sequence[_Row]) -> int:
     if len(header) <= 1:
         return 0
     words = [set(_words(title)) for title in header]
-    for wanted in _COLUMN_WORDS:
-        indexes = [i for i, has in enumerate(words) if has & wanted and not has & _NOT_A_LATENCY]
+    for rank, wanted in enumerate(_COLUMN_WORDS):
+        indexes = [
+            index
+            for index, has in enumerate(words)
+            if has & wanted and not has & _NOT_A_LATENCY and not (rank and _is_clock(index, rows))
+        ]
         if len(indexes) == 1:
             return indexes[0]
         if indexes:
@@ -166,7 +195,7 @@ def _samples(cells: Sequence[tuple[int, str]], title: str) -> Samples:
         if value is None or (value[2] and value[2].casefold() not in _UNITS):
             raise _not_a_time(line, text)
         values.append((line, value[1], _UNITS.get(value[2].casefold())))
-    title_unit = next((_UNITS[word] for word in reversed(_words(title)) if word in _UNITS), None)
+    title_unit = _unit_of(title)
     decimal_mark = _decimal_mark([number for _, number, _ in values])
     times_ms = [
         _number(line, number, decimal_mark) * (unit or title_unit or _MILLISECONDS).in_ms
@@ -180,11 +209,14 @@ def _samples(cells: Sequence[tuple[int, str]], title: str) -> Samples:
     ]
     samples = Samples(", ".join(filter(None, parts)), times_ms, below_resolution=times_ms.count(0))
     low, high = _PLAUSIBLE_MS
-    if is_assumed and not low <= statistics.median(times_ms) <= high:
-        samples.warnings.append(
-            "These are unusual round-trip times. If they are not in milliseconds, add a header "
-            "with the unit, such as rtt_seconds or rtt_us."
+    if times_ms and not low <= statistics.median(times_ms) <= high:
+        advice = (
+            "If they are not in milliseconds, add a header with the unit, such as rtt_seconds or "
+            "rtt_us."
+            if is_assumed
+            else "Check the column and its unit."
         )
+        samples.warnings.append(f"These are unusual round-trip times. {advice}")
     return samples
 
 

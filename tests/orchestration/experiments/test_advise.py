@@ -480,7 +480,7 @@ def test_a_loss_is_told_for_each_kind_of_fault():
     assert (
         shown["writes lost"] == "crash: median 9, max 9; network partition: median 3,000, max 3,000"
     )
-    assert "network partition: none (split brain)" in shown["write downtime"]
+    assert "network partition: split brain" in shown["write downtime"]
     assert "loss events per year" not in shown
 
 

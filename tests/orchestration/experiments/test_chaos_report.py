@@ -215,7 +215,7 @@ def test_downtimes_fit_a_table_cell():
     ]
     (outcome,) = summarise(planned(run_of(rounds, cluster(k=0)), quorums="0")).goods
     assert results.downtimes_in_words(outcome, find("kv")) == (
-        "crash: 0.07 s; network partition: none (split brain); zone failure: until repaired"
+        "crash: 0.07 s; network partition: split brain; zone failure: until repaired"
     )
 
 

@@ -79,6 +79,14 @@ FILES = {
     "CSV with a timestamp in ms": ["timestamp_ms,value", *lines("17000000000{n:02},{ms}")],
     "CSV of PowerShell": ["#TYPE x", '"Ping","RoundtripTime"', *lines('"{n}","{ms}"')],
     "CSV of pandas": [",rtt", *lines("{n},{ms}")],
+    "unit in mixed case": ["RTT (mS)", *lines("{ms}")],
+    "region as the title": ["us-east-1", *lines("{ms}")],
+    "region after the unit": ["rtt_ms_us_east", *lines("{ms}")],
+    "comma in the title": ["RTT, us", *lines("{us:.0f}")],
+    "comma in the title and decimal commas": ["time, ms", *lines("{ms}", ",")],
+    "CSV with elapsed time": ["elapsed_s,ping_ms", *lines("{n},{ms}")],
+    "CSV with a clock": ["time_s,ping", *lines("{n},{ms}")],
+    "CSV with only a unit as the title": ["seq,ms", *lines("{n},{ms}")],
     "TSV": ["seq\ttime_us", *lines("{n}\t{us:.0f}")],
     "aligned columns": ["seq   rtt_ms", *lines("{n:3}   {ms}")],
 }
@@ -154,6 +162,7 @@ WARNINGS = {
     "1 row without a time, such as ''": ["seq,rtt", "0,", *lines("{n},{ms}")],
     "add a header with the unit": lines("{s:f}"),
     "If they are not in milliseconds": lines("{us:.0f}"),
+    "Check the column and its unit": ["rtt_s", *lines("{ms}")],
     "rounded to whole milliseconds.": lines(WINDOWS, times=[1, 2] * 5),
     "(2 of them are only known": [*lines(WINDOWS, times=WHOLE), BELOW_1_MS, BELOW_1_MS],
 }
@@ -185,6 +194,7 @@ REFUSALS = {
     "above the limit of 60,000 ms": ["1700000000000"] * 10,
     "'-1' in line 13": [*lines("{ms}"), "-1"],
     "'5 kg' in line 13": [*lines("{ms}"), "5 kg"],
+    "names two units": ["rtt_ms_us", *lines("{ms}")],
     "not valid CSV": ["rtt", '"1', *lines("{ms}")],
     "larger than 16 MiB": ["1" * (MAX_FILE_BYTES + 1)],
 }

@@ -54,6 +54,6 @@ k=3, fsync: breached, 93.3 ±3.2 ms</failure>
       <failure type="breached" message="breached: 50.5 ±1.9 ms at k=3, memory; 54.0 ±2.0 ms at k=3, fsync">k=3, memory: breached, 50.5 ±1.9 ms
 k=3, fsync: breached, 54.0 ±2.0 ms</failure>
     </testcase>
-    <system-out>The mean write latency at k=3 is 54.0 ms. How much k=3 adds is unknown. The baseline k=0 has no valid latency, because 12 of 400 requests failed. At k=3, --ack fsync adds 3.6 ms to mean write latency compared with --ack memory (95% CI: 3.5 to 3.6 ms). This summary uses k=3 because it is the smallest write quorum that puts each write on a majority of the 6 nodes. Durability: acknowledged writes survive the failure of the leader and 2 followers, if the most up-to-date follower is promoted. Availability: writes continue with up to 2 of 5 followers down.</system-out>
+    <system-out>The mean write latency at k=3 is 54.0 ms. How much k=3 adds is unknown. The baseline k=0 has no valid latency, because 12 of 400 requests failed. At k=3, --ack fsync adds 3.6 ms to mean write latency compared with --ack memory (95% CI: 3.5 to 3.6 ms). This summary uses k=3 because it is the smallest write quorum that puts each write on a majority of the 6 nodes. For a recommendation, use `quorumeter advise`. Durability: acknowledged writes survive the failure of the leader and 2 followers, if the most up-to-date follower is promoted. Availability: writes continue with up to 2 of 5 followers down.</system-out>
   </testsuite>
 </testsuites>
