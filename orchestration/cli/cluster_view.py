@@ -413,8 +413,8 @@ def _how_to_restore(preview: PromotionPreview) -> str:
     nodes = "node" if len(preview.missing) == 1 else "nodes"
     names = f" ({', '.join(preview.missing)})" if preview.missing else ""
     return (
-        f"Reconnect the missing {nodes}{names}. A restart helps only if the data is on disk "
-        "(DATA_DIR)."
+        f"Reconnect the missing {nodes}{names}, and run this command again. Restarting a node "
+        "recovers its data only if it was started with DATA_DIR, which stores the data on disk."
     )
 
 
@@ -519,7 +519,11 @@ def _explain(console: Console, view: ClusterView, preview: PromotionPreview) -> 
 
 def _requirements(preview: PromotionPreview) -> list[str]:
     reachable = f"{preview.answering} of {preview.electors}"
-    lines = [f"Reachable voting nodes: {reachable} ({preview.majority} required)."]
+    lines = [
+        "A safe failover requires a majority of the nodes, and a copy of every acknowledged write.",
+        f"Reachable nodes that count toward the majority: {reachable} ({preview.majority} "
+        "required).",
+    ]
     if preview.is_old_leader_here:
         return [*lines, "The old leader is reachable and has its data."]
     # With k=0, the formula n - k + 1 exceeds n: no number of followers can replace the leader.

@@ -61,7 +61,7 @@ def overlapping_labels(page):
 
 def expect_loss(page):
     expect(page.locator("#failovers .lost")).to_have_text(
-        re.compile(r"follower2 was promoted by force\. At least [\d,]+ acknowledged writes were")
+        re.compile(r"follower2 was promoted \(forced\)\. At least [\d,]+ acknowledged writes were")
     )
     row = page.locator("tr.lost", has_text="k=0, leader partitioned").first
     expect(row.locator(".bad")).to_have_text(re.compile(r"≥ [\d,]+"))

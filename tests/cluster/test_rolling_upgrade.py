@@ -69,7 +69,7 @@ def test_refusal_at_k_0_gives_the_true_reason(version, xprocess, tool):
         preview = tool.run("failover", "--node", url, "--dry-run")
         assert preview.returncode == 2, preview.stderr
         assert "Reachable followers: 2 of 2.\n" in preview.stdout
-        assert "Reconnect the missing node (leader)." in preview.stderr
+        assert "Reconnect the missing node (leader)," in preview.stderr
         assert "--force" in preview.stderr
     finally:
         cluster.stop()

@@ -21,7 +21,10 @@ def runbook(policy: Policy) -> Runbook:
         "Set `DATA_DIR` to a separate directory on each node, so that the node flushes every "
         "write to disk."
     )
-    memory = "The nodes keep writes only in memory, so a power failure on all nodes loses all data."
+    memory = (
+        "Without `DATA_DIR`, as in these runs, the nodes keep writes only in memory, so a power "
+        "failure on all nodes loses all data."
+    )
     has_majority = 2 * policy.needed_for_failover > policy.followers + 1
     majority = " A majority of all nodes must also be reachable." * (not has_majority)
     return Runbook(
@@ -46,6 +49,9 @@ def runbook(policy: Policy) -> Runbook:
         ),
         conditions=(memory,) * (policy.ack != "fsync"),
         too_few=f"{if_too_few(policy)}, the leader rejects writes.",
+        downtime_notes=(
+            "After a partition, the failover itself waits up to 3 s for the unreachable leader.",
+        ),
         failover=(
             fence_old_leader(policy),
             Step(

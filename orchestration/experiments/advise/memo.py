@@ -203,8 +203,8 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
         )
         if baseline and baseline.response_ms.p99 is None:
             yield (
-                f"The sweep does not report p99 at k={cost.against} because it is imprecise, but "
-                "its error is at most 20% of this increase."
+                "That value is less precise than its interval suggests, because the load generator "
+                f"distorted p99 at k={cost.against}."
             )
     if policy.engine.has_row_locks and cost.mean and cost.mean > 0:
         yield (
@@ -295,8 +295,8 @@ def _tested(option: Option) -> Iterator[str]:
         yield f"Of these, {zone.faults} followed a zone failure, and {losing} of those lost data."
     if goods.idle:
         yield (
-            f"The total omits {count(goods.idle, 'fault')} that occurred between writes, because "
-            "such faults are too easy to survive."
+            f"The test's clients write continuously. The total omits {count(goods.idle, 'fault')} "
+            "that hit a brief pause in those writes."
         )
     if goods.forced:
         yield (

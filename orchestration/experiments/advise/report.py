@@ -60,8 +60,8 @@ EVIDENCE = (
     "Data loss was then possible, even if none occurred."
 )
 DETAILS = (
-    '"Writes lost" is the number of acknowledged writes that one failover lost, among the failovers '
-    'with data loss. "Write downtime" is the median time without an acknowledged write.'
+    '"Writes lost" is the number of acknowledged writes that one failover lost, among the '
+    'failovers with data loss. "Write downtime" is the median time without an acknowledged write.'
 )
 SPLIT_BRAIN = (
     "In a split brain, the partitioned leader keeps acknowledging writes, and those writes are "

@@ -255,8 +255,9 @@ def _draw_residual(axes: Axes, cells: Sequence[Cell], *, errors: float, decimals
     shown = [(cell, mean) for cell in cells if (mean := cell.residual_ms.mean) is not None]
     has_room = all(len(fixed(mean, decimals, sign=True)) < _room(axes) for _, mean in shown)
     for cell, mean in shown:
-        half = errors * (cell.theory_mean_error_ms or 0.0)
-        axes.fill_between([cell.k - 0.3, cell.k + 0.3], -half, half, color=PALE, lw=0)
+        if any(map(_has_visible_band, cells)):
+            half = errors * (cell.theory_mean_error_ms or 0.0)
+            axes.fill_between([cell.k - 0.3, cell.k + 0.3], -half, half, color=PALE, lw=0)
         axes.plot([cell.k], [mean], "o", ms=6, color=BLUE, zorder=4)
         if interval := cell.residual_ms.ci95.get("mean"):
             axes.plot([cell.k] * 2, interval, color=BLUE, lw=2, solid_capstyle="butt")

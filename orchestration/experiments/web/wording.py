@@ -139,7 +139,7 @@ def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, 
     """Say what a failover did to acknowledged writes; ``lost`` is a lower bound."""
     name = name_of(failover.leader, engine)
     name = f"The original {name}" if failover.leader == "leader" else name
-    event = f"{name} was promoted{' (forced promotion)' * failover.is_forced}."
+    event = f"{name} was promoted{' (forced)' * failover.is_forced}."
     tone: Tone
     if lost:
         verb = "was" if lost == 1 else "were"

@@ -117,7 +117,7 @@ def test_the_plan_names_the_delay_model_that_was_chosen(command, capsys):
     """What --delay-model asks for is in the plan, in words and as JSON."""
     arguments = [command, "--dry-run", "--delay-model", "fifo"]
     assert run(arguments) == 0
-    assert "0 to 100 ms (uniform, fifo)" in " ".join(capsys.readouterr().out.split())
+    assert "0 to 100 ms (FIFO)" in " ".join(capsys.readouterr().out.split())
     assert run([*arguments, "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["scenario"]["delay_model"] == "fifo"
 

@@ -210,7 +210,7 @@ def test_refusal_beside_a_leader_does_not_advise_force(monkeypatch, capsys):
     control = outside(1, 2, foreseen=too_few(2), is_led=True)
     assert failover(monkeypatch, control, *urls, to=urls[1]) == 2
     told = all_told(capsys)
-    assert "Reconnect the missing nodes (n0, n3, n4, n5)." in told
+    assert "Reconnect the missing nodes (n0, n3, n4, n5)," in told
     assert "--force" not in told
 
 

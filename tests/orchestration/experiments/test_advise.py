@@ -112,7 +112,7 @@ def test_few_faults_are_no_yes():
     """What did not happen in three faults may happen in the fourth."""
     for faults, tone in ((10, "doubtful"), (60, "good")):
         (judgement,) = document(advice(faults=faults), "").judgements
-        assert (judgement.text, judgement.tone) == (f"{faults} of {faults}", tone)
+        assert (judgement.text, judgement.tone) == (f"0 of {faults}", tone)
     few = advice(faults=3)
     assert not few.chosen
     assert any("--resume FOLDER --kills 6" in why for one in few.options for why in one.why)
@@ -501,7 +501,7 @@ def test_each_server_waits_for_the_standbys_outside_its_own_zone():
         ),
     ]
     assert "`application_name`" in memo["Configuration"]
-    assert "survives the failure of the primary's whole zone (a)" in memo["Data loss (RPO)"]
+    assert "survives the failure of zone a, which contains" in memo["Data loss (RPO)"]
     assert "Both standbys outside the primary's zone must be reachable" in memo["Failover"]
 
 
@@ -594,7 +594,7 @@ def test_a_larger_k_is_chosen_only_where_it_helps(zones, engine, k):
     found = advice_for(engine, followers=len(zones), zones=zones)
     assert found.chosen == {engine: k}
     if engine == "mariadb":
-        assert "can be lost if the primary's whole zone" in memo_of(found)["Data loss (RPO)"]
+        assert "can be lost in a failure of zone a" in memo_of(found)["Data loss (RPO)"]
 
 
 @given(st.lists(st.sampled_from(["a", "b", "c", ""]), min_size=2, max_size=6), st.data())
@@ -663,7 +663,7 @@ def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
     """Also where it is narrow."""
     output = io.StringIO()
     print_document(Console(file=output, width=60), document(advice(), ""))
-    assert output.getvalue().count("±") >= 6
+    assert len(re.findall(r"\+[\d.]+\s+\(", output.getvalue())) >= 3
     assert "\nWRITE_QUORUM=1\n" in output.getvalue()
 
 

@@ -49,8 +49,8 @@ def test_an_engine_that_needs_a_majority_tolerates_fewer_failures(make_run):
 @pytest.mark.parametrize(
     ("manifest", "condition"),
     [
-        ({"ack": "memory"}, "requires that the remaining nodes keep running"),
-        ({"ack": "mixed"}, "may be acknowledged before a follower has them on disk"),
+        ({"ack": "memory"}, "if the remaining nodes also crash or lose power"),
+        ({"ack": "mixed"}, "Followers may acknowledge from memory"),
         ({"ack": "fsync", "engine": "mysql"}, "after it has stopped waiting for the write quorum"),
         (
             {"engine": "postgres", "scenario": {"settings": ["synchronous_standbys=FIRST"]}},

@@ -165,7 +165,7 @@ def test_locust_reads_no_settings_of_the_users_folders(tmp_path, monkeypatch):
     [
         (1, "Locust exited with code 1"),
         (-15, r"Locust \(process 7\) was killed by SIGTERM$"),
-        (-9, "by SIGKILL, which can mean .* out of memory"),
+        (-9, "by SIGKILL .possibly out of memory"),
         (-999, "by signal 999"),
     ],
 )

@@ -73,7 +73,7 @@ def test_less_than_a_majority_is_never_recommended():
 
 def test_majority_within_one_zone_is_not_said_to_survive_that_zone():
     memo = memo_for("mongodb", followers=4, ack="majority", zones="aabb")
-    assert "can be lost if the primary's whole zone (a) fails" in memo["Data loss (RPO)"]
+    assert "can be lost in a failure of zone a" in memo["Data loss (RPO)"]
 
 
 def test_member_that_was_left_out_may_raise_the_majority():
