@@ -403,8 +403,8 @@ def _obstacle(
     advice = _how_to_see_all(view) if view.inside else _how_to_restore(preview)
     if not (view.inside or leads or view.leader):
         advice += (
-            f" If that is not possible, pass --force to promote {target.node_id} and accept the "
-            "risk of data loss."
+            f" If the data cannot be recovered, pass --force to promote {target.node_id} and "
+            "accept the risk of data loss."
         )
     return f"Cannot fail over safely: {preview.reason}.\n{advice}"
 
@@ -521,8 +521,7 @@ def _requirements(preview: PromotionPreview) -> list[str]:
     reachable = f"{preview.answering} of {preview.electors}"
     lines = [
         "A safe failover requires a majority of the nodes, and a copy of every acknowledged write.",
-        f"Reachable nodes that count toward the majority: {reachable} ({preview.majority} "
-        "required).",
+        f"Reachable nodes counting toward the majority: {reachable} ({preview.majority} required).",
     ]
     if preview.is_old_leader_here:
         return [*lines, "The old leader is reachable and has its data."]

@@ -107,8 +107,8 @@ def figures():
     layout = (
         "The example simulates a cluster that spans four *zones*, which are groups of machines "
         f"that can fail together. The leader is in zone `{leader}`. There is one follower in each "
-        f"zone, with these round-trip times to the leader: {followers}. The chart shows mean "
-        "latency, and the table shows the median."
+        f"zone, with these round-trip times to the leader: {followers}. Unlike the "
+        "chart, the table uses the median latency."
     )
     paragraphs = (layout, RISK, f"**{chosen}")
     layout, *after = (textwrap.fill(text, 130, break_on_hyphens=False) for text in paragraphs)

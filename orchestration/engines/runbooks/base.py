@@ -150,7 +150,10 @@ class Runbook:
 
 def fence_old_leader(policy: Policy) -> Step:
     leader = policy.engine.leader_noun
-    return Step(f"Make sure that the old {leader} is stopped and cannot restart automatically.")
+    return Step(
+        f"Once you have decided to replace the {leader} rather than recover it, make sure that it "
+        "is stopped and cannot restart automatically."
+    )
 
 
 def left_out_clause(policy: Policy) -> str:

@@ -182,6 +182,13 @@ def is_noise(cost: Estimate | None) -> bool:
     return bool(cost and cost.interval and cost.interval[0] < 0)
 
 
+def has_p99_baseline(option: Option, advice: Advice) -> bool:
+    """Whether the sweep reports a p99 for the smallest k, with which this option is compared."""
+    prices = (other.price for other in advice.options if other.engine == option.engine)
+    baseline = next(filter(None, prices), None)
+    return baseline is not None and baseline.response_ms.p99 is not None
+
+
 def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     priced = _priced_as(option, advice, policy)
     cost = priced.price.cost_ms if priced and priced.price else None
@@ -192,20 +199,12 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
     if priced.k != option.k:
         yield f"The results are those of k={priced.k}, which also waits for another zone."
     yield f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
-    if is_noise(p99):
+    if not has_p99_baseline(priced, advice):
+        yield f"The change in p99 latency is not known: the sweep has no valid p99 at k={cost.against}."
+    elif is_noise(p99):
         yield "The change in p99 latency is not statistically significant."
     elif p99 is not None:
         yield f"p99 latency rises by {_with_interval(p99)}."
-        baseline = next(
-            other.price
-            for other in advice.options
-            if (other.engine, other.k) == (option.engine, cost.against)
-        )
-        if baseline and baseline.response_ms.p99 is None:
-            yield (
-                "That value is less precise than its interval suggests, because the load generator "
-                f"distorted p99 at k={cost.against}."
-            )
     if policy.engine.has_row_locks and cost.mean and cost.mean > 0:
         yield (
             "A commit holds its row locks while it waits, so transactions that update the same row "
@@ -295,8 +294,8 @@ def _tested(option: Option) -> Iterator[str]:
         yield f"Of these, {zone.faults} followed a zone failure, and {losing} of those lost data."
     if goods.idle:
         yield (
-            f"The test's clients write continuously. The total omits {count(goods.idle, 'fault')} "
-            "that hit a brief pause in those writes."
+            f"The total omits {count(goods.idle, 'fault')} that occurred while no write was in "
+            "progress, because counting such easy cases would understate the risk."
         )
     if goods.forced:
         yield (

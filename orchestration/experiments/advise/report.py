@@ -181,9 +181,13 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         Column("failovers with data loss", [_lost(option) for option in options]),
         Column("forced promotions", [_forced(option) for option in options]),
     ]
+    added_p99 = [
+        _added(option, "p99", decimals) if memo.has_p99_baseline(option, advice) else ABSENT
+        for option in options
+    ]
     details = [
         key,
-        Column("added p99 (ms)", [_added(option, "p99", decimals) for option in options]),
+        *[Column("added p99 (ms)", added_p99)] * any(text != ABSENT for text in added_p99),
         words("writes lost", [_writes_lost(option) for option in options]),
         words("write downtime", [_outage(option) for option in options]),
         Column(
@@ -216,7 +220,9 @@ def _answers(options: Sequence[Option]) -> Column:
 
 
 def _assessments(options: Sequence[Option]) -> Column:
-    texts = [ASSESSMENTS[option.answer] if option.goods else NOT_TESTED for option in options]
+    texts = [
+        ASSESSMENTS[option.answer] if option.goods else "no failover test" for option in options
+    ]
     tones = {ASSESSMENTS[answer]: tone for answer, tone in TONES.items()}
     return words("assessment", texts, tones=tones)
 

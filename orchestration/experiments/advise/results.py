@@ -486,7 +486,7 @@ def _option(
 # A k is recommended if at most this fraction of failovers lose data, with 95% confidence. Nine
 # failovers without data loss show that; a run has 10 by default.
 LARGEST_SHARE: Final = 0.3
-NOT_TRIED = "not tested; run `quorumeter chaos` with this k"
+NOT_TRIED = "failovers were not tested; run `quorumeter chaos` with this k"
 NOT_MEASURED = "not measured; run `quorumeter sweep`"
 NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
 AT_K0 = "at k=0 any failover can lose data, depending on replication lag"

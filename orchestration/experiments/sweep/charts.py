@@ -42,7 +42,7 @@ LOG_RATIO = 20.0
 # The width of a character in a label. A phone enlarges labels to 14 points.
 CHARACTER_INCHES = 0.115
 LONGEST_NAME = 24
-NAME_LINES = 3
+NAME_LINES = 4
 
 
 def draw_quorums(run: Run, summary: Summary) -> Figure:
@@ -311,10 +311,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
 def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
     """Write a name below each k: wrapped at hyphens if it fits that way, and otherwise slanted."""
     room = max(_room(axes), 1)
-    short = {
-        k: name if len(name) <= LONGEST_NAME else f"{name[:11]}\N{HORIZONTAL ELLIPSIS}{name[-12:]}"
-        for k, name in names.items()
-    }
+    short = {k: " ".join(map(_shortened, name.split(" "))) for k, name in names.items()}
     wrapped = [textwrap.wrap(name, room, break_long_words=False) for name in short.values()]
     fits = all(
         len(lines) <= NAME_LINES and all(len(line) <= room for line in lines) for lines in wrapped
@@ -325,7 +322,21 @@ def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
         axes.set_xticks([*short], ["\n".join(lines) for lines in wrapped], minor=True)
     else:
         slant = {"rotation": 40, "ha": "right", "rotation_mode": "anchor"}
-        axes.set_xticks([*short], [*short.values()], minor=True, **slant)
+        labels = [
+            textwrap.fill(
+                name,
+                LONGEST_NAME,
+                max_lines=2,
+                placeholder="\N{HORIZONTAL ELLIPSIS}",
+                break_on_hyphens=False,
+            )
+            for name in short.values()
+        ]
+        axes.set_xticks([*short], labels, minor=True, **slant)
+
+
+def _shortened(word: str) -> str:
+    return word if len(word) <= LONGEST_NAME else f"{word[:11]}\N{HORIZONTAL ELLIPSIS}{word[-12:]}"
 
 
 def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:

@@ -39,7 +39,7 @@ from orchestration.runs.records import read_run
 from orchestration.spec.request import usual_settings
 from orchestration.spec.scenario import WORKLOADS
 from orchestration.system.files import MADE_BY
-from orchestration.text import count, fixed, ms, plural
+from orchestration.text import count, fixed, ms, plural, series
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
@@ -86,13 +86,14 @@ def _measurement(summary: Summary) -> Judgement:
     """Return the verdict. It is "valid" only if every configuration has a valid latency."""
     keys = [cell.key for cell in summary.cells]
     invalid = [cell.key for cell in summary.cells if not cell.is_quotable]
-    is_lagging = any(
-        note.reason.code == Code.LAG_IN_STATISTIC and note.missing
+    rejected = [
+        f"{series(note.missing)} at {wording.listed([cell.key], among=keys)}"
         for cell in summary.cells
         for note in cell.remarks
-    )
-    if summary.verdict == "valid" and summary.status == "complete" and is_lagging and not invalid:
-        return Judgement("Measurement", "valid for the values shown", "good")
+        if note.reason.code == Code.LAG_IN_STATISTIC and note.missing
+    ]
+    if summary.verdict == "valid" and summary.status == "complete" and rejected and not invalid:
+        return Judgement("Measurement", f"valid, except for {series(rejected)}", "good")
     if summary.verdict == "violated" or len(invalid) in {0, len(keys)}:
         return sections.measured(summary.verdict, summary.status)
     extent = "unknown" if summary.verdict == "unknown" else "partial"

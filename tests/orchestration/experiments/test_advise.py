@@ -663,7 +663,7 @@ def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
     """Also where it is narrow."""
     output = io.StringIO()
     print_document(Console(file=output, width=60), document(advice(), ""))
-    assert len(re.findall(r"\+[\d.]+\s+\(", output.getvalue())) >= 3
+    assert len(re.findall(r"\(\d+\.\d\b", output.getvalue())) >= 6
     assert "\nWRITE_QUORUM=1\n" in output.getvalue()
 
 
