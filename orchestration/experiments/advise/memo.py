@@ -200,7 +200,10 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
         yield f"The results are those of k={priced.k}, which also waits for another zone."
     yield f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
     if not has_p99_baseline(priced, advice):
-        yield f"The change in p99 latency is not known: the sweep has no valid p99 at k={cost.against}."
+        yield (
+            "The change in p99 latency is not known: the sweep has no valid p99 at "
+            f"k={cost.against}."
+        )
     elif is_noise(p99):
         yield "The change in p99 latency is not statistically significant."
     elif p99 is not None:

@@ -100,7 +100,7 @@ def test_refusal_by_who_sees_all_that_there_are_advises_force(monkeypatch, capsy
     """Every published port was asked: who is silent is gone."""
     control = outside(1, 2, foreseen=too_few(2))
     assert failover(monkeypatch, control, *published(0, 1, 2, 3, 4, 5)) == 2
-    assert "If that is not possible, pass --force to promote n2" in all_told(capsys)
+    assert "If the data cannot be recovered, pass --force to promote n2" in all_told(capsys)
 
 
 @pytest.mark.parametrize(("required", "line"), [(3, "5 of 5 (3 required)."), (6, "5 of 5.")])
