@@ -476,8 +476,8 @@ def _ask(question: str) -> str:
 
 
 NODE_LEGEND = (
-    "The epoch is a number that increases with each failover, and the log epoch is the one that "
-    "the node's data belongs to. A node has all log entries up to its position. Newest is its "
+    "The epoch increases with each failover. A lower log epoch means that the node has not caught "
+    "up with the latest failover. A node has all log entries up to its position. Newest is its "
     "highest entry, and gaps counts the entries that it is missing below that."
 )
 

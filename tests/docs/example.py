@@ -107,8 +107,8 @@ def figures():
     layout = (
         "The example simulates a cluster that spans four *zones*, which are groups of machines "
         f"that can fail together. The leader is in zone `{leader}`. There is one follower in each "
-        f"zone, with these round-trip times to the leader: {followers}. Unlike the "
-        "chart, the table uses the median latency."
+        f"zone, with these round-trip times to the leader: {followers}. The chart shows mean "
+        "latency and the table shows median latency, which are nearly equal here."
     )
     paragraphs = (layout, RISK, f"**{chosen}")
     layout, *after = (textwrap.fill(text, 130, break_on_hyphens=False) for text in paragraphs)
@@ -116,10 +116,10 @@ def figures():
 
 
 RISK = (
-    "A *failover* replaces a failed leader with one of its followers. It *risked data loss* if "
-    "none of the remaining followers was certain to have every acknowledged write. With k=1, a "
-    "write can be acknowledged while it exists only in zone `a`, so every failure of that zone was "
-    "a risk. The test lost nothing at k=1 only because the writes reached another zone in time."
+    "A *failover* replaces a failed leader with one of its followers. It *risked data loss* if an "
+    "acknowledged write could have been missing from all remaining followers. With k=1, a write "
+    "can be acknowledged while it exists only in zone `a`, so every failure of that zone was a "
+    "risk. The test lost nothing at k=1 only because the writes reached another zone in time."
 )
 
 

@@ -9,6 +9,11 @@ from orchestration.engines.runbooks.base import (
     reach_followers,
 )
 
+_STOP_LEADER = (
+    "Stop the old leader if you can reach it. The failover is also safe if you cannot, because a "
+    "leader that has been replaced can no longer reach its write quorum."
+)
+
 
 def quorum_variables(k: int) -> dict[str, str]:
     """The environment variables of the leader of a new cluster."""
@@ -53,7 +58,7 @@ def runbook(policy: Policy) -> Runbook:
             "After a partition, the failover itself waits up to 3 s for the unreachable leader.",
         ),
         failover=(
-            fence_old_leader(policy),
+            Step(_STOP_LEADER) if policy.k else fence_old_leader(policy),
             Step(
                 (
                     f"{reach_followers(policy)}{majority} Run this command with the URL of any "

@@ -92,7 +92,7 @@ def _footnote(sweeps: Sequence[Run]) -> str:
     """The conditions of latencies: in full for one engine, a line each for several."""
     notes = {name_of(run): wording.footnote(run) for run in sweeps if run.rows}
     if len(notes) == 1:
-        return next(iter(notes.values()))
+        return f"Conditions of the latency results: {next(iter(notes.values()))}"
     return "\n".join(f"{name}: {note.splitlines()[0]}" for name, note in notes.items())
 
 

@@ -56,20 +56,22 @@ NOT_TESTED = "not tested"
 EVIDENCE = (
     "Added latency is compared with the smallest k, with its 95% confidence interval in "
     'parentheses. "At most" is the 95% upper bound on the probability that a failover loses data. '
-    "A promotion is forced when no reachable node is guaranteed to have every acknowledged write. "
-    "Data loss was then possible, even if none occurred."
+    "If no reachable node is guaranteed to have every acknowledged write, an operator has to force "
+    "the promotion, which the tests did. "
+    "Data loss is then possible, even if none occurred."
 )
 DETAILS = (
     '"Writes lost" is the number of acknowledged writes that one failover lost, among the '
-    'failovers with data loss. "Write downtime" is the median time without an acknowledged write.'
+    'failovers with data loss. "Write downtime" is the median time without an acknowledged write. '
+    '"Max followers down" is the number of followers that can fail without blocking new writes.'
 )
 SPLIT_BRAIN = (
     "In a split brain, the partitioned leader keeps acknowledging writes, and those writes are "
     "lost."
 )
 RATES = (
-    "Max writes/s is the highest throughput that met the SLO, with clients and all nodes on one "
-    "machine."
+    "Max writes/s is the highest throughput that met the SLO. It was measured separately by "
+    "`quorumeter saturate`, with clients and all nodes on one machine."
 )
 LOWER_BOUND = "≥ marks a lower bound, and a dash means that the throughput is not known."
 ASSUMPTIONS = (
@@ -130,7 +132,11 @@ def document(advice: Advice, footnote: str) -> Document:
 
 
 def _how_to_repeat(advice: Advice) -> list[Section]:
-    passage = Passage("These commands repeat the runs.", "\n".join(advice.commands), "sh")
+    text = (
+        "These commands produced this advice. When you repeat the runs, replace the last command "
+        "with plain `quorumeter advise`, which uses the newest runs."
+    )
+    passage = Passage(text, "\n".join(advice.commands), "sh")
     return [Section(heading="How to repeat", passages=[passage])] if advice.commands else []
 
 
@@ -191,7 +197,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         words("writes lost", [_writes_lost(option) for option in options]),
         words("write downtime", [_outage(option) for option in options]),
         Column(
-            "follower failures that writes tolerate",
+            "max followers down",
             [
                 str(option.goods.followers_may_fail) if option.goods else ABSENT
                 for option in options
@@ -232,7 +238,9 @@ def _details_caption(options: Sequence[Option]) -> str:
     is_split = any(
         outcome.is_split_brain(fault) for outcome in outcomes for fault in outcome.outages
     )
-    return f"{DETAILS} {SPLIT_BRAIN}" if is_split else DETAILS
+    rates = [outcome.writes_per_s for outcome in outcomes if outcome.writes_per_s]
+    load = f"The failover tests ran at about {estimated(max(rates, default=0))} writes/s."
+    return " ".join([DETAILS, *[load] * bool(rates), *[SPLIT_BRAIN] * is_split])
 
 
 def _forced(option: Option) -> str:

@@ -127,6 +127,10 @@ def _subtitle(cells: Sequence[Cell]) -> str:
     sentences = [f"Latency of {what} at each write quorum k. Small dots are single trials."]
     if any(cell.response_ms.ci95.get("mean") for cell in cells):
         sentences.append("Vertical bars are 95% confidence intervals.")
+    without_p99 = [cell.key for cell in cells if cell.is_quotable and cell.response_ms.p99 is None]
+    if without_p99 and any(cell.response_ms.p99 for cell in cells):
+        where = wording.listed(without_p99, among=[cell.key for cell in cells])
+        sentences.append(f"At {where}, this run measured p99 too imprecisely to show it.")
     if any(cell.theory_ms.max for cell in cells):
         sentences.append("Dashed lines show the latency predicted from the link delays.")
     if any(cell.residual_ms.mean is not None for cell in cells):
@@ -301,8 +305,12 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     if engine.axis == "size":
         label, names = "write quorum k", {k: count(2 * k + 1, "member") for k in ks}
     elif any(zones.values()) and len(ks) <= MANY_KS:
-        label = f"{'k' if is_narrow else label} and the zone of the k-th reply"
-        names = zones | {0: "async"}
+        label = (
+            "k and the zone of the k-th ack"
+            if is_narrow
+            else f"{label} and the zone of the k-th acknowledgment"
+        )
+        names = zones | {0: "(none)"}
     axes.set_xlabel(label, labelpad=8)
     if len(ks) <= MANY_KS:
         _name_ticks(axes, {k: names[k] for k in ks if names.get(k)})

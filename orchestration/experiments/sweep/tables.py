@@ -33,6 +33,10 @@ SPARES_INTERVAL_AT: Final = {"p95": 1, "p99": 1, "p50": 1, "mean": 3}
 STALL_RATIO: Final = 2.0
 # These notes describe the method and no problem, so only the diagnostics have them.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
+ZONES: Final = (
+    " The k-th acknowledgment (ack) completes the quorum. If zones are equally far away, it can "
+    "come from any of them."
+)
 MARGIN: Final = "The value after ± is the margin of the 95% confidence interval."
 
 
@@ -51,9 +55,9 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
         costs = [cell.cost_ms.estimate("mean") if cell.cost_ms else None for cell in cells]
         heading = f"added vs k={min(baselines)}" if len(baselines) == 1 else "added"
         columns.append(_estimates(heading, costs, decimals, spares_at=2, sign=True))
-    if any(zones):
-        names = [literal(zone) or ABSENT for zone in zones]
-        columns.append(words("zone of k-th reply", names, rank=2))
+    names = [f"zone {literal(zone)}" if zone else ABSENT for zone in zones]
+    zone_column = words("k-th ack from", names, rank=2)
+    columns += [zone_column] * any(zones)
     if any(cell.users or cell.stamp == "saturated" for cell in cells):
         columns.append(Column("requests/s", [fixed(cell.achieved_rate, 0) for cell in cells]))
     if any(cell.parity not in {"match", "none"} for cell in cells):
@@ -61,7 +65,11 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
         columns.append(words("replica check", checks, tones=sections.PARITY_TONES))
     if any(cell.errors or cell.dropped for cell in cells):
         columns.append(words("errors", [sections.errors(cell) for cell in cells], rank=1))
-    return Table(columns=columns, caption=lambda shown: _caption(cells, shown), look="main")
+    return Table(
+        columns=columns,
+        caption=lambda shown: _caption(cells, shown) + ZONES * (zone_column in shown),
+        look="main",
+    )
 
 
 def zone_waited_for(trial: TrialRow) -> str:

@@ -695,3 +695,10 @@ def test_blocked_writes_are_not_reported_as_a_downtime():
     assert downtime.strip().startswith("After a zone failure, writes did not resume until")
     required = with_rounds(rounds, 1, "outage<60s")
     assert required.options[1].why == ["outage<60s: writes did not resume without an operator"]
+
+
+def test_added_p99_is_not_reported_without_a_valid_p99_of_the_baseline():
+    example = read_run(Path(__file__).parents[3] / "reports" / "example")
+    advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
+    assert "no valid p99 at k=0" in memo_of(advised)["Added latency"]
+    assert not any("p99" in column.heading for column in columns(advised))

@@ -16,7 +16,7 @@ from orchestration.experiments.chaos import command, results
 from orchestration.experiments.chaos.campaign import FinalState, Stage, judge_part
 from orchestration.experiments.chaos.plan import ChaosRequest, make_plan
 from orchestration.experiments.chaos.report import document
-from orchestration.experiments.chaos.results import summarise
+from orchestration.experiments.chaos.results import _completed, summarise
 from orchestration.histories.files import write_history
 from orchestration.report.charts import style
 from orchestration.report.document import Curves
@@ -291,3 +291,10 @@ def test_resume_refuses_another_machine_or_other_versions(stored, part, changes,
     (stored / "manifest.json").write_text(json.dumps(manifest))
     assert run_command(["chaos", "--resume", str(stored)]) == code
     assert bool(started) == (code == 0)
+
+
+@pytest.mark.parametrize(("engine", "is_blocked"), [("kv", False), ("postgres", True)])
+def test_old_run_with_too_few_followers_is_blocked_unless_k_was_lowered(engine, is_blocked):
+    """Version 0.2.0 did not record it. The built-in store lowers k in a promotion."""
+    plan = make_plan(ChaosRequest(engine=engine, followers=2, quorums="2"), fresh_seed=1)
+    assert _completed(lost_leader(k=2, is_blocked=None), plan).is_blocked is is_blocked

@@ -9,6 +9,7 @@ from typing import Literal
 import pytest
 
 from orchestration.analysis.links import same_links
+from orchestration.cli.main import run as run_command
 from orchestration.engines import registry, valkey
 from orchestration.engines.cluster import ClusterOrder, make_cluster
 from orchestration.engines.registry import Engine
@@ -16,6 +17,7 @@ from orchestration.errors import ClusterError, UsageError
 from orchestration.experiments import session
 from orchestration.experiments.session import OutputOptions
 from orchestration.experiments.sweep.command import resume, sweep
+from orchestration.runs.records import read_run
 from orchestration.spec.request import SweepRequest
 from orchestration.system import processes
 from tests.orchestration.engines import fake
@@ -178,3 +180,15 @@ def test_valkey_promotes_who_holds_most(tmp_path, require_server):
             cluster.promote("luck")
     finally:
         cluster.stop()
+
+
+def test_one_link_with_a_zone_applies_to_every_cluster_size(tmp_path, require_server):
+    require_server("etcd")
+    options = "--engine etcd --size 1,3 --leader-zone a --delay b=1:2 --trials 1 --rate 30"
+    short = ["--duration", "1", "--warmup", "0", "--quiet", "--out", str(tmp_path)]
+    assert run_command(["sweep", *options.split(), *short]) in {0, 2}  # 2 on a busy machine
+    rows = read_run(tmp_path / "latest").rows
+    assert {row.followers: [link.zone for link in row.links] for row in rows} == {
+        0: [],
+        2: ["b", "b"],
+    }

@@ -81,3 +81,10 @@ def test_no_command_is_better_than_one_with_other_links(make_run):
 def test_a_password_that_an_old_version_stored_is_not_repeated(make_run):
     words = ["quorumeter", "sweep", "--attach", "postgresql://127.0.0.1/db?password=hunter2"]
     assert "hunter2" not in summarise(make_run(lab(), command=words)).sentence
+
+
+def test_delays_that_the_parent_command_did_not_pass_on_are_not_suggested(make_run):
+    words = ["quorumeter", "compare-engines", "--delay", "1:2,30:40"]
+    command = summarise(make_run(lab(), command=words)).next_command
+    assert command is not None
+    assert "1:2,30:40" not in command
