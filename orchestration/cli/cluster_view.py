@@ -519,9 +519,11 @@ def _explain(console: Console, view: ClusterView, preview: PromotionPreview) -> 
 
 def _requirements(preview: PromotionPreview) -> list[str]:
     reachable = f"{preview.answering} of {preview.electors}"
+    # With an even number of nodes, the first leader does not count toward the majority.
+    which = ", not counting the first leader" * (preview.electors == preview.followers)
     lines = [
         "A safe failover requires a majority of the nodes, and a copy of every acknowledged write.",
-        f"Reachable nodes counting toward the majority: {reachable} ({preview.majority} required).",
+        f"Reachable nodes{which}: {reachable} ({preview.majority} required).",
     ]
     if preview.is_old_leader_here:
         return [*lines, "The old leader is reachable and has its data."]

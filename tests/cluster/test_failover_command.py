@@ -36,7 +36,7 @@ def test_failover_explains_then_does_it_and_shows_the_first_write(make_cluster, 
     assert dry.returncode == 0, dry.stderr
     assert cluster.leader.url in dry.stdout
     assert "unreachable" in dry.stdout
-    assert "toward the majority: 3 of 3 (2 required)." in dry.stdout
+    assert "Reachable nodes, not counting the first leader: 3 of 3 (2 required)." in dry.stdout
     assert not open_leaders(cluster)
     new = cluster.followers[2]
     done = tool.run("failover", *known, "--to", new.url, "--yes", "--json")

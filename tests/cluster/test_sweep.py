@@ -133,7 +133,7 @@ def test_sweep_of_a_delay_model_lies_beside_its_own_theory(tool, tmp_path, model
     assert nearest == model, (measured_ms, medians_ms)
     manifest = json.loads((run_folder(out) / "manifest.json").read_text())
     assert manifest["scenario"]["delay_model"] == manifest["delay_model"] == model
-    assert f"uniform, {model}" in (run_folder(out) / "report.md").read_text()
+    assert ("(FIFO)" in (run_folder(out) / "report.md").read_text()) == (model == "fifo")
 
 
 def test_sweep_ended_half_way_leaves_a_report_and_no_process(tool, tmp_path):

@@ -27,8 +27,9 @@ def runbook(policy: Policy) -> Runbook:
         "write to disk."
     )
     memory = (
-        "Without `DATA_DIR`, as in these runs, the nodes keep writes only in memory, so a power "
-        "failure on all nodes loses all data."
+        "In these runs the nodes kept writes only in memory, so a power failure on all nodes would "
+        "lose all data. With the variable `DATA_DIR`, a node flushes each write to disk before it "
+        "acknowledges it."
     )
     has_majority = 2 * policy.needed_for_failover > policy.followers + 1
     majority = " A majority of all nodes must also be reachable." * (not has_majority)

@@ -111,7 +111,7 @@ def reasons(option: Option, advice: Advice) -> str:
     sentences = [f"{subject} is the smallest measured write quorum that {goal}."]
     if option.k:
         sentences.append(
-            f"Each write waits for acknowledgments from {option.k} of the "
+            f"With k={option.k}, each write waits for acknowledgments from {option.k} of the "
             f"{_followers(policy, option.followers)}."
         )
     if policy.wait.among:

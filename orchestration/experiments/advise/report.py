@@ -199,7 +199,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         Column(
             "max followers down",
             [
-                str(option.goods.followers_may_fail) if option.goods else ABSENT
+                str(find(option.engine).tolerated_failures(option.followers, option.k))
                 for option in options
             ],
         ),
@@ -299,10 +299,12 @@ def _lost(option: Option) -> str:
 
 
 def _writes_lost(option: Option) -> str:
+    if option.goods is None:
+        return NOT_TESTED
     if option.writes_lost is None:
-        return "none" if option.goods and not option.goods.losing else ABSENT
+        return "unknown" if option.goods.lost else "none"
     scaled = " (scaled to your rate)" if option.is_scaled else ""
-    by_fault = option.goods.lost_by_fault if option.goods else {}
+    by_fault = option.goods.lost_by_fault
     if len(by_fault) < 2:  # noqa: PLR2004 - one kind, or a run that does not tell them apart
         median, most = option.writes_lost
         return f"median {median:,.0f}, max {most:,.0f}{scaled}"
@@ -316,7 +318,7 @@ def _writes_lost(option: Option) -> str:
 
 
 def _outage(option: Option) -> str:
-    return downtimes_in_words(option.goods, find(option.engine)) if option.goods else ABSENT
+    return downtimes_in_words(option.goods, find(option.engine)) if option.goods else NOT_TESTED
 
 
 def _reasons(advice: Advice) -> list[Column]:

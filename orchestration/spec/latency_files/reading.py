@@ -19,7 +19,10 @@ LEAST_ROUND_TRIPS: Final = 10
 _COARSE_BELOW_MS: Final = 5
 # Windows console code pages in which ping does not write "ms".
 _CODE_PAGES: Final = ("cp866", "cp1251", "gbk", "cp950", "cp932")
-_FINER: Final = "Measure with psping or with ping on Linux, or pass a range such as 0.2:1."
+_FINER: Final = (
+    "Measure with psping or with ping on Linux, or pass the lowest and highest round-trip time in "
+    "ms, such as 0.2:1."
+)
 
 
 def read_round_trips(path: Path) -> Samples:

@@ -891,7 +891,8 @@ def test_killed_sweep_and_the_next_leave_all_that_is_the_owners(theirs, tmp_path
         told, _ = process.communicate(timeout=60)
     assert "did not finish its cleanup. Removed the " in told
     assert process.returncode in {0, 2}, told
-    assert "replicas match" in told, told
+    summary = json.loads((tmp_path / "out" / "latest" / "summary.json").read_text())
+    assert [cell["parity"] for cell in summary["cells"]] == ["match"]
     manifest = json.loads((tmp_path / "out" / "latest" / "manifest.json").read_text())
     assert manifest["follower_names"] == ["follower1", "follower2"]
     assert seen(theirs) == before
