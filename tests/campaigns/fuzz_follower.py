@@ -173,8 +173,9 @@ class HostileLeader:
             channel.send(encode(self._hello))
             payload = encode(random_message(self._random, LeaderMessage))
             head = struct.pack(">BB4x", 0x82, 0x80 | min(125, len(payload) + 1))
-            channel.socket.sendall(head + payload[:100])
-            channel.socket.shutdown(socket.SHUT_RDWR)
+            with contextlib.suppress(OSError):  # the follower may have closed the channel first
+                channel.socket.sendall(head + payload[:100])
+                channel.socket.shutdown(socket.SHUT_RDWR)
 
     def break_the_protocol(self) -> None:
         """A channel that was opened well, then messages none of which may be applied."""
