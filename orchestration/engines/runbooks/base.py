@@ -95,14 +95,24 @@ class Policy:
         """Whether every acknowledged write is outside this leader's zone."""
         return self._survives(leader, self.wait_of(leader))
 
-    def _survives(self, leader: str, wait: Wait) -> bool:
+    @property
+    def layout(self) -> Layout:
+        """Where the servers are under the present leader, and which of them count."""
+        if not self.zones:
+            return Layout([""] * self.followers, needs_majority=self.engine.needs_majority)
+        return self._layout_under(next(iter(self.zones)), self.wait)
+
+    def _layout_under(self, leader: str, wait: Wait) -> Layout:
         followers = [name for name in self.zones if name != leader]
-        layout = Layout(
+        return Layout(
             zones=[self.zones[name] for name in followers],
             leader_zone=self.zones[leader],
             counted=frozenset(map(followers.index, wait.among)) or None,
+            needs_majority=self.engine.needs_majority,
         )
-        guaranteed = guarantees(layout, wait.k)
+
+    def _survives(self, leader: str, wait: Wait) -> bool:
+        guaranteed = guarantees(self._layout_under(leader, wait), wait.k)
         if guaranteed.leader_zone is None:  # a leader without a zone fails alone
             return guaranteed.failures_without_loss > 0
         return guaranteed.leader_zone.keeps_writes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING
 
-from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.engines.registry import OWN_RULE, find, settings_of
 from orchestration.engines.runbooks.base import Policy, runbook_of
@@ -230,19 +230,6 @@ def _followers(policy: Policy, number: int) -> str:
     return count(number, policy.engine.follower_noun)
 
 
-def _layout(policy: Policy) -> Layout:
-    needs_majority = policy.engine.needs_majority
-    if not policy.zones:
-        return Layout([""] * policy.followers, needs_majority=needs_majority)
-    leader, *followers = policy.zones
-    return Layout(
-        zones=[policy.zones[name] for name in followers],
-        leader_zone=policy.zones[leader],
-        counted=frozenset(map(followers.index, policy.wait.among)) or None,
-        needs_majority=needs_majority,
-    )
-
-
 def _guarantees(policy: Policy) -> Iterator[str]:
     leader, follower = policy.engine.leader_noun, policy.engine.follower_noun
     if not policy.k:
@@ -251,7 +238,7 @@ def _guarantees(policy: Policy) -> Iterator[str]:
             "The amount depends on replication lag."
         )
         return
-    others = guarantees(_layout(policy), policy.k).failures_without_loss - 1
+    others = guarantees(policy.layout, policy.k).failures_without_loss - 1
     further = f" together with {_followers(policy, others)}" * (others > 0)
     yield (
         f"Every acknowledged write is on the {leader} and at least {_followers(policy, policy.k)}, "
@@ -341,7 +328,7 @@ def _availability(policy: Policy, runbook: Runbook) -> Iterator[str]:
     if not policy.k:
         yield f"Writes continue even if every {policy.engine.follower_noun} is down."
         return
-    spare = guarantees(_layout(policy), policy.k).failures_without_blocking
+    spare = guarantees(policy.layout, policy.k).failures_without_blocking
     candidates = _followers(policy, policy.candidates) + " in other zones" * bool(policy.wait.among)
     if spare:
         yield f"Writes continue with up to {spare} of the {candidates} down."
@@ -355,7 +342,7 @@ def _blocking_zones(policy: Policy) -> list[str]:
     """Return a sentence on the zones whose failure leaves too few nodes for writes."""
     zones = [
         literal(failure.zone)
-        for failure in guarantees(_layout(policy), policy.k).zones
+        for failure in guarantees(policy.layout, policy.k).zones
         if not failure.accepts_writes
         or (
             failure.has_leader

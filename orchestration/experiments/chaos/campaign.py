@@ -514,12 +514,12 @@ class Writes:
 
         A fault counts until the next one: if all are followed within 4 s, later steps are empty.
         """
-        shown = [one for one in rounds if one.fault == fault and not one.is_interrupted]
-        led_s = max(one.led_ns - one.began_ns for one in shown) / NS_PER_S
+        shown = [round_ for round_ in rounds if round_.fault == fault and not round_.is_interrupted]
+        led_s = max(round_.led_ns - round_.began_ns for round_ in shown) / NS_PER_S
         until_s = max(SHOWN_S[1], led_s + SHOWN_AFTER_S)
         edges = np.round(np.arange(SHOWN_S[0], until_s, STEP_S) * NS_PER_S).astype(np.int64)
         last_ns = int(self.acked_ns[-1]) if self.acked_ns.size else 0
-        ends_ns = [one.began_ns for one in rounds[1:]] + [last_ns]
+        ends_ns = [round_.began_ns for round_ in rounds[1:]] + [last_ns]
         return [
             [
                 self._took_ms[slice(*self.acked_ns.searchsorted(one.began_ns + step))].tolist()
@@ -548,12 +548,12 @@ def judge_part(
     found = judge([*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION)
     writes = Writes(operations)
     rounds = _with_final_losses(rounds, found.endings.lost)
-    rounds = [*map(writes.measure, rounds, [0, *(one.whole_ns for one in rounds)])]
+    rounds = [*map(writes.measure, rounds, [0, *(round_.whole_ns for round_ in rounds)])]
     name = f"{HISTORIES}/{stage.name}.jsonl.gz"
     write_history(stage.run.path / name, [*operations, *final])
     for path in histories:
         Path(path).unlink()
-    known = {key for one in rounds for key in one.lost}
+    known = {key for round_ in rounds for key in round_.lost}
     findings = found.findings
     witness = found.contradiction
     verdict = Verdict.VIOLATED if witness else findings.verdict
@@ -561,7 +561,7 @@ def judge_part(
     if state is None:
         # Killed clients left out some writes: a read of one would look like an error of the store.
         verdict, reason, witness = Verdict.UNKNOWN, "the history is incomplete", None
-    kinds = dict.fromkeys(one.fault for one in rounds if not one.is_interrupted)
+    kinds = dict.fromkeys(round_.fault for round_ in rounds if not round_.is_interrupted)
     part = Part(
         part=stage.part,
         k=stage.k,

@@ -608,7 +608,9 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str, *, is_wide: bool) -> None
             continue
         axes.plot(*zip(*points, strict=True), color=_colour(run, k), lw=1.8, label=f"k={k}")
         partitioned = [point for point in points if 0 <= point[0] <= led_s]
-        has_lost = any(one.lost for one in run.rounds if (one.k, one.fault) == (k, fault))
+        has_lost = any(
+            round_.lost for round_ in run.rounds if (round_.k, round_.fault) == (k, fault)
+        )
         if partitioned and has_lost and k == 0 and fault in results.LEADS_ON:
             has_room = is_wide and led_s >= LONG_LABEL_S
             _draw_lost(axes, partitioned, "acknowledged, then lost" if has_room else "lost")
@@ -621,7 +623,9 @@ def _colour(run: ChaosRun, k: int) -> str:
 
 def _led_s(run: ChaosRun, fault: str) -> float:
     """Return the median time from a fault to the promotion."""
-    rounds = [one for one in run.rounds if one.fault == fault and not one.is_interrupted]
+    rounds = [
+        round_ for round_ in run.rounds if round_.fault == fault and not round_.is_interrupted
+    ]
     return statistics.median((one.led_ns - one.began_ns) / 1e9 for one in rounds)
 
 

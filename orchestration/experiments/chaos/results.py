@@ -320,7 +320,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
     engine = find(plan.engine)
     goods = []
     for k in plan.quorums:
-        rounds = [one for one in run.rounds if one.k == k]
+        rounds = [round_ for round_ in run.rounds if round_.k == k]
         parts = [one for one in run.parts if one.k == k]
         if parts:
             exposed_ms = manifest.forecast_ms.get(k)
@@ -371,17 +371,19 @@ def _outcome_at(
     exposed_ms: float | None,
 ) -> QuorumOutcome:
     # An interrupted fault can prove a loss, but cannot prove that there would have been none.
-    rounds = [one for one in rounds if one.lost or not one.is_interrupted]
-    counted = [one for one in rounds if one.counts or one.lost]
-    failovers = [one for one in counted if one.fault != SILENT_FOLLOWER or one.lost]
-    losing = [one for one in counted if one.lost]
+    rounds = [round_ for round_ in rounds if round_.lost or not round_.is_interrupted]
+    counted = [round_ for round_ in rounds if round_.counts or round_.lost]
+    failovers = [round_ for round_ in counted if round_.fault != SILENT_FOLLOWER or round_.lost]
+    losing = [round_ for round_ in counted if round_.lost]
     unseen = sum(len(part.lost_unseen) for part in parts)
     why = violations(counted, parts)
     verdict = "violated" if why else "valid"
     if not why and (doubts := _doubts(rounds, counted, parts)):
         why, verdict = doubts, "unknown"
     stale = [part.stale for part in parts if part.stale is not None]
-    writes_per_s = statistics.median([one.writes_per_s or one.recent for one in rounds] or [0.0])
+    writes_per_s = statistics.median(
+        [round_.writes_per_s or round_.recent for round_ in rounds] or [0.0]
+    )
     return QuorumOutcome(
         k=k,
         verdict=verdict,
@@ -396,7 +398,7 @@ def _outcome_at(
         lost_in_a_fault=sorted(len(one.lost) for one in losing),
         outages={
             fault: _outage(counted, fault)
-            for fault in _kinds([one for one in counted if not one.is_interrupted])
+            for fault in _kinds([round_ for round_ in counted if not round_.is_interrupted])
         },
         survived=sum(one.survived for one in rounds),
         vanished=sum(one.vanished for one in rounds),
@@ -458,7 +460,7 @@ def _kinds(rounds: Sequence[Round]) -> list[str]:
 
 
 def _outage(rounds: Sequence[Round], fault: str) -> Outage:
-    of_kind = [one for one in rounds if one.fault == fault]
+    of_kind = [round_ for round_ in rounds if round_.fault == fault]
     timed = [one for one in of_kind if not one.is_interrupted]
     outages_ms = [one.outage_ms for one in timed]
     return Outage(
