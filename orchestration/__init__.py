@@ -1,1 +1,5 @@
-"""Runs experiments: starts clusters and the load generator, analyses, reports."""
+"""The tool: starts clusters and the load generator, analyzes the results, and reports them."""
+
+from orchestration.compat import imports
+
+imports.install()

@@ -2,8 +2,8 @@
 
 import sys
 
+from orchestration.engines.base.programs import availability
 from orchestration.engines.registry import ENGINES
-from orchestration.engines.servers.programs import availability
 
 
 def main():

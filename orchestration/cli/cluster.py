@@ -1,22 +1,20 @@
 """The commands that run or inspect a cluster: `up`, `status`, `failover`, `web` and more."""
 # ruff: noqa: PLC0415 - late imports keep --help fast, as in main
 
+from dataclasses import replace
 from typing import Any
 
 import click
 
-from orchestration.analysis.links import Link, each_of, same_links
-from orchestration.cli import options
+from orchestration.cli import cluster_options, options
+from orchestration.cli.cluster_options import cluster_group, one_cluster, warned
 from orchestration.cli.command import Option, command
 from orchestration.cli.options import URL, Choice, Parsed
-from orchestration.engines import registry
+from orchestration.config import limits
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.target import engine_of, parse_target
+from orchestration.engines.postgres import POSTGRES
 from orchestration.errors import UsageError
-from orchestration.spec import limits
-from orchestration.spec.links import followers_of
-from orchestration.spec.request import SweepRequest
-from orchestration.spec.target import engine_of, parse_target
-
-_BACKGROUND_ENGINES = [name for name in registry.choices() if registry.find(name).is_kept]
 
 
 @command(
@@ -27,16 +25,13 @@ _BACKGROUND_ENGINES = [name for name in registry.choices() if registry.find(name
         ),
     },
     groups={
+        "Cluster": cluster_group(
+            cluster_options.quorum(
+                "Initial write quorum: the number of followers that must acknowledge a write. "
+                "Default: 1 (3 in Docker Compose)."
+            )
+        ),
         "Options": (
-            Option(
-                "--k",
-                "-k",
-                "quorum",
-                type=Parsed("K", limits.FOLLOWERS.parse),
-                help="Initial write quorum: the number of followers that must acknowledge a write. "
-                "Default: 1 (3 in Docker Compose).",
-            ),
-            *options.layout(delay="0:100"),
             Option(
                 "--port",
                 type=Parsed("PORT", limits.PORT.parse),
@@ -50,21 +45,12 @@ _BACKGROUND_ENGINES = [name for name in registry.choices() if registry.find(name
                 help="Store the data in DIR, in one subfolder per node. By default, data is kept "
                 "only in memory.",
             ),
-            options.delay_model("independent"),
-            options.place,
-            Option(
-                "--engine",
-                # Other engines get past the parser, so that `up` can say what to use instead.
-                type=Choice(_BACKGROUND_ENGINES, hidden=registry.ENGINES),
-                help="Only kv, the built-in store, can run in the background. local and compose "
-                "are short for --in local and --in compose.",
-            ),
             options.json,
-        )
+        ),
     },
 )
-@options.with_layout
-def up(**chosen: Any) -> int:
+@cluster_options.with_cluster
+def up(cluster: ClusterRequest, **chosen: Any) -> int:
     """Start a cluster of the built-in store in the background.
 
     The command prints the URLs of the nodes. The cluster runs until you stop it with `quorumeter
@@ -72,7 +58,7 @@ def up(**chosen: Any) -> int:
     """
     from orchestration.cli import cluster_view
 
-    return cluster_view.up(**chosen)
+    return cluster_view.up(one_cluster(cluster), **chosen)
 
 
 @command(examples={"quorumeter down": "Stop the cluster."})
@@ -124,7 +110,7 @@ def parity(attach_url: str | None, *, is_json: bool) -> int:
 
 
 def _primary_url(text: str, name: str) -> str:
-    if engine_of(text) is not registry.POSTGRES:  # not repeated: it may hold a password
+    if engine_of(text) is not POSTGRES:  # not repeated: it may hold a password
         raise UsageError(
             f"{name} must point to a PostgreSQL primary, such as "
             "postgresql://app@db1.example/shop. `estimate` supports only PostgreSQL."
@@ -149,12 +135,12 @@ def _primary_url(text: str, name: str) -> str:
             ),
             Option(
                 "--ack",
-                type=Choice(registry.POSTGRES.acks),
+                type=Choice(POSTGRES.acks),
                 metavar="LEVEL",
                 help="The synchronous_commit level to estimate: remote_write (or memory), on (or "
                 "fsync), or remote_apply (or apply). Default: the server's level.",
             ),
-            options.password,
+            cluster_options.password,
             options.json,
         )
     },
@@ -170,7 +156,7 @@ def estimate(url: str, **chosen: Any) -> int:
 
     The command exits with code 2 if commits are blocked, or if there were too few to measure.
     """
-    from orchestration.experiments.estimate import command as estimate_command
+    from orchestration.commands.estimate import command as estimate_command
 
     return estimate_command.run(url, **chosen)
 
@@ -185,12 +171,7 @@ def estimate(url: str, **chosen: Any) -> int:
         ),
     },
     groups={
-        "Cluster": (
-            *options.layout(delay="0:100"),
-            options.quorums("all"),
-            options.scenario,
-            options.delay_model("independent"),
-        ),
+        "Cluster": cluster_group(cluster_options.quorums("all"), delay="0:100"),
         "Assumptions": (
             Option(
                 "--writes-per-s",
@@ -216,31 +197,26 @@ def estimate(url: str, **chosen: Any) -> int:
         "Output": (options.json,),
     },
 )
-@options.with_layout
-def predict(
-    scenario: SweepRequest | None,
-    followers: int | None,
-    quorums: str | None,
-    links: tuple[Link, ...] | None,
-    delay_model: str | None,
-    **chosen: Any,
-) -> int:
+@cluster_options.with_cluster
+def predict(cluster: ClusterRequest, **chosen: Any) -> int:
     """Predict latency and data loss from round-trip times.
 
     The command calculates its results from a model, and needs no cluster. It shows what each k
     guarantees if nodes or whole zones fail. If no two nodes share a zone, you need not name zones.
     """
-    from orchestration.experiments import predict as predict_command
+    from orchestration.commands import predict as predict_command
 
-    if scenario is not None:
-        delay_model = delay_model or scenario.delay_model
-        if followers is None and len(links or ()) <= 1:
-            followers = scenario.followers
-    links = links or same_links(1, registry.KV.delay_ms or (0.0, 0.0))
-    number = followers_of(links, followers, registry.DEFAULT_FOLLOWERS)
-    ks = limits.parse_quorums(quorums or "all", "--k", number)
+    # The model covers every k, so the scenario's k and its existing cluster do not apply.
+    if cluster.quorums_name != "--k":
+        cluster = replace(cluster, quorums=None, quorums_name="--k")
+    engine = cluster.selected_engine.name
+    cluster = warned(*replace(cluster, engine=engine, attach_url=None, place=None).with_one_size())
+    spec = cluster.to_spec(default_delay_ms=(0.0, 100.0))
     return predict_command.run(
-        each_of(links, number), ks, delay_model=delay_model or "independent", **chosen
+        spec.link_per_follower,
+        cluster.select_quorums(spec),
+        delay_model=spec.delay_model or "independent",
+        **chosen,
     )
 
 
@@ -345,27 +321,13 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
         ),
     },
     groups={
-        "Cluster": (
-            options.engine(),
-            Option(
-                "--k",
-                "-k",
-                "quorum",
-                type=Parsed("K", limits.FOLLOWERS.parse),
-                help="Initial write quorum: the number of followers that must acknowledge a write. "
-                "You can change it on the page.",
-            ),
-            *options.layout(),
-            Option(
-                "--size",
-                "sizes",
-                metavar="N",
-                help=f"Number of members. Replaces --followers for {options.SIZED_ENGINES}. "
-                "Default: 5.",
-            ),
-            options.delay_model(),
+        "Cluster": cluster_group(
+            cluster_options.quorum(
+                "Initial write quorum: the number of followers that must acknowledge a write. You "
+                "can change it on the page."
+            )
         ),
-        "Existing cluster": options.EXISTING_CLUSTER,
+        "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Web server": (
             Option(
                 "--web-port",
@@ -382,8 +344,10 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
         ),
     },
 )
-@options.with_layout
-def web(web_host: str | None, web_port: int | None, quorum: int | None, **chosen: Any) -> int:
+@cluster_options.with_cluster
+def web(
+    cluster: ClusterRequest, web_host: str | None, web_port: int | None, quorum: int | None
+) -> int:
     """Watch a cluster under load in the browser.
 
     The command serves a live page on which you can change k, inject faults and promote followers.
@@ -392,6 +356,6 @@ def web(web_host: str | None, web_port: int | None, quorum: int | None, **chosen
     If `quorumeter up` has started a background cluster, the page uses it, unless your options
     describe a different cluster.
     """
-    from orchestration.experiments.web.command import serve
+    from orchestration.commands.web.command import serve
 
-    return serve(options.drop_unused(SweepRequest(**chosen)), web_host, web_port, quorum=quorum)
+    return serve(one_cluster(warned(*cluster.without_unused())), web_host, web_port, quorum=quorum)

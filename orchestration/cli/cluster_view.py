@@ -5,7 +5,7 @@ import random
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,9 +16,9 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
-from orchestration.analysis.links import Link
-from orchestration.engines import registry
-from orchestration.engines.cluster import ClusterOrder, Parity
+from orchestration.config import limits
+from orchestration.config.cluster import ClusterRequest
+from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv import kept, promotion
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.promotion import (
@@ -28,11 +28,10 @@ from orchestration.engines.kv.promotion import (
     has_channel,
     named,
 )
-from orchestration.engines.registry import DelayModel, Place
+from orchestration.engines.replica_check import Parity
+from orchestration.engines.spec import Local
 from orchestration.engines.state import noted
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, OutcomeUnknownError, UsageError
-from orchestration.spec import limits
-from orchestration.spec.links import delays_of, followers_of
 from orchestration.system import terminal
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, one_line, print_json, print_whole, tell
@@ -43,38 +42,27 @@ from orchestration.text import count, exact, ms, series
 
 
 def up(
+    request: ClusterRequest,
     *,
-    engine: str | None,
-    place: Place | None,
-    followers: int | None,
-    links: tuple[Link, ...] | None,
-    delay_model: DelayModel | None,
     quorum: int | None,
     port: int | None,
     data_dir: Path | None,
     is_json: bool,
 ) -> int:
-    store, where = registry.find(engine), registry.place_of(engine, place)
-    if not store.is_kept or where == "attached":
+    spec = request.to_spec()
+    if not request.selected_engine.is_own or spec.attached:
+        raise UsageError(f"quorumeter up cannot run {spec.engine} as a background cluster.")
+    if spec.place == "local":
+        spec = replace(spec, location=Local(port))
+    elif port is not None or data_dir is not None:
         raise UsageError(
-            f"quorumeter up cannot run {store.name} ({where}) as a background cluster. Use "
-            "quorumeter sweep, which starts and stops its own cluster."
+            "--port and --data-dir cannot be used with --in compose, because docker-compose.yml "
+            "defines these settings."
         )
-    delay_ms, differing = delays_of(links)
-    order = ClusterOrder(
-        place=where,
-        followers=followers_of(links, followers, registry.DEFAULT_FOLLOWERS),
-        delay_ms=delay_ms or store.delay_ms or (0.0, 0.0),
-        links=differing,
-        delay_model=delay_model or registry.DELAY_MODELS[0],
-        write_quorum=quorum,
-        port=port,
-        data_dir=data_dir,
-    )
     if quorum is not None:
-        limits.whole(0, order.followers).check(quorum, "--k")
+        limits.whole(0, spec.followers).check(quorum, "--k")
     with SignalGuard(watch_parent=True) as guard:
-        cluster = kept.keep(order, guard)
+        cluster = kept.keep(spec, ClusterContext(initial_quorum=quorum, data_dir=data_dir), guard)
     urls = list(cluster.follower_urls.values())
     if is_json:
         _print_json({"leader_url": cluster.leader_url, "follower_urls": urls})

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import click
 
+from orchestration.compat import renamed
+from orchestration.config import limits
 from orchestration.engines import registry
 from orchestration.errors import MEANINGS, UsageError
-from orchestration.load.contract import renamed
-from orchestration.spec import limits
 
 _OLD_WORDS: Final = f"{__name__}.old_words"
 # A longer option gets a line of its own, which leaves room for the descriptions.
@@ -138,7 +138,7 @@ class Command(click.Command):
 
     def _unexpected(self, argument: str, option_names: set[str]) -> UsageError:
         """Return the error for an extra argument, with the option that was probably left out."""
-        from orchestration.spec.scenario_file import shipped_scenarios  # noqa: PLC0415 - as above
+        from orchestration.config.scenario_file import shipped_scenarios  # noqa: PLC0415 - as above
 
         hint = f"Run `quorumeter {self.name} --help` for usage."
         if "://" in argument:  # not repeated, because it may contain a secret

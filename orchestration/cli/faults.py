@@ -4,17 +4,21 @@
 from __future__ import annotations
 
 import secrets
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from orchestration.cli import options
+from orchestration.cli import cluster_options, options
+from orchestration.cli.cluster_options import cluster_group, one_cluster, scenario_request
 from orchestration.cli.command import Option, command
 from orchestration.cli.options import TARGET, Choice, Parsed
-from orchestration.engines.registry import ENGINES, OWN_RULE
+from orchestration.config import limits
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.request import DEFAULT_OUT
+from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.registry import ENGINES
 from orchestration.errors import UsageError
-from orchestration.spec import limits
-from orchestration.spec.request import DEFAULT_OUT
 from orchestration.text import series
 
 if TYPE_CHECKING:
@@ -51,20 +55,9 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
         ),
     },
     groups={
-        "Cluster": (
-            options.engine(name for name, engine in ENGINES.items() if engine.promotes),
-            options.quorums("0-3, as far as the engine supports them"),
-            *options.layout(
-                followers=f"5 (4 for {options.SIZED_ENGINES})",
-                delay="0:100 for kv, 0:5 for other engines",
-            ),
-            Option(
-                "--ack",
-                # The plan checks the level, because it knows the engine.
-                type=Parsed("LEVEL", lambda text, _: limits.canonical(text)),
-                help=f"{options.ACK_HELP} {options.ACK_DEFAULT}",
-            ),
-            options.settings,
+        "Cluster": cluster_group(
+            cluster_options.quorums("0-3, as far as the engine supports them"),
+            delay="0:100 for kv, 0:5 for other engines",
         ),
         "Faults": (
             Option(
@@ -147,10 +140,10 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
                 help="Names of the nodes that may be partitioned. List all nodes, because any of "
                 "them can become the leader.",
             ),
-            options.confirmed,
+            cluster_options.confirmed,
             Option(
                 "--follower",
-                "reached_urls",
+                "follower_urls",
                 multiple=True,
                 type=options.FOLLOWER_URL,
                 help="URL of a follower, if this machine cannot reach it at the URL that the "
@@ -161,14 +154,14 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
     },
     terms={"Fault types": _FAULTS, "Promotion rules": _RULES},
 )
-@options.with_layout
+@cluster_options.with_cluster
 def chaos(
+    cluster: ClusterRequest,
     kills: int | None,
     folder: Path | None,
     out: Path | None,
     *,
     label: str,
-    is_confirmed: bool,
     is_dry_run: bool,
     is_quiet: bool,
     is_json: bool,
@@ -183,34 +176,54 @@ def chaos(
     The command exits with code 0 if nothing was lost, 1 if acknowledged writes were lost, and 2 if
     there were too few faults to tell.
     """
-    from orchestration.experiments.chaos import command as chaos_command
-    from orchestration.experiments.chaos.plan import ChaosRequest
+    from orchestration.commands.chaos import command as chaos_command
+    from orchestration.commands.chaos.plan import ChaosRequest
 
     if folder is not None:
-        if out or label or any(value not in {None, ()} for value in chosen.values()):
+        is_changed = cluster != ClusterRequest(is_confirmed=cluster.is_confirmed)
+        is_changed |= click.get_current_context().params["scenario"] is not None
+        if is_changed or out or label or any(value not in {None, ()} for value in chosen.values()):
             raise UsageError(
                 "--resume uses the settings of the original run. Only --kills can be changed."
             )
         return chaos_command.resume(
             folder,
             kills=kills,
-            is_confirmed=is_confirmed,
+            is_confirmed=cluster.is_confirmed,
             is_dry_run=is_dry_run,
             is_quiet=is_quiet,
             is_json=is_json,
         )
     fresh_seed = secrets.randbelow(limits.SEED.high + 1)
-    plan = chaos_command.plan_of(ChaosRequest(kills=kills, **chosen), fresh_seed=fresh_seed)
+    for name in ("rate_per_s", "seed"):
+        if chosen[name] is None:
+            chosen[name] = getattr(scenario_request(), name)
+    cluster = one_cluster(_with_promoter(cluster, chosen.pop("promoter")))
+    request = ChaosRequest(cluster=cluster, kills=kills, **chosen)
+    plan = chaos_command.plan_of(request, fresh_seed=fresh_seed)
     if is_dry_run:
         return chaos_command.dry_run(plan, is_json=is_json)
     return chaos_command.chaos(
         plan,
         out or DEFAULT_OUT,
         label=label,
-        is_confirmed=is_confirmed,
+        is_confirmed=cluster.is_confirmed,
         is_quiet=is_quiet,
         is_json=is_json,
     )
+
+
+def _with_promoter(cluster: ClusterRequest, promoter: str | None) -> ClusterRequest:
+    """Apply --promoter, which is another way to name an engine that manages another's servers."""
+    if promoter is None:
+        return cluster
+    managed = ENGINES[promoter].agent_of
+    if cluster.engine not in {None, managed, promoter}:
+        raise UsageError(
+            f"--promoter {promoter} works only with {managed}. Pass --engine {managed}, or omit "
+            "--promoter."
+        )
+    return replace(cluster, engine=promoter)
 
 
 _ACTIONS = {
@@ -273,7 +286,7 @@ def reproduce(
     The command exits with code 0 if every failure occurred, 1 if one did not occur, and 2 if one
     could not be tested, for example because its database is not installed.
     """
-    from orchestration.experiments import gallery
+    from orchestration.commands import gallery
 
     if not names and not is_all:
         return gallery.show(is_json=is_json)

@@ -16,7 +16,7 @@ import click
 from orchestration.cli import cluster, faults, runs, sweep
 from orchestration.cli.command import Program
 from orchestration.cli.ending import end
-from orchestration.spec.target import refuse_passwords
+from orchestration.config.target import refuse_passwords
 
 INTRODUCTION = """\
 Quorumeter helps you choose a write quorum k: the number of followers that must

@@ -1,7 +1,7 @@
 """Options that several commands share, and the types that parse their values.
 
 A command lists its options under headings in ``groups``. To add an option, put it into one of those
-lists. An option that belongs wherever --delay is accepted goes into `layout`.
+lists. The options that describe a cluster are in `cluster_options`.
 
 Most defaults depend on the engine or the scenario, and are filled in after parsing. Click does not
 know them, so the help texts state them.
@@ -9,26 +9,16 @@ know them, so the help texts state them.
 
 from collections.abc import Callable, Iterable
 from dataclasses import Field, fields
-from functools import wraps
 from pathlib import Path
 from typing import Any
 
 import click
 
-from orchestration.analysis.links import Link, leaders_zone
-from orchestration.cli.command import Option, old_words, warn
-from orchestration.engines import registry
+from orchestration.cli.command import Option
+from orchestration.config import limits, request
+from orchestration.config.target import parse_target
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.plan import LoadSettings
-from orchestration.spec import limits, request
-from orchestration.spec.links import (
-    describe_layout,
-    layout_warnings,
-    parse_links,
-    parse_zone,
-    with_leader_zone,
-)
-from orchestration.spec.target import parse_target
 from orchestration.system import network
 from orchestration.text import exact, series
 
@@ -44,9 +34,16 @@ def _name_of(param: click.Parameter | None) -> str:
 
 
 class Parsed(click.ParamType[Any]):
-    """A type that calls a parser with the text and the name to use in errors."""
+    """A type that calls a parser with the text and the name to use in errors.
 
-    def __init__(self, metavar: str, parse: Callable[[str, str], Any]) -> None:
+    Args:
+        choices: the usual values, for a parser that accepts others too.
+    """
+
+    def __init__(
+        self, metavar: str, parse: Callable[[str, str], Any], choices: Iterable[str] = ()
+    ) -> None:
+        self.choices = tuple(choices)
         self.name = metavar
         self._parse = parse
 
@@ -93,126 +90,6 @@ RATE = Parsed("PER_S", limits.RATE.parse)
 FILE = click.Path(path_type=Path, dir_okay=False)
 FOLDER = click.Path(path_type=Path, file_okay=False)
 
-# --------------------------------------------------------------------------------------------------
-# The cluster
-
-
-def engine(names: Iterable[str] = registry.ENGINES, hidden: Iterable[str] = ()) -> Option:
-    others = [name for name in names if name != registry.KV.name]
-    return Option(
-        "--engine",
-        type=Choice([registry.KV.name, *others], hidden),
-        metavar="NAME",
-        help=f"Database to start: kv (the built-in store), {series(others, 'or')}. `quorumeter "
-        "engines` shows which are installed. Default: kv.",
-    )
-
-
-def quorums(default: str = "every k that the engine supports") -> Option:
-    return Option(
-        "--k",
-        "-k",
-        "quorums",
-        metavar="LIST",
-        help="Write quorums, such as 2, 0-3 or 0-2,5. k is the number of followers that must "
-        f"acknowledge a write. Default: {default}.",
-    )
-
-
-def layout(
-    *,
-    followers: str = str(registry.DEFAULT_FOLLOWERS),
-    delay: str = "0:100 for kv, 0 for other engines",
-) -> tuple[Option, ...]:
-    """Return the options that describe the followers and their links, with these defaults."""
-    return (
-        Option("--followers", type=FOLLOWERS, help=f"Number of followers. Default: {followers}."),
-        Option(
-            "--delay",
-            "links",
-            type=Parsed("MS:MS", parse_links),
-            help="Round-trip time from the leader to the followers in ms: a range such as 1:2, or "
-            "a file with the output of ping. Pass one value for all followers, or a list with one "
-            "per follower, such as 1:2,30:40. A value can name its zone, as in a=0.3:0.6,b=1:2. "
-            f"Default: {delay}.",
-        ),
-        Option(
-            "--leader-zone",
-            type=Parsed("ZONE", parse_zone),
-            help="Zone of the leader. It need not contain a follower. Default: the first zone "
-            "named in --delay.",
-        ),
-    )
-
-
-def with_layout(function: Callable[..., int]) -> Callable[..., int]:
-    """Decorate a command that has the options of `layout`.
-
-    The command receives ``links`` that include the leader's zone and, if it has --scenario, the
-    file's request as ``scenario``. The layout that was understood is reported on stderr.
-    """
-
-    @wraps(function)
-    def run(leader_zone: str | None, links: tuple[Link, ...] | None, **chosen: Any) -> int:
-        from orchestration.spec.scenario_file import read_scenario  # noqa: PLC0415
-        from orchestration.system.terminal import one_line  # noqa: PLC0415
-
-        in_file = None
-        if (name := chosen.get("scenario")) is not None:
-            chosen["scenario"] = scenario = read_scenario(name, old_words())
-            in_file = None if chosen.get("attach_url") else scenario.links
-        if in_file:
-            leader_zone = leader_zone or in_file[0].leader_zone or None
-        links = with_leader_zone(links or in_file, leader_zone)
-        if links and (len(links) > 1 or leaders_zone(links)[0]):
-            if not chosen.get("is_quiet"):
-                click.echo(one_line(describe_layout(links)), err=True)
-            for warning in layout_warnings(links):
-                warn(one_line(warning))
-        return function(links=links, **chosen)
-
-    return run
-
-
-def delay_model(default: str = "independent for kv; other engines support only fifo") -> Option:
-    return Option(
-        "--delay-model",
-        type=Choice(registry.DELAY_MODELS),
-        help="With independent, each write has its own link delay and can overtake others. With "
-        f"fifo, writes arrive in order, as in a WAL or binlog stream. Default: {default}.",
-    )
-
-
-ACK_HELP = (
-    "When followers acknowledge a write: memory (on receipt) or fsync (once it is on disk). "
-    "postgres also has apply, valkey has waitaof, and mongodb has majority. PostgreSQL's names "
-    "work too: remote_write (memory), on (fsync) and remote_apply (apply). Pass fsync to measure "
-    "PostgreSQL's default setting."
-)
-ACK_DEFAULT = "Default: memory (fsync for etcd)."
-SIZED_ENGINES = series(name for name, engine in registry.ENGINES.items() if engine.axis == "size")
-
-place = Option(
-    "--in",
-    "place",
-    type=Choice(["local", "compose"]),
-    help="Run the nodes as local processes or, for kv only, in Docker Compose. Default: local.",
-)
-settings = Option(
-    "--set",
-    "settings",
-    multiple=True,
-    metavar="NAME=VALUE",
-    help="Engine setting, such as synchronous_standbys=FIRST for postgres. "
-    "docs/reference/engines.md lists the settings. Can be repeated.",
-)
-scenario = Option(
-    "--scenario",
-    "scenario",
-    metavar="FILE",
-    help="Read settings from a TOML file, or from a bundled scenario: zones, wan, disks or "
-    "sessions. Options override the scenario.",
-)
 
 # --------------------------------------------------------------------------------------------------
 # An existing cluster
@@ -224,54 +101,6 @@ attach = Option(
     help="URL of the leader of an existing cluster. Default: the background cluster that "
     "`quorumeter up` started.",
 )
-confirmed = Option(
-    "--yes",
-    "is_confirmed",
-    is_flag=True,
-    help="Change the existing cluster without asking for confirmation.",
-)
-password = Option(
-    "--password-file",
-    type=FILE,
-    help="File that contains the database password. Default: the password in the environment "
-    "variable QUORUMETER_PASSWORD.",
-)
-EXISTING_CLUSTER = (
-    Option(
-        "--attach",
-        "attach_url",
-        type=TARGET,
-        help="Use an existing cluster instead of starting one. Pass the URL of its leader, such "
-        "as postgresql://user@host/db. The command sends writes to the cluster and may change "
-        "its write quorum. It restores the settings afterward.",
-    ),
-    password,
-    confirmed,
-    Option(
-        "--follower",
-        "reached_urls",
-        multiple=True,
-        type=FOLLOWER_URL,
-        help="URL of a follower, so that the replica check can compare its data with the "
-        "leader's. Can be repeated.",
-    ),
-    Option(
-        "--replica",
-        "replica_names",
-        multiple=True,
-        metavar="NAME",
-        help="Count only the named replicas toward k. The confirmation prompt shows their names. "
-        "Can be repeated. Default: all replicas except delayed and non-promotable ones.",
-    ),
-)
-
-
-def drop_unused(sweep: request.SweepRequest) -> request.SweepRequest:
-    """Return the request without the options that have no effect, and warn about each."""
-    sweep, warnings = sweep.without_unused()
-    for warning in warnings:
-        warn(warning)
-    return sweep
 
 
 # --------------------------------------------------------------------------------------------------

@@ -10,13 +10,14 @@ from typing import Any
 
 import click
 
-from orchestration.cli import options
-from orchestration.cli.command import Option, command
+from orchestration.cli import cluster_options, options
+from orchestration.cli.command import Option, command, warn
 from orchestration.cli.options import Choice, Parsed
-from orchestration.engines.registry import ENGINES
+from orchestration.config import limits
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.request import DEFAULT_OUT, SweepRequest
+from orchestration.engines.registry import all_engines, load_plugins
 from orchestration.errors import UsageError, bad_value
-from orchestration.spec import limits
-from orchestration.spec.request import DEFAULT_OUT, SweepRequest
 from orchestration.text import series
 
 # 100 sweeps of a minute and more take hours: a larger number is most likely a typing error.
@@ -34,8 +35,8 @@ def report(run_dir: Path, *, is_json: bool) -> int:
 
     The command reads the data in RUN_DIR. It measures nothing.
     """
-    from orchestration.experiments.measuring import Ending
-    from orchestration.experiments.session import OutputOptions, report_run
+    from orchestration.runner.measuring import Ending
+    from orchestration.runner.session import OutputOptions, report_run
 
     output = OutputOptions(is_quiet=is_json, is_json=is_json)
     return report_run(run_dir, Ending("complete"), output)
@@ -51,7 +52,7 @@ def list_runs(out: Path | None, *, is_json: bool) -> int:
 
     The command also writes the list to index.html in the folder that holds the runs.
     """
-    from orchestration.experiments.index import print_runs
+    from orchestration.runner.index import print_runs
 
     return print_runs(out or DEFAULT_OUT, is_json=is_json)
 
@@ -108,7 +109,7 @@ def compare(base: Path, new: Path, **chosen: Any) -> int:
 
     BASE and NEW are the folders of the two runs.
     """
-    from orchestration.experiments.compare import command as compare_command
+    from orchestration.commands.compare import command as compare_command
 
     return compare_command.compare(base, new, **chosen)
 
@@ -128,14 +129,14 @@ def compare(base: Path, new: Path, **chosen: Any) -> int:
             options.seed,
         ),
         "Cluster": (
-            options.quorums("0, and the k that makes a majority of the nodes"),
-            *options.layout(delay="0:100"),
-            options.delay_model("independent"),
+            cluster_options.quorums("0, and the k that makes a majority of the nodes"),
+            *cluster_options.layout(delay="0:100"),
+            cluster_options.delay_model("independent"),
         ),
         "Output": (options.dry_run, options.out, options.json, options.quiet),
     },
 )
-@options.with_layout
+@cluster_options.with_cluster
 def calibrate(
     runs: int | None,
     out: Path | None,
@@ -150,14 +151,14 @@ def calibrate(
     The command repeats a sweep of the built-in store, and saves the variation between the runs as a
     noise floor. `quorumeter compare` uses it to distinguish real changes from noise.
     """
-    from orchestration.experiments import calibrate as experiments_calibrate
+    from orchestration.commands import calibrate as calibrate_command
 
     fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     request = SweepRequest(**chosen)
-    calibration = experiments_calibrate.plan(request, runs=runs, fresh_seed=fresh_seed, out=out)
+    calibration = calibrate_command.plan(request, runs=runs, fresh_seed=fresh_seed, out=out)
     if is_dry_run:
-        return experiments_calibrate.dry_run(calibration, is_json=is_json)
-    return experiments_calibrate.calibrate(calibration, is_quiet=is_quiet, is_json=is_json)
+        return calibrate_command.dry_run(calibration, is_json=is_json)
+    return calibrate_command.calibrate(calibration, is_quiet=is_quiet, is_json=is_json)
 
 
 @command(
@@ -222,8 +223,8 @@ def advise(
     The command exits with code 0 if some k meets the requirements, 99 if none does, and 2 if the
     runs are not sufficient to decide.
     """
-    from orchestration.experiments.advise import command as advise_command
-    from orchestration.experiments.advise.results import Conditions, parse
+    from orchestration.commands.advise import command as advise_command
+    from orchestration.commands.advise.results import Conditions, parse
 
     conditions = Conditions(
         failures_per_year=failures_per_year,
@@ -246,10 +247,12 @@ def engines(*, is_json: bool) -> int:
     from rich import box
     from rich.table import Table
 
-    from orchestration.engines.servers.programs import availability
+    from orchestration.engines.base.programs import availability
     from orchestration.system.terminal import make_console, print_json
 
-    states = {engine.name: availability(engine) for engine in ENGINES.values()}
+    for problem in load_plugins().values():
+        warn(problem)
+    states = {name: availability(engine) for name, engine in all_engines().items()}
     if is_json:
         result = {
             name: {**state._asdict(), "can_start": not state.why_not}
@@ -259,7 +262,7 @@ def engines(*, is_json: bool) -> int:
         return 0
     table = Table("Engine", "Description", "Sweep varies", "Installed", box=box.SIMPLE_HEAD)
     table.columns[-1].overflow = "fold"  # a truncated path or command would be useless
-    for engine in ENGINES.values():
+    for engine in all_engines().values():
         state = states[engine.name]
         details = ", ".join(filter(None, [state.version, state.program]))
         installed = f"Yes: {details}" if details else "Yes"
@@ -272,7 +275,7 @@ def engines(*, is_json: bool) -> int:
 
 
 def _engine_names(text: str, name: str) -> tuple[str, ...]:
-    engine = limits.Choice(tuple(ENGINES))
+    engine = limits.Choice(tuple(all_engines()))
     return tuple(dict.fromkeys(engine.parse(word.strip(), name) for word in text.split(",")))
 
 
@@ -292,8 +295,8 @@ def _engine_names(text: str, name: str) -> tuple[str, ...]:
                 help="Databases to measure, such as postgres,mysql. kv is the built-in store. "
                 "Default: all that are installed.",
             ),
-            options.quorums(),
-            *options.layout(followers="2", delay="0"),
+            cluster_options.quorums(),
+            *cluster_options.layout(followers="2", delay="0"),
         ),
         "Trials": (
             options.trials,
@@ -307,7 +310,7 @@ def _engine_names(text: str, name: str) -> tuple[str, ...]:
     },
 )
 @click.argument("runs", nargs=-1, type=click.Path(path_type=Path))
-@options.with_layout
+@cluster_options.with_cluster
 def compare_engines(
     runs: tuple[Path, ...],
     names: tuple[str, ...] | None,
@@ -324,17 +327,22 @@ def compare_engines(
     The command runs a sweep of each engine in turn, and shows the results on one page. To compare
     finished sweeps instead, pass their folders as RUNS.
     """
-    from orchestration.experiments import engines as engines_command
+    from orchestration.commands import engines as engines_command
 
     root = (out or DEFAULT_OUT).resolve()
     if runs:
-        if is_dry_run or any(value is not None for value in (names, *chosen.values())):
+        is_described = chosen.pop("cluster") != ClusterRequest()
+        if (
+            is_dry_run
+            or is_described
+            or any(value is not None for value in (names, *chosen.values()))
+        ):
             raise UsageError(
                 "The runs in RUNS have already been measured, so options that control a "
                 "measurement do not apply. Omit those options, or omit RUNS to measure again."
             )
         return engines_command.compare(runs, root, is_quiet=is_quiet, is_json=is_json)
-    order = engines_command.EnginesOrder(
+    order = engines_command.EnginesOptions(
         request=SweepRequest(**chosen),
         engines=names,
         seed=secrets.randbelow(limits.SEED.high + 1) if seed is None else seed,
@@ -422,6 +430,6 @@ def check(file: Path, **chosen: Any) -> int:
     The command exits with code 0 if the history is valid, 1 if it violates the consistency model,
     and 2 if the result is unknown.
     """
-    from orchestration.experiments import check as check_command
+    from orchestration.commands import check as check_command
 
     return check_command.check(file, **chosen)

@@ -5,31 +5,26 @@ from __future__ import annotations
 
 import os
 import secrets
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
-from orchestration.cli import options
+from orchestration.cli import cluster_options, options
+from orchestration.cli.cluster_options import cluster_group, scenario_request, warned
 from orchestration.cli.command import Option, command, old_words, warn_of_old_words
 from orchestration.cli.options import Choice, Parsed
-from orchestration.engines import registry
+from orchestration.config import limits
+from orchestration.config.request import SweepRequest, with_environment
+from orchestration.config.scenario import WORKLOADS
+from orchestration.config.workers import Address, parse_address
 from orchestration.errors import UsageError
-from orchestration.spec import limits
-from orchestration.spec.request import (
-    Address,
-    SweepRequest,
-    known_acks,
-    parse_acks,
-    parse_address,
-    with_environment,
-)
-from orchestration.spec.scenario import WORKLOADS
 from orchestration.text import series
 
 if TYPE_CHECKING:
-    from orchestration.engines.registry import Ack
+    from orchestration.config.cluster import ClusterRequest
 
 # These options only change the output, so --resume allows them. All others would change what is
 # measured, and the trials of one run must be comparable.
@@ -55,27 +50,8 @@ OUTPUT = (
     },
     groups={
         "Cluster": (
-            options.engine(hidden=registry.ALIASES),
-            options.quorums(),
-            *options.layout(),
-            Option(
-                "--ack",
-                "acks",
-                type=Parsed("LIST", parse_acks),
-                help=f"{options.ACK_HELP} Pass a list to compare levels. {options.ACK_DEFAULT}",
-            ),
-            options.scenario,
-            Option(
-                "--size",
-                "sizes",
-                metavar="LIST",
-                help=f"Cluster sizes to measure. Replaces --k and --followers for "
-                f"{options.SIZED_ENGINES}, whose quorum is always a majority. Default: 1,3,5.",
-            ),
-            options.settings,
-            options.delay_model(),
+            *cluster_group(cluster_options.quorums(), sizes="1,3,5"),
             Option("--durable", is_flag=True, help="Short for --ack memory,fsync."),
-            options.place,
         ),
         "Trials": (
             Option(
@@ -111,7 +87,7 @@ OUTPUT = (
             ),
             *options.LOAD_SETTINGS,
         ),
-        "Existing cluster": options.EXISTING_CLUSTER,
+        "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Pass or fail": (
             Option(
                 "--threshold",
@@ -153,9 +129,9 @@ OUTPUT = (
         "Output": OUTPUT,
     },
 )
-@options.with_layout
+@cluster_options.with_cluster
 def sweep(
-    scenario: SweepRequest | None,
+    cluster: ClusterRequest,
     resume_dir: Path | None,
     *,
     is_strict: bool,
@@ -171,8 +147,8 @@ def sweep(
     default it measures the built-in store, which needs no database. Use --engine to start a real
     database instead, or --attach to measure an existing cluster.
     """
-    from orchestration.experiments.session import OutputOptions
-    from orchestration.experiments.sweep import command as sweep_command
+    from orchestration.commands.sweep import command as sweep_command
+    from orchestration.runner.session import OutputOptions
 
     output = OutputOptions(
         is_quiet=is_quiet,
@@ -183,7 +159,7 @@ def sweep(
     if resume_dir is not None:
         _refuse_beside_resume()
         return sweep_command.resume(resume_dir, output)
-    request = _request(scenario, chosen)
+    request = _request(cluster, chosen)
     fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     if is_dry_run:
         return sweep_command.dry_run(request, fresh_seed=fresh_seed, is_json=is_json)
@@ -203,18 +179,16 @@ def _refuse_beside_resume() -> None:
         raise UsageError(f"--resume uses the settings of the original run. Omit {series(chosen)}.")
 
 
-def _request(scenario: SweepRequest | None, chosen: dict[str, Any]) -> SweepRequest:
+def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:
     """Combine options, scenario file and environment, in this order of precedence."""
     if chosen.pop("durable"):
-        if chosen["acks"] is not None:
+        if click.get_current_context().params["acks"] is not None:
             raise UsageError("--durable is short for --ack memory,fsync. Pass only one of them.")
-        chosen["acks"] = ("memory", "fsync")
+        cluster = replace(cluster, acks=("memory", "fsync"))
     chosen["is_pinned"] = chosen["is_pinned"] or None
-    request = SweepRequest.from_options(chosen)
-    if scenario is not None:
-        request = request.over(scenario)
+    request = SweepRequest.from_options({"cluster": cluster, **chosen}).over(scenario_request())
     warn_of_old_words(old_words())
-    return options.drop_unused(with_environment(request, os.environ))
+    return warned(*with_environment(request, os.environ).without_unused())
 
 
 PRECISION_PERCENT = limits.real(1.0, 50.0, "%")
@@ -265,19 +239,7 @@ def parse_precision(text: str, name: str) -> float:
                 "SLO. Default: 3.",
             ),
         ),
-        "Cluster": (
-            options.engine(hidden=registry.ALIASES),
-            options.quorums(),
-            *options.layout(),
-            Option(
-                "--ack",
-                type=Choice(known_acks()),
-                metavar="LEVEL",
-                help=f"{options.ACK_HELP} {options.ACK_DEFAULT}",
-            ),
-            options.delay_model(),
-            options.place,
-        ),
+        "Cluster": cluster_group(cluster_options.quorums(), sizes="1,3,5"),
         "Trials": (
             Option(
                 "--workload",
@@ -289,18 +251,18 @@ def parse_precision(text: str, name: str) -> float:
             options.warmup,
             options.seed,
         ),
-        "Existing cluster": options.EXISTING_CLUSTER,
+        "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Load generator": (options.processes, options.pin),
         "Output": OUTPUT,
     },
 )
-@options.with_layout
+@cluster_options.with_cluster
 def saturate(
     objective: str,
     precision: float,
     confirm: int,
     *,
-    ack: Ack | None,
+    cluster: ClusterRequest,
     is_pinned: bool,
     is_dry_run: bool,
     has_locust_html: bool,
@@ -313,19 +275,33 @@ def saturate(
     For each k, the command searches for the highest request rate at which latency still meets an
     SLO, and then confirms that rate with further trials.
     """
-    from orchestration.experiments.saturate import command as saturate_command
-    from orchestration.experiments.session import OutputOptions
+    from orchestration.commands.saturate import command as saturate_command
+    from orchestration.runner.session import OutputOptions
 
     warn_of_old_words(old_words())
     shared = SweepRequest(
+        cluster=warned(*cluster.with_one_ack()),
         name="saturate",
         trials=1,  # not used: the search decides how many trials it needs
-        acks=(ack,) if ack else None,
         is_pinned=is_pinned or None,
         **chosen,
     )
+    # The search chooses its own rates, and has its own SLO.
+    in_file = replace(
+        scenario_request(),
+        rate_per_s=None,
+        users=None,
+        total_requests=None,
+        thresholds=(),
+        is_quick=False,
+    )
+    if in_file.workload == "seed" and shared.workload is None:
+        raise UsageError(
+            "saturate cannot use the scenario's seed workload, which has a fixed number of "
+            "clients. Choose another one with --workload."
+        )
     request = saturate_command.SaturateRequest(
-        sweep=options.drop_unused(shared),
+        sweep=warned(*shared.over(in_file).without_unused()),
         objective=objective,
         precision=precision,
         confirm=confirm,
@@ -347,6 +323,6 @@ def worker(sweep: Address) -> int:
     connect only to a machine that you trust. If the cluster requires a token, set CLUSTER_TOKEN on
     this machine too.
     """
-    from orchestration.experiments.worker import work
+    from orchestration.commands.worker import work
 
     return work(sweep)

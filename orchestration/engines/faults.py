@@ -11,9 +11,12 @@ from typing import Final, Literal, get_args
 import msgspec
 import psutil
 
-from orchestration.engines.cluster import Cluster, Node, wait_until
-from orchestration.engines.registry import Ack, Engine
+from orchestration.engines.capabilities import InjectsFaults
+from orchestration.engines.engine import Engine
+from orchestration.engines.polling import wait_until
+from orchestration.engines.spec import Ack
 from orchestration.engines.state import replace_file, state_folder
+from orchestration.engines.status import Node
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
@@ -67,20 +70,18 @@ FULL_DISK_TIMEOUT_S = 10.0
 
 def injectable(engine: Engine, ack: Ack, *, has_relays: bool) -> list[Fault]:
     """The faults that can be injected into an engine's local nodes; relays can cut links."""
-    found: list[Fault] = ["crash", "pause", "silent-follower"]
-    if engine.is_own or has_relays:
+    found = ["crash", "pause", "silent-follower"]
+    if engine.delays_own_links or has_relays:
         found += ["isolate", "zone", "long-isolate"]
     if engine.agent_of:
         found.append("crash-server")
-    if engine.is_own and ack == "fsync":
-        # Other engines restart without data anyway, or handle a full disk in their own ways.
-        found.append("wipe")
-        if hasattr(psutil, "RLIMIT_FSIZE"):
-            found.append("full-disk")
+    found += engine.disk_faults(ack)
+    if "full-disk" in found and not hasattr(psutil, "RLIMIT_FSIZE"):
+        found.remove("full-disk")
     return [fault for fault in FAULTS if fault in found]
 
 
-def prepare(fault: Fault, cluster: Cluster, node: Node) -> Callable[[], None]:
+def prepare(fault: Fault, cluster: InjectsFaults, node: Node) -> Callable[[], None]:
     """Find the node's processes, and return a function that injects the fault at once.
 
     Raises:
@@ -100,12 +101,12 @@ def prepare(fault: Fault, cluster: Cluster, node: Node) -> Callable[[], None]:
     )
 
 
-def begin(fault: Fault, cluster: Cluster, node: Node) -> None:
+def begin(fault: Fault, cluster: InjectsFaults, node: Node) -> None:
     """Inject a fault into a node; raises the errors of `prepare`."""
     prepare(fault, cluster, node)()
 
 
-def _cut_off_and_kill(found: Sequence[psutil.Process], cluster: Cluster, node: Node) -> None:
+def _cut_off_and_kill(found: Sequence[psutil.Process], cluster: InjectsFaults, node: Node) -> None:
     if node.unplug_signal is None:
         cluster.isolate(node.node_id, is_on=True)
     else:
@@ -139,7 +140,7 @@ def _fill_disk(process: psutil.Process) -> None:
         )
 
 
-def end(fault: Fault, cluster: Cluster, node: Node) -> None:
+def end(fault: Fault, cluster: InjectsFaults, node: Node) -> None:
     """End a fault; a node whose process has ended needs `Cluster.restart`, too."""
     if fault in PARTITIONS:
         cluster.isolate(node.node_id, is_on=False)

@@ -13,7 +13,7 @@ import msgspec
 import platformdirs
 import psutil
 
-from orchestration.engines import registry
+from orchestration.engines import spec
 from orchestration.errors import ClusterError
 from orchestration.system import files, processes
 from orchestration.system.processes import Place, ProcessMark
@@ -55,7 +55,7 @@ class KeptCluster:
         owner: the process of the ``web`` that started it; None for ``up``.
     """
 
-    engine: registry.Place
+    engine: spec.Place
     nodes: tuple[KeptNode, ...]
     known_urls: tuple[str, ...]
     project: str = ""
@@ -196,7 +196,7 @@ class _FirstNode(msgspec.Struct):
 
 
 class _FirstNote(msgspec.Struct):
-    engine: registry.Place
+    engine: spec.Place
     nodes: list[_FirstNode]
     known_urls: tuple[str, ...]
     project: str = ""

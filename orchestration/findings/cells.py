@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis import stats
 from orchestration.analysis.stats import STATISTICS, Estimate, describe_ms, estimate
-from orchestration.engines.cluster import ParityStatus
+from orchestration.engines.replica_check import ParityStatus
 from orchestration.findings.notes import Note, notes_on
 from orchestration.findings.validity import (
     has_service_time,

@@ -8,16 +8,16 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
+from orchestration.config.thresholds import OPERATIONS
 from orchestration.findings.validity import model_of, refusal, samples_needed, worst_stamp
 from orchestration.runs.reasons import Code, Reason, merge_reasons
-from orchestration.spec.thresholds import OPERATIONS
 from orchestration.text import count, series
 from orchestration.trials.audit import excessive_send_lag
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from orchestration.engines.cluster import ReplicaParity
+    from orchestration.engines.replica_check import ReplicaParity
     from orchestration.runs.records import TrialRow
 
 T = TypeVar("T")

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 import msgspec
 from msgspec.structs import asdict
 
-from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import (
     FIGURES,
     NS_PER_MS,
@@ -22,7 +21,15 @@ from orchestration.analysis.stats import (
     percentiles_ns,
 )
 from orchestration.analysis.wait import QuorumWait
-from orchestration.engines.registry import counted
+from orchestration.config.goal import requests_needed
+from orchestration.config.limits import format_quorums
+from orchestration.config.thresholds import (
+    OPERATIONS,
+    Threshold,
+    ThresholdStatus,
+    Unit,
+    parse_thresholds,
+)
 from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.notes import why_missing
 from orchestration.findings.validity import too_few_samples
@@ -30,15 +37,6 @@ from orchestration.findings.wording import labels, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import CellKey, OperationRow, response_histogram
-from orchestration.spec.goal import requests_needed
-from orchestration.spec.limits import format_quorums
-from orchestration.spec.thresholds import (
-    OPERATIONS,
-    Threshold,
-    ThresholdStatus,
-    Unit,
-    parse_thresholds,
-)
 from orchestration.text import count, decimals_for, exact, latency_decimals
 
 if TYPE_CHECKING:
@@ -46,9 +44,9 @@ if TYPE_CHECKING:
 
     from hdrh.histogram import HdrHistogram
 
+    from orchestration.config.scenario import Scenario
     from orchestration.findings.cells import Cell
     from orchestration.runs.records import TrialRow
-    from orchestration.spec.scenario import Scenario
 
 
 # The result of all objectives of a run.
@@ -353,11 +351,14 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
 
 def _too_slow(scenario: Scenario) -> Iterator[str]:
     """Yield the limits that link delays alone exceed, however fast the store is."""
-    if scenario.delay_ms is None or scenario.headline == "read":
+    if scenario.cluster.delay_ms is None or scenario.headline == "read":
         return
     # These are lower bounds: on a fifo link a write may wait longer.
-    links = scenario.links or same_links(scenario.followers, scenario.delay_ms)
-    waits = [QuorumWait(counted(links, k, scenario.settings), k) for k in scenario.quorums]
+    links = scenario.cluster.link_per_follower
+    waits = [
+        QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
+        for k in scenario.quorums
+    ]
     for what, limit, remedy in _limits(scenario):
         late = [
             wait.write_quorum

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from orchestration.engines.registry import KV, known
+from orchestration.config.scenario import BURN_IN
+from orchestration.engines.kv import KV
+from orchestration.engines.registry import known
 from orchestration.runs.reasons import merge_reasons
-from orchestration.spec.scenario import BURN_IN
 from orchestration.text import ABSENT, count, exact, fixed, series
 from orchestration.trials.local_target import is_on_this_machine
 
@@ -15,9 +16,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from orchestration.analysis.stats import Estimate
-    from orchestration.engines.registry import Engine
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.spec import ClusterSpec
     from orchestration.runs.records import CellKey, Manifest, Run, TrialRow
-    from orchestration.spec.scenario import Scenario
 
 
 # --------------------------------------------------------------------------------------------------
@@ -60,7 +61,7 @@ def load(row: TrialRow) -> str:
     return "closed loop"
 
 
-def delays(of: TrialRow | Scenario) -> str:
+def delays(of: TrialRow | ClusterSpec) -> str:
     """Return the link delays: "simulated link delays of 0 to 100 ms"."""
     if of.delay_ms is None:
         return "the cluster's own link delays"

@@ -28,9 +28,9 @@ from locust.runners import MasterRunner, Runner, WorkerRunner
 from locust.stats import StatsEntry, StatsError, bucket_response_time
 from werkzeug.datastructures import ImmutableMultiDict
 
+from orchestration.compat import renamed
 from orchestration.load import cluster_page
 from orchestration.load.client import NS_PER_MS, now_ns
-from orchestration.load.contract import renamed
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan, Share, sizes_text
 from orchestration.load.drivers.base import DriverError

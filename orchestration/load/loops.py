@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import gevent
 from gevent.event import Event
 
+from orchestration.compat import renamed
 from orchestration.load.client import (
     NS_PER_MS,
     NS_PER_S,
@@ -21,7 +22,6 @@ from orchestration.load.client import (
     now_ns,
     reduce_wakeup_latency,
 )
-from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.contract.workload import (
     InsertedKeys,

@@ -12,7 +12,7 @@ from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from orchestration.load.contract import renamed
+from orchestration.compat import renamed
 from orchestration.load.contract.live import PAGE_PATH
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan
 

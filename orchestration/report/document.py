@@ -190,7 +190,7 @@ class Section:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Facts:
+class ClusterInfo:
     """Names with their values, which a page shows verbatim."""
 
     kind: ClassVar = "facts"
@@ -198,7 +198,7 @@ class Facts:
     facts: Sequence[tuple[str, str]]
 
 
-Block: TypeAlias = Table | Chart | Curves | Prose | Terms | Section | Facts
+Block: TypeAlias = Table | Chart | Curves | Prose | Terms | Section | ClusterInfo
 
 
 class Judgement(NamedTuple):

@@ -12,7 +12,15 @@ from orchestration.findings.cells import PARITIES
 from orchestration.findings.threshold_results import finding
 from orchestration.findings.validity import STAMPS
 from orchestration.report.charts import quorum_colour
-from orchestration.report.document import Column, Curves, Facts, Judgement, Prose, Table, words
+from orchestration.report.document import (
+    ClusterInfo,
+    Column,
+    Curves,
+    Judgement,
+    Prose,
+    Table,
+    words,
+)
 from orchestration.report.markup import code, literal
 from orchestration.report.settings import describe
 from orchestration.text import ABSENT, count, fixed
@@ -83,7 +91,7 @@ def _engine(run: Run) -> list[str]:
     return [text]
 
 
-def settings(run: Run, **changes: Any) -> Facts:
+def settings(run: Run, **changes: Any) -> ClusterInfo:
     """Return the settings of a run; `changes` adds some, or hides those that are None."""
     manifest = run.manifest
     values = {
@@ -101,7 +109,7 @@ def settings(run: Run, **changes: Any) -> Facts:
     return facts(manifest, values | changes)
 
 
-def facts(manifest: Any, settings: Mapping[str, Any]) -> Facts:
+def facts(manifest: Any, settings: Mapping[str, Any]) -> ClusterInfo:
     """Return these settings of a run, with its command, times, versions and machine."""
     versions = ", ".join(f"{name} {version}" for name, version in manifest.versions.items())
     values = {
@@ -112,7 +120,7 @@ def facts(manifest: Any, settings: Mapping[str, Any]) -> Facts:
         "machine": wording.machine_line(manifest.machine) or "unknown",
         "versions": versions,
     }
-    return Facts(heading="Settings and machine", facts=describe(values))
+    return ClusterInfo(heading="Settings and machine", facts=describe(values))
 
 
 def every_trial(run: Run) -> Table:

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from orchestration.analysis.links import Link
-from orchestration.engines.registry import KV, known
+from orchestration.engines.kv import KV
+from orchestration.engines.registry import known
 from orchestration.text import exact, ms
 
 if TYPE_CHECKING:

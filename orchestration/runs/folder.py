@@ -17,9 +17,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from orchestration.load.contract import renamed
+from orchestration.compat import manifests, renamed
+from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.load.contract.results import TimelineRow, TimelineTail, merged_row
-from orchestration.spec.scenario import PlannedTrial, Scenario
 from orchestration.system.files import may_replace, replace_file
 from orchestration.system.machine import machine, versions
 
@@ -145,9 +145,11 @@ def start_manifest(
         "run": run.name,
         "command": [_valid_text(word) for word in command],
         "scenario": scenario.as_dict(),
+        "clusters": msgspec.to_builtins(list(scenario.clusters())),
+        **manifests.attach_field(scenario.cluster),
         "seed": scenario.seed,
-        "engine": scenario.cluster_kind,
-        "followers": scenario.followers,
+        "engine": renamed.engine_field(scenario.cluster.engine, scenario.cluster.place),
+        "followers": scenario.cluster.followers,
         "ack": "unknown",
         "leader_url": "",
         "versions": versions(),

@@ -10,7 +10,8 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
-from orchestration.engines.registry import KV, known
+from orchestration.engines.kv import KV
+from orchestration.engines.registry import known
 from orchestration.text import fixed, latency_decimals, plural
 
 T = TypeVar("T")

@@ -13,11 +13,11 @@ from hdrh.histogram import HdrHistogram
 from msgspec.structs import replace
 
 from orchestration.analysis.links import Link
-from orchestration.engines.cluster import Parity
+from orchestration.compat import reasons as old_reasons
+from orchestration.compat import renamed
+from orchestration.engines.replica_check import Parity
 from orchestration.errors import UsageError
-from orchestration.load.contract import renamed
 from orchestration.load.contract.results import decode_histogram
-from orchestration.runs import old_reasons
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact

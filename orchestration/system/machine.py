@@ -1,4 +1,4 @@
-"""Facts that measured figures depend on: the machine, its limits, and versions of packages."""
+"""What measurements depend on: the machine, its limits, and versions of packages."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 import psutil
 
-from orchestration.engines.registry import Engine
+from orchestration.engines.engine import Engine
 
 
 def is_on_this_machine(url: str) -> bool:
@@ -56,8 +56,5 @@ def _port(url: str) -> int | None:
 
 def _is_server(pid: int, engine: Engine) -> bool:
     with suppress(psutil.Error):
-        process = psutil.Process(pid)
-        if engine.is_own:
-            return any("kv_app" in word for word in process.cmdline())
-        return bool(engine.program.name) and process.name().startswith(engine.program.name)
+        return engine.is_server(psutil.Process(pid))
     return False

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from orchestration.engines.registry import find
+from orchestration.config.scenario import PlannedTrial, Scenario, Workload
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract.plan import (
     CLIENT_TIMEOUT_S,
@@ -33,7 +33,6 @@ from orchestration.load.contract.results import (
     read_trial,
     timeline_path,
 )
-from orchestration.spec.scenario import PlannedTrial, Scenario, Workload
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from orchestration.system.processes import Cores
@@ -74,13 +73,13 @@ def make_runner(
         on_row: Callable[[TimelineRow], None],
         on_poll: OnPoll,
     ) -> TrialResult:
-        engine = find(scenario.engine)
+        engine = scenario.engine
         locust_run = LocustRun(
             scenario=locustfile_of(scenario.workload),
             url=leader_url,
             folder=folder,
             plan=load_plan(scenario, trial),
-            engine=engine.client or engine.name,
+            engine=engine.driver,
             users=scenario.users or 1,
             processes=scenario.processes,
             workers=workers,
@@ -109,7 +108,7 @@ def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
         workload=scenario.workload if scenario.workload in YCSB_WORKLOADS else YCSB_WORKLOADS[0],
         seed=trial.seed,
         trial=trial.folder,
-        write_quorum=trial.k if find(scenario.engine).quorum_is_of == "client" else None,
+        write_quorum=trial.k if scenario.engine.quorum_is_of == "client" else None,
     )
 
 

@@ -15,8 +15,11 @@ from typing import Final, NamedTuple, Self, TypeVar
 import numpy as np
 import psutil
 
-from orchestration.engines.cluster import Cluster, Parity, Written
-from orchestration.engines.registry import Engine
+from orchestration.engines.capabilities import CountsRelayedChunks, CountsUnconfirmed, CountsWrites
+from orchestration.engines.engine import Engine
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.replica_check import Parity
+from orchestration.engines.status import Written
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TrialResult
 from orchestration.runs.records import MachineUse
@@ -70,8 +73,8 @@ class TrialWatch:
             self._machine = MachineWatch.of(self._cluster)
         else:
             self._machine = MachineWatch.of_attached(self._cluster, self._attached)
-        self._before = _known_by(self._cluster.written)
-        self._chunks = _known_by(self._cluster.chunks)
+        self._before = _written(self._cluster)
+        self._chunks = _chunks(self._cluster)
         self._unconfirmed = _unconfirmed(self._cluster)
 
     def sample(self, pids: Iterable[int]) -> None:
@@ -80,8 +83,8 @@ class TrialWatch:
 
     def observations(self, result: TrialResult) -> Observations:
         """Compares the replicas, so that writes must have stopped."""
-        chunks = _known_by(self._cluster.chunks)  # first, since a comparison sends messages, too
-        parity, after = self._cluster.compare(), _known_by(self._cluster.written)
+        chunks = _chunks(self._cluster)  # first, since a comparison sends messages, too
+        parity, after = self._cluster.compare(), _written(self._cluster)
         stored = after.since(self._before) if after and self._before else None
         late = self._late
         self._late = max(result.sent - stored, 0) if stored is not None else 0
@@ -105,7 +108,17 @@ def _known_by(ask: Callable[[], T]) -> T | None:
     return None
 
 
+def _written(cluster: Cluster) -> Written | None:
+    return _known_by(cluster.written) if isinstance(cluster, CountsWrites) else None
+
+
+def _chunks(cluster: Cluster) -> Sequence[int] | None:
+    return _known_by(cluster.chunks) if isinstance(cluster, CountsRelayedChunks) else None
+
+
 def _unconfirmed(cluster: Cluster) -> int:
+    if not isinstance(cluster, CountsUnconfirmed):
+        return 0
     with suppress(ClusterError):
         if cluster.quorum().k:  # with k=0 writes do not wait for followers, and all would count
             return cluster.unconfirmed() or 0

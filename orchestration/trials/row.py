@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 
-from orchestration.analysis.links import Link, same_links
+from orchestration.analysis.links import Link, each_of, same_links
 from orchestration.analysis.stats import delayed, describe_ms
 from orchestration.analysis.wait import QuorumWait
-from orchestration.engines.cluster import Facts
-from orchestration.engines.registry import counted
-from orchestration.load.contract import renamed
+from orchestration.compat import renamed
+from orchestration.config.scenario import PlannedTrial, Scenario
+from orchestration.engines.status import ClusterInfo
 from orchestration.load.contract.results import (
     QUANTITIES,
     OperationResult,
@@ -25,7 +25,6 @@ from orchestration.load.contract.results import (
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, TrialLatency
-from orchestration.spec.scenario import PlannedTrial, Scenario
 from orchestration.trials.audit import Evidence, audit, usually_open
 from orchestration.trials.machine import Observations
 
@@ -49,7 +48,7 @@ def trial_row(
     scenario: Scenario,
     trial: PlannedTrial,
     result: TrialResult,
-    facts: Facts,
+    facts: ClusterInfo,
     observed: Observations,
     started_at: str,
 ) -> dict[str, Any]:
@@ -58,7 +57,7 @@ def trial_row(
     The latencies ``response_ms``, ``service_ms``, ``send_delay_ms``, ``uncorrected_ms`` and
     ``receive_delay_ms`` are of one operation, the headline; counts and rates are of all operations.
     """
-    headline, followers = scenario.headline, scenario.kind_of(trial).followers
+    headline, followers = scenario.headline, scenario.cluster_of(trial).followers
     shown = result.operations.get(headline)
     latencies = _latencies(shown) | {"receive_delay_ms": _receive_delay(result, observed.machine)}
     if scenario.workload in YCSB:
@@ -66,7 +65,7 @@ def trial_row(
         observed = observed._replace(is_alone=False)
     links = facts.links or same_links(followers, facts.delay_ms or (0.0, 0.0))
     k = 0 if headline == "read" else trial.k
-    wait = QuorumWait(counted(links, k, scenario.settings), k)
+    wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
     stamp, reason = audit(_evidence(result, observed, latencies, wait, shown.ok if shown else 0))
     return {
         "scenario": scenario.name,
@@ -74,13 +73,15 @@ def trial_row(
         "ack": facts.ack,
         "kind": trial.ack,
         "operation": headline,
-        "engine": scenario.cluster_kind,
+        "engine": renamed.engine_field(scenario.cluster.engine, scenario.cluster.place),
         "block": trial.block,
         "attempt": trial.attempt,
         "k": trial.k,
         **_load(scenario, trial),
         "delay_ms": list(facts.delay_ms) if facts.delay_ms else None,
-        "links": msgspec.to_builtins(_in_zones(facts.links, scenario.links[:followers])),
+        "links": msgspec.to_builtins(
+            _in_zones(facts.links, each_of(scenario.cluster.custom_links, followers))
+        ),
         "delay_model": facts.delay_model,
         "followers": followers,
         "started_at": started_at,
@@ -96,7 +97,9 @@ def trial_row(
         "machine": msgspec.to_builtins(observed.machine),
         "parity": msgspec.to_builtins(observed.parity),
         "stamp": stamp,
-        **reason_fields(reason, scenario.cluster_kind),
+        **reason_fields(
+            reason, renamed.engine_field(scenario.cluster.engine, scenario.cluster.place)
+        ),
     }
 
 

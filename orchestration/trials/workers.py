@@ -15,8 +15,8 @@ from typing import NamedTuple, Protocol, Self
 
 import msgspec
 
+from orchestration.config.workers import Address, WorkerOptions
 from orchestration.errors import QuorumeterError, UsageError
-from orchestration.spec.request import Address, WorkerOrder
 from orchestration.system import processes
 from orchestration.system.machine import versions
 from orchestration.system.network import HOST, free_ports
@@ -50,7 +50,7 @@ class Workers:
 
     def __init__(
         self,
-        order: WorkerOrder,
+        order: WorkerOptions,
         folder: Path,
         *,
         say: Callable[[str], None],

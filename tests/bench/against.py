@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import psutil
 
-from orchestration.load.contract.renamed import rows_path
+from orchestration.compat.renamed import rows_path
 from orchestration.text import ABSENT
 from tests.bench.command import run_quorumeter
 from tests.bench.part import new_table

@@ -24,7 +24,7 @@ from tests.bench.workload import KEYS, VALUE_BYTES
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from orchestration.engines.registry import Engine
+    from orchestration.engines.engine import Engine
     from tests.bench.part import Bench
 
 WRITE_QUORUMS = (0, 1)

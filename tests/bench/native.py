@@ -19,8 +19,8 @@ from urllib.parse import SplitResult, urlsplit
 import pymongo
 import pymysql
 
-from orchestration.engines.registry import POSTGRES
-from orchestration.engines.servers.programs import find_program
+from orchestration.engines.base.programs import find_program
+from orchestration.engines.postgres import POSTGRES
 from orchestration.load.drivers import mariadb, postgres
 from orchestration.load.drivers.nats import subject_of
 from tests.bench.turns import LoadResult

@@ -5,19 +5,19 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from orchestration.engines.cluster import ClusterOrder, make_cluster
+from orchestration.engines.base.programs import availability
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import LocalCluster
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.registry import find
-from orchestration.engines.servers.programs import availability
+from tests.orchestration.clusters import cluster_of, described
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
 
-    from orchestration.engines.cluster import Cluster
-    from orchestration.engines.registry import Engine
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
 
 
 @contextlib.contextmanager
@@ -34,10 +34,9 @@ def run_store(
     Its logs, and its data if it is durable, are stored in ``folder``. The nodes inherit
     ``environment``, or by default the environment of this process.
     """
-    settings = ClusterOrder(
-        place="local",
+    settings = described(
         followers=followers,
-        write_quorum=write_quorum,
+        initial_quorum=write_quorum,
         data_dir=folder if is_durable else None,
     )
     with NodeClient() as control:
@@ -63,15 +62,14 @@ def run_engine(
     Raises:
         SystemExit: The replicas differ, so the measurements are invalid.
     """
-    order = ClusterOrder(
-        place="local",
-        followers=followers,
-        log_dir=folder / "nodes",
-        data_dir=folder / "data" if engine.needs_disk or ack != "memory" else None,
-        ack=ack,
-        secret=secret,
-    )
-    cluster = make_cluster(engine.name, order)
+    options = {
+        "followers": followers,
+        "log_dir": folder / "nodes",
+        "data_dir": folder / "data" if engine.needs_disk or ack != "memory" else None,
+        "ack": ack,
+        "secret": secret,
+    }
+    cluster = cluster_of(engine.name, **options)
     try:
         cluster.start()
         cluster.set_quorum(write_quorum)

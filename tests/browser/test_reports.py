@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from orchestration.cli.main import run
-from orchestration.experiments.engines import compare as compare_engines
+from orchestration.commands.engines import compare as compare_engines
 from tests.cluster.tool import ROOT
 from tests.orchestration.report import simulated
 from tests.orchestration.report.test_over_time import write_timeline

@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.experiments.calibrate import noise_floor_of
-from orchestration.experiments.compare.results import (
+from orchestration.commands.calibrate import noise_floor_of
+from orchestration.commands.compare.results import (
     BETTER,
     FILE_NAME,
     TAIL,
@@ -42,7 +42,7 @@ from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
 from tests.campaigns.variances import RUNS_NEEDED, as_constant, measured_noise
 
 if TYPE_CHECKING:
-    from orchestration.experiments.compare.results import Comparison, NoiseFloor
+    from orchestration.commands.compare.results import Comparison, NoiseFloor
     from orchestration.runs.records import Run
 
 FOLLOWERS, WRITE_QUORUM = 5, 1

@@ -18,10 +18,10 @@ import numpy as np
 
 from orchestration.analysis.stats import NS_PER_MS, filled_buckets, half_width
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
-from orchestration.experiments.chaos import results as chaos_results
+from orchestration.commands.chaos import results as chaos_results
+from orchestration.config.links import parse_links
 from orchestration.findings.cells import cells_of, response_times
 from orchestration.runs.records import read_manifest, read_run
-from orchestration.spec.links import parse_links
 from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
 from tests.campaigns.comparisons import OK, UNKNOWN, run_to_its_end
 

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Self
 import httpx
 import psutil
 
-from orchestration.engines.cluster import ClusterOrder
 from orchestration.engines.kv.cluster import NODE_VARIABLES, node_environments
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from tests.campaigns.campaign import Violation
+from tests.orchestration.clusters import described
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -137,9 +137,7 @@ class Cluster:
         if token:
             self.client.headers["Authorization"] = f"Bearer {token}"
         room, ports = stage.room(name), ports or free_ports(followers + 1)
-        local = ClusterOrder(
-            place="local", followers=followers, delay_seed=1, write_quorum=write_quorum
-        )
+        local = described(followers=followers, delay_seed=1, initial_quorum=write_quorum)
         self.nodes: list[Node] = []
         for port, variables in zip(ports, node_environments(local, ports, ""), strict=True):
             folder = room / variables["NODE_ID"]

@@ -14,10 +14,10 @@ import psutil
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import ClusterOrder, make_cluster
 from orchestration.system import processes
 from tests.cluster.nodes import http_client, wait_until
 from tests.cluster.tool import run_folder
+from tests.orchestration.clusters import cluster_of
 
 if TYPE_CHECKING:
     import httpx
@@ -197,7 +197,7 @@ def test_silent_follower_of_a_full_quorum_blocks_writes(tool, tmp_path):
 
 def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch):
     """Not even at k=0, however late its process is killed."""
-    cluster = make_cluster("kv", ClusterOrder(place="local", log_dir=tmp_path))
+    cluster = cluster_of("kv", log_dir=tmp_path)
     states = []
     try:
         cluster.start()

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.engines.cluster import ClusterOrder, make_cluster
-from orchestration.engines.postgres import PostgresCluster
+from orchestration.engines.postgres.cluster import PostgresCluster
 from tests.cluster.tool import Tool
+from tests.orchestration.clusters import cluster_of
 
 SECRET = "hush-4711-hush"
 
@@ -20,15 +20,14 @@ def url(tmp_path_factory, require_server):
     """A deployment that asks for the password."""
     require_server("postgres")
     folder = tmp_path_factory.mktemp("theirs")
-    order = ClusterOrder(
-        place="local",
-        followers=1,
-        log_dir=folder / "nodes",
-        data_dir=folder / "data",
-        ack="memory",
-        secret=SECRET,
-    )
-    cluster = make_cluster("postgres", order)
+    options = {
+        "followers": 1,
+        "log_dir": folder / "nodes",
+        "data_dir": folder / "data",
+        "ack": "memory",
+        "secret": SECRET,
+    }
+    cluster = cluster_of("postgres", **options)
     assert isinstance(cluster, PostgresCluster)
     try:
         cluster.start()

@@ -1,4 +1,4 @@
-"""As much of PyMongo as the engine in ``7f12491/engines/mongodb.py`` uses."""
+"""As much of PyMongo as the engine in ``7f12491/engines/mongodb/cluster.py`` uses."""
 
 import sys
 from types import ModuleType, SimpleNamespace

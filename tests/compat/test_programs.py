@@ -13,13 +13,13 @@ from types import SimpleNamespace
 import pytest
 
 from orchestration.cli.main import cli, run
+from orchestration.compat import renamed
 from orchestration.engines import registry
-from orchestration.engines.registry import Engine
-from orchestration.experiments import session
-from orchestration.load.contract import renamed
+from orchestration.engines.engine import Engine
 from orchestration.load.contract.results import read_trial
+from orchestration.runner import session
 from tests.compat import fake_pymongo
-from tests.orchestration.experiments.test_engines import swept, write_by
+from tests.orchestration.commands.test_engines import swept, write_by
 from tests.orchestration.load import conftest
 
 HERE = Path(__file__).parent
@@ -175,7 +175,7 @@ def test_a_deployment_of_an_engine_of_users_is_measured(tmp_path, monkeypatch):
     monkeypatch.setattr(session, "make_runner", write_by(write))
     leader, follower = "mongodb://127.0.0.1:27017", "mongodb://127.0.0.1:27018"
     code, manifest, rows = swept(
-        tmp_path, attach_url=leader, reached_urls=(follower,), is_confirmed=True, quorums="0-2"
+        tmp_path, attach_url=leader, follower_urls=(follower,), is_confirmed=True, quorums="0-2"
     )
     assert (code, manifest["status"], manifest["engine"]) == (0, "complete", "mongodb")
     assert {row["k"]: row["parity"]["status"] for row in rows} == dict.fromkeys(range(3), "match")

@@ -21,11 +21,11 @@ from unittest.mock import patch
 import msgspec
 
 from orchestration.cli.main import run as run_command
-from orchestration.experiments.advise import report
-from orchestration.experiments.advise.results import Advice
-from orchestration.experiments.saturate.results import sustained_in_words
-from orchestration.experiments.sweep.report import document
-from orchestration.experiments.sweep.results import summarise
+from orchestration.commands.advise import report
+from orchestration.commands.advise.results import Advice
+from orchestration.commands.saturate.results import sustained_in_words
+from orchestration.commands.sweep.report import document
+from orchestration.commands.sweep.results import summarise
 from orchestration.report.media import print_document
 from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console

@@ -2,11 +2,11 @@
 
 import re
 
+from orchestration.commands.advise.results import FURTHER_LOSSES, LOSS_EVENTS, OUTAGE
+from orchestration.commands.chaos.report import RULES
+from orchestration.commands.gallery import STORIES
 from orchestration.engines.faults import FAULTS, injectable
 from orchestration.engines.registry import ENGINES
-from orchestration.experiments.advise.results import FURTHER_LOSSES, LOSS_EVENTS, OUTAGE
-from orchestration.experiments.chaos.report import RULES
-from orchestration.experiments.gallery import STORIES
 from tests.docs.pages import ROOT, inline_code_of, table_after
 from tests.orchestration.engines.runbooks.memos import memo_for
 

@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from orchestration.analysis import stats
-from orchestration.errors import ExitCode
-from orchestration.experiments.compare import results as compare_results
-from orchestration.experiments.compare.results import (
+from orchestration.commands.compare import results as compare_results
+from orchestration.commands.compare.results import (
     NoiseFloor,
 )
+from orchestration.errors import ExitCode
 from tests.docs.pages import ROOT, fields_below, table_after
 
 PAGE = ROOT / "docs" / "guides" / "comparing.md"

@@ -10,9 +10,9 @@ import pytest
 import uvicorn
 
 from orchestration.cli.main import cli
+from orchestration.commands.advise import results
+from orchestration.config import cluster, limits, links, thresholds, workers
 from orchestration.errors import UsageError
-from orchestration.experiments.advise import results
-from orchestration.spec import limits, links, request, thresholds
 from tests.docs.pages import ROOT
 from tests.docs.test_commands import (
     LOCUSTS_OWN,
@@ -117,8 +117,8 @@ def test_every_page_that_the_code_names_exists():
         links.parse_links,
         limits.parse_sizes,
         partial(limits.parse_quorums, followers=5),
-        request.parse_address,
-        request.parse_acks,
+        workers.parse_address,
+        cluster.parse_acks,
         results.parse,
         thresholds.parse_threshold,
     ],

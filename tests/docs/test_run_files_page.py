@@ -8,14 +8,14 @@ import msgspec
 import pytest
 
 from orchestration.analysis.guarantees import Guarantees, ZoneFailure
+from orchestration.commands import engines as engines_results
+from orchestration.commands.advise import results as advise_results
+from orchestration.commands.chaos import results as chaos_results
+from orchestration.commands.predict import Prediction
+from orchestration.commands.saturate import results as saturate_results
+from orchestration.commands.sweep import results as sweep_results
 from orchestration.engines import cluster
 from orchestration.errors import ExitCode, of_signal
-from orchestration.experiments import engines as engines_results
-from orchestration.experiments.advise import results as advise_results
-from orchestration.experiments.chaos import results as chaos_results
-from orchestration.experiments.predict import Prediction
-from orchestration.experiments.saturate import results as saturate_results
-from orchestration.experiments.sweep import results as sweep_results
 from orchestration.findings import cells, threshold_results
 from orchestration.runs import folder, records
 from tests.docs import example

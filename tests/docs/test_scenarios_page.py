@@ -7,10 +7,10 @@ from typing import get_args
 
 import pytest
 
+from orchestration.config.scenario import WORKLOADS
+from orchestration.config.scenario_file import KEYS, TABLES, read_scenario, shipped_scenarios
 from orchestration.load.contract.plan import YCSB_WORKLOADS, RequestDistribution
 from orchestration.load.contract.workload import YCSB
-from orchestration.spec.scenario import WORKLOADS
-from orchestration.spec.scenario_file import KEYS, TABLES, read_scenario, shipped_scenarios
 from tests.docs.pages import ROOT, table_after
 
 PAGE = ROOT / "docs" / "reference" / "scenarios.md"

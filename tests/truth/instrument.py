@@ -6,10 +6,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from orchestration.engines.cluster import Facts, Parity
+from orchestration.config.scenario import PlannedTrial, Scenario
+from orchestration.engines.replica_check import Parity
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import ClusterInfo
 from orchestration.findings.validity import refusal
 from orchestration.runs.records import MachineUse, TrialRow
-from orchestration.spec.scenario import PlannedTrial, Scenario
 from orchestration.system.processes import Cores
 from orchestration.trials.locust import LoadgenError, load_plan, make_runner
 from orchestration.trials.machine import MachineWatch, Observations
@@ -29,8 +31,7 @@ def scenario_of(condition: Condition) -> Scenario:
     """The sweep that measures a condition."""
     return Scenario(
         workload="writes",
-        place="local",
-        followers=0,
+        cluster=ClusterSpec(engine="kv", ack="memory"),
         quorums=(0,),
         trials=1,
         warmup_s=WARMUP_S,
@@ -39,7 +40,6 @@ def scenario_of(condition: Condition) -> Scenario:
         users=condition.users,
         total_requests=None,
         record_count=None,
-        delay_ms=None,
         seed=condition.seed,
         arrivals=condition.arrivals,
         value_bytes=(condition.value_bytes, condition.value_bytes),
@@ -70,7 +70,7 @@ def measure(condition: Condition, store: Store, folder: Path) -> tuple[TrialResu
 def row_of(condition: Condition, result: TrialResult, machine: MachineUse) -> TrialRow:
     """A result with its audit, as a run keeps it."""
     scenario, trial, observed = scenario_of(condition), trial_of(condition), _observed(machine)
-    row = trial_row(scenario, trial, result, Facts("memory"), observed, "")
+    row = trial_row(scenario, trial, result, ClusterInfo("memory"), observed, "")
     return msgspec.convert(row, TrialRow)
 
 

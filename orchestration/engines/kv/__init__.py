@@ -1,23 +1,79 @@
-"""The built-in store as an engine."""
+"""The engine kv: the built-in store, whose nodes are in ``kv_app``."""
 
-import weakref
-from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
-from orchestration.engines.cluster import ClusterOrder
-from orchestration.engines.kv.attached import AttachedCluster
-from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.cluster import KvCluster, LocalCluster
-from orchestration.engines.kv.compose import ComposeCluster
+from orchestration.engines.engine import Engine, Manual
+from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec
+from orchestration.errors import UsageError
+
+if TYPE_CHECKING:
+    import psutil
 
 
-def make_cluster(order: ClusterOrder) -> KvCluster:
-    control = NodeClient.from_environment()
-    cluster: KvCluster
-    if order.place == "local":
-        cluster = LocalCluster(order, order.log_dir or Path(), control)
-    else:
-        kind = AttachedCluster if order.place == "attached" else ComposeCluster
-        cluster = kind(order, control)
-    # Not closed by `stop`: the nodes may be asked after it, too.
-    weakref.finalize(cluster, control.close)
-    return cluster
+FORCED: Final = "forced"
+"""An internal promotion rule: like "quorum", but it promotes even if that can lose data."""
+
+
+class BuiltInStore(Engine):
+    __slots__ = ()
+
+    @property
+    def display_name(self) -> str:
+        return "the built-in store"
+
+    def failures_without_force(self, followers: int, k: int) -> int:
+        """A promotion also needs a majority of the electors, which may include the old leader."""
+        electors = followers + (followers % 2 == 0)  # all nodes, or all but the first leader
+        return max(min(super().failures_without_force(followers, k), electors // 2 - 1), 0)
+
+    def disk_faults(self, ack: Ack) -> tuple[str, ...]:
+        return ("wipe", "full-disk") if ack == "fsync" else ()
+
+    def is_server(self, process: "psutil.Process") -> bool:
+        return any("kv_app" in word for word in process.cmdline())
+
+    def check(self, spec: ClusterSpec) -> None:
+        super().check(spec)
+        if spec.attached and spec.attached.replica_names:
+            raise UsageError(
+                "--replica does not apply to the built-in store, in which every follower counts "
+                "toward k. Omit --replica."
+            )
+
+
+KV: Final = BuiltInStore(
+    name="kv",
+    title="The built-in key-value store",
+    module="orchestration.engines.kv.create",
+    places={"local": 3.0, "compose": 45.0, "attached": 0.0},
+    fixed_followers={"compose": 5},  # those that docker-compose.yml declares
+    acks={
+        "memory": "the follower has the write in memory, where a power failure can erase it",
+        "fsync": "the follower and the leader have both flushed the write to disk (fsync)",
+    },
+    promise=(
+        "An acknowledged write survives the failure of any k nodes, provided that enough of the "
+        "other nodes are reachable during the failover. Otherwise, quorumeter failover refuses "
+        "to promote a node."
+    ),
+    delay_ms=(0.0, 100.0),
+    delay_models=DELAY_MODELS,
+    reads=("leader", "followers"),
+    is_idempotent=True,
+    has_linearizable_reads=True,
+    promotes=("quorum", "most-received"),
+    keeps_acknowledged=True,
+    runbook="orchestration.engines.kv.runbook",
+    manual=Manual(
+        too_few="the leader rejects writes",
+        next_leader=(
+            "Failover is manual (`quorumeter failover`) unless `quorumeter watch` is running."
+        ),
+    ),
+    delays_own_links=True,
+    reports_waits=True,
+    forced_rule=FORCED,
+    attached_faults=("isolate",),
+    token_variable="CLUSTER_TOKEN",  # noqa: S106 - a name
+    how_to_set_ack="To make nodes acknowledge after an fsync, set DATA_DIR when you start them.",
+)

@@ -5,18 +5,15 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
-from orchestration.engines.cluster import (
-    ClusterOrder,
-    Node,
-    Parity,
-    Quorum,
-    compare_contents,
-    wait_until,
-)
+from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import CONTROL_TIMEOUT_S, NodeClient, by_url, newest_leader
 from orchestration.engines.kv.cluster import KvCluster
+from orchestration.engines.polling import wait_until
+from orchestration.engines.replica_check import Parity, compare_contents
+from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.state import Before, forget_before, note_before, noted_before
+from orchestration.engines.status import Node, Quorum
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import network
 from orchestration.text import exact
@@ -25,18 +22,20 @@ READY_TIMEOUT_S = 10.0
 
 
 class AttachedCluster(KvCluster):
-    """The cluster of the node at ``order.attach_url``, which may be a follower.
+    """The cluster of the node at ``Attached.url``, which may be a follower.
 
     ``start`` notes the write quorum, and the delays if it changes them; ``stop`` restores both. If
     this process is killed, the next command restores them.
     """
 
-    def __init__(self, order: ClusterOrder, control: NodeClient) -> None:
+    def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
         super().__init__(control)
-        self._order = order
-        self._leader_url = order.attach_url.rstrip("/")
+        location = spec.location
+        assert isinstance(location, Attached)  # noqa: S101 - see `create_cluster`
+        self._spec, self._context = spec, context
+        self._leader_url = location.url.rstrip("/")
         # With the node itself: another node may lead by now.
-        named = (order.attach_url, *order.reached_urls) if order.reached_urls else ()
+        named = (location.url, *location.follower_urls) if location.follower_urls else ()
         self._reached_urls = tuple(url.rstrip("/") for url in named)
         self._nodes: tuple[Node, ...] = ()
         # Each node's URL as the others know it, mapped to the URL that works from here.
@@ -65,7 +64,7 @@ class AttachedCluster(KvCluster):
         """Do nothing: no process was ended, and a reconnected node follows by itself."""
 
     def warning(self) -> str:
-        if not self._order.may_fail:
+        if not self._context.may_fail:
             return ""
         return (
             f"This run repeatedly isolates the leader of the cluster at {self._leader_url} and "
@@ -76,9 +75,9 @@ class AttachedCluster(KvCluster):
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare digests; if they differ, other clients may write: compare only our keys."""
         found = super().compare(say)
-        if found.status == "match" or not self._order.tag or not self.is_whole():
+        if found.status == "match" or not self._context.key_tag or not self.is_whole():
             return found
-        return compare_contents(self, say, tag=self._order.tag)
+        return compare_contents(self, say, tag=self._context.key_tag)
 
     def quorum(self) -> Quorum:
         if not self._urls:
@@ -100,7 +99,7 @@ class AttachedCluster(KvCluster):
         wanted = self._control.status(self._leader_url).get("wanted")
         quorum = self._control.quorum(self._leader_url)[0] if wanted is None else int(wanted)
         before = Before(quorum)
-        if self._order.delay_ms is not None:
+        if self._spec.delay_ms is not None:
             delays = self._control.delays(self._leader_url)
             start_id = self._control.health(self._leader_url).start_id
             delay_ms = (delays.min_delay_ms, delays.max_delay_ms)
@@ -111,9 +110,9 @@ class AttachedCluster(KvCluster):
         self._set_delays()
 
     def _set_delays(self) -> None:
-        if self._order.delay_ms is not None:
-            links = by_url(self.follower_urls, self._order.links)
-            self._control.set_delays(self._leader_url, self._order.delay_ms, links)
+        if self._spec.delay_ms is not None:
+            links = by_url(self.follower_urls, self._spec.custom_links)
+            self._control.set_delays(self._leader_url, self._spec.delay_ms, links)
 
     def find(self, *, timeout_s: float = CONTROL_TIMEOUT_S) -> None:
         """Find leader and followers, and change nothing.
@@ -124,7 +123,7 @@ class AttachedCluster(KvCluster):
         if self._control.health(self._leader_url, timeout_s=timeout_s).role != "leader":
             self._leader_url = self._find_leader()
         self._urls = self._find_followers()
-        if self._order.may_fail:
+        if self._context.may_fail:
             known = str(self._control.status(self._leader_url)["url"])
             self._urls = {known: self._leader_url, **self._urls}
             self._nodes = self._find_nodes()
@@ -157,7 +156,7 @@ class AttachedCluster(KvCluster):
         if self._nodes:
             with suppress(ClusterError):  # if it takes no writes, the next steps report that
                 self._wait_until_ready()
-        left = f"Test keys that contain {self._order.tag!r} may remain in the cluster"
+        left = f"Test keys that contain {self._context.key_tag!r} may remain in the cluster"
         problems += [
             _tried(self._delete_written, left),
             self._restore_quorum(before),
@@ -167,7 +166,7 @@ class AttachedCluster(KvCluster):
             raise ClusterError("\n".join(filter(None, problems)))
 
     def _delete_written(self) -> None:
-        if tag := self._order.tag:
+        if tag := self._context.key_tag:
             found = self._control.dump(self._leader_url)
             self._control.delete_all(self._leader_url, [key for key in found if tag in key])
 
@@ -210,12 +209,12 @@ class AttachedCluster(KvCluster):
             if endpoint(before.changed_url) == endpoint(self._leader_url):
                 raise ClusterError(problem)
             # The node may no longer exist: the others are usable without it.
-            self._order.say(problem)
+            self._context.say(problem)
         forget_before(self._cluster)
         restored = f"the write quorum to k={before.quorum}"
         if before.changed_url and not problem:
             restored += f" and the link delays ({_delay_range(before)})"
-        self._order.say(
+        self._context.say(
             "An earlier run on this cluster was killed before it could clean up. "
             f"This run has restored {restored}."
         )
@@ -224,7 +223,7 @@ class AttachedCluster(KvCluster):
         try:
             note_before(self._cluster, before)
         except OSError as problem:
-            self._order.say(
+            self._context.say(
                 f"Cannot save the cluster's current settings ({problem.filename}: "
                 f"{problem.strerror}). If this run is killed, the write quorum will not be "
                 f"restored to k={before.quorum}."

@@ -16,24 +16,26 @@ from pathlib import Path
 import psutil
 
 from orchestration.analysis.links import range_of
-from orchestration.engines.cluster import (
-    Cluster,
-    ClusterOrder,
-    Facts,
+from orchestration.engines.base.local import check_rule
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.kv import FORCED, KV
+from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient, by_url, newest_leader
+from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.kv.forking import IS_POSSIBLE, Forked, Template
+from orchestration.engines.kv.runbook import quorum_variables
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.replica_check import Parity
+from orchestration.engines.spec import ClusterSpec, Local
+from orchestration.engines.status import (
+    ClusterInfo,
     FollowerPosition,
     Node,
-    Parity,
     Positions,
     Promotion,
     Quorum,
     Written,
-    wait_until,
 )
-from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient, by_url, newest_leader
-from orchestration.engines.kv.digests import check_parity
-from orchestration.engines.kv.forking import IS_POSSIBLE, Forked, Template
-from orchestration.engines.registry import FORCED, KV
-from orchestration.engines.runbooks.kv import quorum_variables
 from orchestration.errors import ClusterError, PortTakenError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
@@ -69,12 +71,12 @@ class KvCluster(Cluster):
                 f"{problem} If the nodes run an older version, run the sweep without --quick."
             ) from problem
 
-    def facts(self) -> Facts:
+    def info(self) -> ClusterInfo:
         ack = self._control.ack(self.leader_url)
         delays = self._control.delays(self.leader_url)
         links = delays.of(self.follower_urls)
         delay_ms = range_of(links) if links else (delays.min_delay_ms, delays.max_delay_ms)
-        return Facts(ack, delay_ms, delays.delay_model, links=links)
+        return ClusterInfo(ack, delay_ms, delays.delay_model, links=links)
 
     def positions(self) -> Positions:
         """The position up to which each log has no hole."""
@@ -104,7 +106,7 @@ class KvCluster(Cluster):
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare digests, so that equal replicas send no data."""
         try:
-            _, longest_delay_ms = self.facts().delay_ms or (0.0, 0.0)
+            _, longest_delay_ms = self.info().delay_ms or (0.0, 0.0)
         except ClusterError:
             longest_delay_ms = 0.0  # the comparison reports a leader that does not answer
         return check_parity(
@@ -118,7 +120,7 @@ class KvCluster(Cluster):
     def lead(self, url: str) -> None:
         """Note the new leader's URL, for clusters that do not look it up."""
 
-    def promote(self, rule: str) -> str:
+    def promote(self, rule: str) -> Promotion:
         """Promote the follower that holds most.
 
         By the rule "quorum" it takes entries that it lacks from the others, and refuses if too few
@@ -126,8 +128,7 @@ class KvCluster(Cluster):
         `FORCED` is "quorum" without that refusal, and so is each promotion with k=0: then only the
         old leader surely has all acknowledged writes.
         """
-        if rule not in {*KV.promotes, FORCED}:
-            return super().promote(rule)
+        check_rule(rule, {*KV.promotes, FORCED})
         urls = self.follower_urls
         held = {known: self._held_by(url) for known, url in urls.items()}
         most = max(held, key=lambda known: held[known], default="")
@@ -178,6 +179,9 @@ class KvCluster(Cluster):
 START_TIMEOUT_S = 60.0
 START_ATTEMPTS = 3
 HEALTH_TIMEOUT_S = 1.0
+# For failover tests: a write to a partitioned leader fails after 2 s, and the leader tries to
+# reconnect to a follower at least every 0.2 s.
+SHORT_TIMEOUTS = {"REQUEST_TIMEOUT": "2", "RECONNECT_MAX_S": "0.2"}
 # A node that cannot listen logs the name of the errno, which is WSAEADDRINUSE on Windows. Released
 # nodes log only the system's description of it.
 PORT_TAKEN = re.compile(
@@ -224,8 +228,8 @@ class LocalCluster(KvCluster):
 
     def __init__(
         self,
-        order: ClusterOrder,
-        log_dir: Path,
+        spec: ClusterSpec,
+        context: ClusterContext,
         control: NodeClient,
         *,
         note: Callable[[], None] = lambda: None,
@@ -233,8 +237,9 @@ class LocalCluster(KvCluster):
         environment: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__(control)
-        self._order = order
-        self._log_dir = log_dir
+        self._spec, self._context = spec, context
+        self._port = spec.location.port if isinstance(spec.location, Local) else None
+        self._log_dir = context.log_dir or Path()
         self._note = note
         self._outlives = outlives
         # Commands of the user know a node again by its environment; a forked one has none.
@@ -265,7 +270,7 @@ class LocalCluster(KvCluster):
         child, node = self._children[index]
         if child.poll() is not None:
             start_id = {"START_ID": secrets.token_hex(8)}
-            with self._order.held():
+            with self._context.held():
                 self._children[index] = self._spawn({**node.variables, **start_id})
 
     def start(self) -> None:
@@ -280,7 +285,7 @@ class LocalCluster(KvCluster):
                 self._start_once()
             except PortTakenError:
                 self.stop()
-                if self._order.port is not None or attempt == START_ATTEMPTS:
+                if self._port is not None or attempt == START_ATTEMPTS:
                     raise
             else:
                 return
@@ -304,10 +309,10 @@ class LocalCluster(KvCluster):
     def _start_once(self) -> None:
         self.start_id = secrets.token_hex(8)
         ports = self._ports()
-        for variables in node_environments(self._order, ports, self.start_id):
-            with self._order.held():
+        for variables in node_environments(self._spec, self._context, ports, self.start_id):
+            with self._context.held():
                 self._children.append(self._spawn(variables))
-        with self._order.held():
+        with self._context.held():
             self._note()
         for node in self.nodes:
             self._wait_for(node, self._control.health)
@@ -320,9 +325,9 @@ class LocalCluster(KvCluster):
         self._wait_for(self.nodes[0], self._control.check_ready)
 
     def _ports(self) -> list[int]:
-        count = self._order.followers + 1
-        if self._order.port is not None:
-            return list(range(self._order.port, self._order.port + count))
+        count = self._spec.followers + 1
+        if self._port is not None:
+            return list(range(self._port, self._port + count))
         return free_ports(count)
 
     def _spawn(self, variables: Mapping[str, str]) -> tuple[processes.Child | Forked, LocalNode]:
@@ -333,7 +338,7 @@ class LocalCluster(KvCluster):
             variables,
             self._environment,
             log_path,
-            self._order.cores,
+            self._context.cores,
             outlives=self._outlives,
             is_forked=self.is_forked,
         )
@@ -426,28 +431,30 @@ def _template(environment: Mapping[str, str], log_path: Path) -> Template:
 
 
 def node_environments(
-    order: ClusterOrder, ports: Sequence[int], start_id: str
+    spec: ClusterSpec, context: ClusterContext, ports: Sequence[int], start_id: str
 ) -> list[dict[str, str]]:
     """The settings of the leader and of each follower, in the order of ``ports``."""
-    low, high = order.delay_ms or (0.0, 0.0)
+    low, high = spec.delay_ms or (0.0, 0.0)
     # A follower that is promoted delays its links as the first leader did.
     shared = {
         "MIN_DELAY_MS": f"{low:g}",
         "MAX_DELAY_MS": f"{high:g}",
-        "DELAY_MODEL": order.delay_model or "independent",
+        "DELAY_MODEL": spec.delay_model or "independent",
     }
-    if order.delay_seed is not None:
-        shared["DELAY_SEED"] = str(order.delay_seed)
-    shared |= {**order.variables, "HOST": HOST, "START_ID": start_id}
+    if context.delay_seed is not None:
+        shared["DELAY_SEED"] = str(context.delay_seed)
+    if context.may_fail:
+        shared |= SHORT_TIMEOUTS
+    shared |= {**context.node_variables, "HOST": HOST, "START_ID": start_id}
     nodes = [{"ROLE": "leader", "NODE_ID": "leader"}]
     nodes += [{"ROLE": "follower", "NODE_ID": f"follower{i}"} for i in range(1, len(ports))]
     follower_urls = [f"http://{HOST}:{port}" for port in ports[1:]]
     nodes[0]["FOLLOWER_URLS"] = ",".join(follower_urls)
-    if order.links:
-        shared["LINK_DELAYS"] = json.dumps(by_url(follower_urls, order.links))
-    if order.write_quorum is not None:
-        nodes[0] |= quorum_variables(order.write_quorum)
-    if order.data_dir is not None:
+    if spec.custom_links:
+        shared["LINK_DELAYS"] = json.dumps(by_url(follower_urls, spec.custom_links))
+    if context.initial_quorum is not None:
+        nodes[0] |= quorum_variables(context.initial_quorum)
+    if context.data_dir is not None:
         for node in nodes:
-            node["DATA_DIR"] = str(order.data_dir.absolute() / node["NODE_ID"])
+            node["DATA_DIR"] = str(context.data_dir.absolute() / node["NODE_ID"])
     return [node | shared | {"PORT": str(port)} for node, port in zip(nodes, ports, strict=True)]

@@ -10,10 +10,13 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from orchestration.engines.cluster import ClusterOrder, Node, wait_until
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.kv import KV
 from orchestration.engines.kv.attached import AttachedCluster
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.registry import KV
+from orchestration.engines.polling import wait_until
+from orchestration.engines.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.status import Node
 from orchestration.errors import ClusterError, PortTakenError
 
 COMPOSE_FILE = Path(__file__).resolve().parents[3] / "docker-compose.yml"
@@ -37,15 +40,17 @@ PORT_TAKEN_WORDS = ("port is already allocated", "address already in use")
 class ComposeCluster(AttachedCluster):
     """Builds the image, starts the containers, and removes all that belongs to their project.
 
-    Delays that the order leaves open are those of docker-compose.yml.
+    Delays that the spec leaves open are those of docker-compose.yml.
     """
 
-    def __init__(self, order: ClusterOrder, control: NodeClient) -> None:
+    def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
+        assert isinstance(spec.location, Compose)  # noqa: S101 - see `create_cluster`
         # In their own network, the nodes have other URLs.
-        reached = replace(order, attach_url=NODE_URLS[0], reached_urls=NODE_URLS[1:])
-        super().__init__(reached, control)
-        self._file = ("-p", order.name, "-f", str(COMPOSE_FILE))
-        self._environment = _environment(order)
+        published = Attached(NODE_URLS[0], NODE_URLS[1:])
+        super().__init__(replace(spec, location=published), context, control)
+        self._project = spec.location.project
+        self._file = ("-p", self._project, "-f", str(COMPOSE_FILE))
+        self._environment = _environment(spec)
         self._command: list[str] | None = None
 
     @property
@@ -66,7 +71,7 @@ class ComposeCluster(AttachedCluster):
         self._compose("up", "--build", "-d", timeout_s=BUILD_TIMEOUT_S)
         self._wait_until_ready()
         self.find()
-        if self._order.links:
+        if self._spec.custom_links:
             self._set_delays()
 
     def stop(self) -> None:
@@ -77,15 +82,15 @@ class ComposeCluster(AttachedCluster):
         """
         if self._command is None:
             return
-        if self._order.log_dir is not None:
+        if self._context.log_dir is not None:
             with suppress(OSError):  # even if the disk is full, remove the containers
-                self._keep_logs(self._order.log_dir)
+                self._keep_logs(self._context.log_dir)
         down = ("down", "-v", "--remove-orphans")
         done = self._run(*down, "-t", str(STOP_TIMEOUT_S), timeout_s=DOWN_TIMEOUT_S)
         if done.returncode:
             command = shlex.join([*self._command, *self._file, *down])
             raise ClusterError(
-                f"The containers of {self._order.name} could not be removed and may still be "
+                f"The containers of {self._project} could not be removed and may still be "
                 f"running. Remove them with {command}. The last lines from "
                 f"Docker:\n{_tail(done.stdout + done.stderr)}"
             )
@@ -165,11 +170,11 @@ def find_compose() -> list[str]:
     )
 
 
-def _environment(order: ClusterOrder) -> dict[str, str]:
-    """Compose's environment, with the order's delays, and without the user's variables for k."""
+def _environment(spec: ClusterSpec) -> dict[str, str]:
+    """Compose's environment, with the spec's delays, and without the user's variables for k."""
     others = {*DELAY_VARIABLES, "WRITE_QUORUM"}
     inherited = {name: value for name, value in os.environ.items() if name not in others}
-    asked = (*(order.delay_ms or (None, None)), order.delay_model)
+    asked = (*(spec.delay_ms or (None, None)), spec.delay_model)
     delays = zip(DELAY_VARIABLES, asked, strict=True)
     return inherited | {name: str(value) for name, value in delays if value is not None}
 

@@ -10,7 +10,8 @@ from functools import cache, partial
 from itertools import zip_longest
 from typing import TypeVar
 
-from orchestration.engines.cluster import (
+from orchestration.engines.kv.client import Digest, NodeClient, Positions
+from orchestration.engines.replica_check import (
     Parity,
     ReplicaParity,
     compare,
@@ -18,7 +19,6 @@ from orchestration.engines.cluster import (
     nothing_compared,
     wait_until_settled,
 )
-from orchestration.engines.kv.client import Digest, NodeClient, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
 

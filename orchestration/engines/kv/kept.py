@@ -11,7 +11,8 @@ from typing import Any
 
 import psutil
 
-from orchestration.engines.cluster import Cluster, ClusterOrder, Parity, wait_until
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.kv import KV
 from orchestration.engines.kv.attached import AttachedCluster
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, Health, Link, NodeClient, newest_leader
 from orchestration.engines.kv.cluster import (
@@ -20,9 +21,13 @@ from orchestration.engines.kv.cluster import (
     LocalCluster,
     spawn_node,
 )
-from orchestration.engines.kv.compose import FOLLOWERS, NODE_IDS, NODE_URLS, ComposeCluster
+from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.digests import check_parity
 from orchestration.engines.kv.promotion import is_on_cluster_network
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.replica_check import Parity
+from orchestration.engines.spec import Attached, ClusterSpec, Compose
 from orchestration.engines.state import (
     KeptCluster,
     KeptNode,
@@ -39,28 +44,25 @@ from orchestration.text import count
 PROJECT = "quorumeter"
 
 
-def keep(order: ClusterOrder, guard: SignalGuard) -> KeptCluster:
+def keep(spec: ClusterSpec, context: ClusterContext, guard: SignalGuard) -> KeptCluster:
     """Start a cluster that outlives this process, and note it.
 
     Raises:
-        UsageError: A setting cannot be chosen for containers.
         ClusterError: A cluster is kept already, or the new one did not start.
     """
-    is_default = (order.port, order.data_dir, order.followers) == (None, None, FOLLOWERS)
-    if order.place == "compose" and not is_default:
-        raise UsageError(
-            "--port, --data-dir and --followers cannot be used with --engine compose, because "
-            "docker-compose.yml defines these settings."
-        )
     state = StateFile(state_folder())
     with NodeClient.from_environment() as control, state.locked():
         _check_free(state, control)
-        start = _start_local if order.place == "local" else _start_compose
-        return start(replace(order, held=guard.held), control, state, guard)
+        start = _start_local if spec.place == "local" else _start_compose
+        return start(spec, replace(context, held=guard.held), control, state, guard)
 
 
 def _start_local(
-    order: ClusterOrder, control: NodeClient, state: StateFile, guard: SignalGuard
+    spec: ClusterSpec,
+    context: ClusterContext,
+    control: NodeClient,
+    state: StateFile,
+    guard: SignalGuard,
 ) -> KeptCluster:
     logs = state.path.parent / "nodes"
     for log in logs.glob("*.log"):
@@ -70,16 +72,20 @@ def _start_local(
         # Called before the nodes are ready: if this process is killed then, `down` can end them.
         state.write(_local_note(cluster))
 
-    cluster = LocalCluster(order, logs, control, note=note, outlives=True)
+    cluster = LocalCluster(spec, replace(context, log_dir=logs), control, note=note, outlives=True)
     with _ended_on_error(cluster, state, guard):
         cluster.start()
     return _local_note(cluster)
 
 
 def _start_compose(
-    order: ClusterOrder, control: NodeClient, state: StateFile, guard: SignalGuard
+    spec: ClusterSpec,
+    context: ClusterContext,
+    control: NodeClient,
+    state: StateFile,
+    guard: SignalGuard,
 ) -> KeptCluster:
-    cluster = ComposeCluster(replace(order, name=PROJECT), control)
+    cluster = ComposeCluster(replace(spec, location=Compose(PROJECT)), context, control)
     nodes = zip(NODE_IDS, NODE_URLS, strict=True)
     kept = KeptCluster(
         engine="compose",
@@ -90,8 +96,8 @@ def _start_compose(
     state.write(kept)
     with _ended_on_error(cluster, state, guard):
         cluster.start()
-        if order.write_quorum is not None:
-            control.set_quorum(cluster.leader_url, order.write_quorum)
+        if context.initial_quorum is not None:
+            control.set_quorum(cluster.leader_url, context.initial_quorum)
         known = {reached: known for known, reached in cluster.follower_urls.items()}
         kept = replace(kept, known_urls=tuple(known[url] for url in NODE_URLS[1:]))
         state.write(kept)
@@ -197,8 +203,8 @@ def end_kept(control: NodeClient, state: StateFile | None = None) -> str:
         if kept is None or (kept.owner is not None and processes.is_another(kept.owner)):
             return "No background cluster is running, so there is nothing to stop."
         if kept.engine == "compose":
-            order = ClusterOrder(place="compose", name=kept.project)
-            ComposeCluster(order, control).remove()
+            spec = ClusterSpec(engine=KV.name, location=Compose(kept.project))
+            ComposeCluster(spec, ClusterContext(), control).remove()
             state.remove()
             return f"Removed the containers of {kept.project}."
         running, doubts = _find_running(kept, control)
@@ -339,8 +345,8 @@ def find_target(attach_url: str | None, control: NodeClient) -> Target:
 
 
 def _target_at(url: str, control: NodeClient, reached_urls: Sequence[str] = ()) -> Target:
-    order = ClusterOrder(place="attached", attach_url=url, reached_urls=tuple(reached_urls))
-    cluster = AttachedCluster(order, control)
+    spec = ClusterSpec(engine=KV.name, location=Attached(url, tuple(reached_urls)))
+    cluster = AttachedCluster(spec, ClusterContext(), control)
     cluster.find(timeout_s=LOOK_TIMEOUT_S)
     return Target(cluster.leader_url, cluster.follower_urls)
 

@@ -1,4 +1,4 @@
-// Draws the state that `quorumeter web` writes (experiments/web/page.py), and sends it the clicks.
+// Draws the state that `quorumeter web` writes (commands/web/page.py), and sends it the clicks.
 
 const POLL_MS = 300, PENDING_POLL_MS = 100;
 const SETTINGS = { k: 'Write quorum k', delays: 'Link delay', load: 'Writes/s' };

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from orchestration.analysis import search as search_rules
 from orchestration.analysis.search import Answer, Attempt, Finding, Next, Search, next_step
-from orchestration.engines.cluster import Parity
+from orchestration.config.thresholds import parse_threshold
+from orchestration.engines.replica_check import Parity
 from orchestration.findings.validity import judge_answers
 from orchestration.runs.records import OperationRow, TrialLatency, TrialRow
-from orchestration.spec.thresholds import parse_threshold
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,15 +13,17 @@ import pytest
 from orchestration.cli import cluster, faults, runs, sweep
 from orchestration.cli.command import Command
 from orchestration.cli.main import SECTIONS, cli, run
+from orchestration.commands.advise.results import parse as parse_requirements
+from orchestration.commands.chaos.plan import make_plan
+from orchestration.commands.gallery import STORIES
+from orchestration.config.request import to_scenario
+from orchestration.config.scenario_file import shipped_scenarios
+from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import FAULTS
 from orchestration.engines.kv.kept import DONE
-from orchestration.engines.registry import ENGINES, OWN_RULE, find
+from orchestration.engines.registry import ENGINES, find
 from orchestration.errors import MEANINGS, ExitCode
-from orchestration.experiments.advise.results import parse as parse_requirements
-from orchestration.experiments.chaos.plan import ChaosRequest, make_plan
-from orchestration.experiments.gallery import STORIES
-from orchestration.spec.request import SweepRequest, to_scenario
-from orchestration.spec.scenario_file import shipped_scenarios
+from tests.orchestration.requests import chaos_request, sweep_request
 
 COMMANDS = sorted(cli.commands)
 EXAMPLES = [(name, line) for name in COMMANDS for line in cli.commands[name].examples]
@@ -143,15 +145,15 @@ def test_help_of_up_offers_only_engines_that_can_run_in_the_background(output):
 @pytest.mark.parametrize("engine", ENGINES)
 def test_stated_defaults_hold_for_every_engine(engine):
     is_kv, has_sizes = engine == "kv", ENGINES[engine].axis == "size"
-    scenario = to_scenario(SweepRequest(engine=engine), followers=5, fresh_seed=0)
-    plan = make_plan(ChaosRequest(engine=engine), fresh_seed=0)
+    scenario = to_scenario(sweep_request(engine=engine), fresh_seed=0)
+    plan = make_plan(chaos_request(engine=engine), fresh_seed=0)
 
     assert default_of("sweep", "--delay") == "0:100 for kv, 0 for other engines"
-    assert scenario.delay_ms == (0, 100 if is_kv else 0)
+    assert scenario.cluster.delay_ms == (0, 100 if is_kv else 0)
     assert default_of("chaos", "--delay") == "0:100 for kv, 0:5 for other engines"
     assert plan.delay_ms == (0, 100 if is_kv else 5)
     assert default_of("sweep", "--delay-model").startswith("independent for kv; other")
-    assert scenario.delay_model == ("independent" if is_kv else "fifo")
+    assert scenario.cluster.delay_model == ("independent" if is_kv else "fifo")
     assert default_of("sweep", "--ack") == default_of("chaos", "--ack") == "memory (fsync for etcd)"
     assert {*scenario.acks, plan.ack} == {"fsync" if engine == "etcd" else "memory"}
     assert default_of("chaos", "--followers") == "5 (4 for etcd and nats)"

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestration.cli.main import cli, run
-from orchestration.experiments.web import command as web_command
+from orchestration.commands.web import command as web_command
 
 
 @pytest.fixture(autouse=True)

@@ -8,7 +8,10 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from orchestration.engines.cluster import Cluster, ClusterOrder, Facts, Quorum
+from orchestration.engines.cluster import ClusterOrder
+
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.status import ClusterInfo, Quorum
 from orchestration.errors import ClusterError
 
 DATA: dict[str, str] = {}
@@ -45,8 +48,8 @@ class _FakeCluster(Cluster):
     def quorum(self) -> Quorum:
         return self._quorum
 
-    def facts(self) -> Facts:
-        return Facts("memory")
+    def info(self) -> ClusterInfo:
+        return ClusterInfo("memory")
 
     def check(self) -> None:
         ask(self.leader_url)

@@ -2,11 +2,11 @@
 
 from base64 import b64encode
 
-from orchestration.engines.etcd import EtcdCluster
-from orchestration.engines.mariadb import MariadbCluster
-from orchestration.engines.mongodb import MongoCluster
-from orchestration.engines.postgres import PostgresCluster
-from orchestration.engines.valkey import ask
+from orchestration.engines.etcd.cluster import EtcdCluster
+from orchestration.engines.mariadb.cluster import MariadbCluster
+from orchestration.engines.mongodb.cluster import MongoCluster
+from orchestration.engines.postgres.cluster import PostgresCluster
+from orchestration.engines.valkey.cluster import ask
 
 # What changes by itself, or counts.
 RESTLESS = (

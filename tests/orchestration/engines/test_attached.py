@@ -15,30 +15,25 @@ from urllib.parse import urlsplit
 import pytest
 
 from orchestration.engines import faults, registry
-from orchestration.engines.cluster import (
-    ClusterOrder,
-    FollowerPosition,
-    Positions,
-    Quorum,
-    make_cluster,
-)
-from orchestration.engines.etcd import OURS, EtcdServers
-from orchestration.engines.mariadb import number_of
-from orchestration.engines.mysql import count_of
-from orchestration.engines.postgres import PostgresCluster, quorum_of
-from orchestration.engines.runbooks.postgres import literal
-from orchestration.engines.servers.attached import AttachedServers
-from orchestration.engines.servers.local import LocalServers
-from orchestration.engines.valkey import ask
+from orchestration.engines.base.attached import AttachedServers
+from orchestration.engines.base.local import LocalServers
+from orchestration.engines.etcd.cluster import OURS, EtcdServers
+from orchestration.engines.mariadb.cluster import number_of
+from orchestration.engines.mysql.cluster import count_of
+from orchestration.engines.postgres.cluster import PostgresCluster, quorum_of
+from orchestration.engines.postgres.runbook import literal
+from orchestration.engines.status import FollowerPosition, Positions, Quorum
+from orchestration.engines.valkey import VALKEY
+from orchestration.engines.valkey.cluster import ask
 from orchestration.errors import ClusterError, RefusedError, UsageError
-from orchestration.experiments.session import resolve
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import DriverError, client_of
-from orchestration.spec.request import SweepRequest
+from orchestration.runner.session import resolve
 from orchestration.system.network import free_ports
 from orchestration.text import plural
 from tests.cluster.nodes import wait_until
 from tests.cluster.tool import Tool
+from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.owners import (
     GUEST,
     RIGHTS,
@@ -48,15 +43,16 @@ from tests.orchestration.engines.owners import (
     seen,
     token,
 )
+from tests.orchestration.requests import sweep_request
 
 SECRET = "their-own-secret"
 FOLLOWERS = 2
 # Starts to use the deployment, and is killed in the midst of it.
 KILLED = """
 import os, sys
-from orchestration.engines.cluster import ClusterOrder, make_cluster
+from tests.orchestration.clusters import cluster_of, described
 engine, url, secret = sys.argv[1:]
-cluster = make_cluster(engine, ClusterOrder(place="attached", attach_url=url, secret=secret))
+cluster = cluster_of(engine, url=url, secret=secret)
 cluster.start()
 cluster.set_quorum(1)
 os.kill(os.getpid(), 9)
@@ -81,15 +77,14 @@ def theirs(request, tmp_path_factory, require_server):
     """A deployment with k = 0 if that can be chosen, of which only URL and password are known."""
     require_server(request.param)
     engine, folder = registry.find(request.param), tmp_path_factory.mktemp(request.param)
-    order = ClusterOrder(
-        place="local",
-        followers=FOLLOWERS,
-        log_dir=folder / "nodes",
-        data_dir=folder / "data",
-        ack=next(iter(engine.acks)),
-        secret=SECRET,
-    )
-    cluster = make_cluster(engine.name, order)
+    options = {
+        "followers": FOLLOWERS,
+        "log_dir": folder / "nodes",
+        "data_dir": folder / "data",
+        "ack": next(iter(engine.acks)),
+        "secret": SECRET,
+    }
+    cluster = cluster_of(engine.name, **options)
     if isinstance(cluster, PostgresCluster):  # with which a reader of rows has something to read
         command = cluster._command
         cluster._command = lambda *of: [*command(*of), "-c", "wal_level=logical"]
@@ -105,13 +100,12 @@ def attached(theirs, url="", **more):
     """The deployment, as `--attach` finds it; its followers are named unless that is changed."""
     assert isinstance(theirs, LocalServers)
     name = theirs.engine.name
-    order = ClusterOrder(
-        place="attached",
-        attach_url=url or theirs.leader_url,
+    options = dict(
+        url=url or theirs.leader_url,
         secret=SECRET if registry.find(name).has_password else "",
         **{"reached_urls": tuple(theirs.follower_urls), **more},
     )
-    cluster = make_cluster(name, order)
+    cluster = cluster_of(name, **options)
     assert isinstance(cluster, AttachedServers)
     return cluster
 
@@ -126,7 +120,7 @@ def test_deployment_is_left_as_it_was_found(theirs):
     cluster = attached(theirs)
     before = found(cluster)
     assert cluster.quorum().followers == FOLLOWERS
-    assert cluster.ack() == theirs.order.ack
+    assert cluster.ack() == theirs.spec.ack
     assert (
         f"{plural(theirs.engine.follower_noun).capitalize()} that count toward k: "
         in cluster.warning()
@@ -144,7 +138,7 @@ def test_deployment_is_left_as_it_was_found(theirs):
 
 def kill(cluster):
     """Have a process use the deployment, and end in the midst of it."""
-    command = [cluster.engine.name, cluster.order.attach_url, cluster.secret]
+    command = [cluster.engine.name, cluster.location.url, cluster.secret]
     killed = subprocess.run([sys.executable, "-c", KILLED, *command], check=False)
     assert killed.returncode == -9
 
@@ -199,7 +193,7 @@ def as_guest(theirs):
     if engine.name == "etcd":
         secret, user = token(theirs, GUEST, SECRET), ""
     at = url._replace(netloc=f"{user}{url.hostname}:{url.port}").geturl()
-    return make_cluster(engine.name, ClusterOrder(place="attached", attach_url=at, secret=secret))
+    return cluster_of(engine.name, url=at, secret=secret)
 
 
 def use_as_guest(theirs, rights, further=""):
@@ -381,7 +375,7 @@ def test_transactions_of_all_sources_are_counted(gtids, count):
 def test_url_of_mysql_is_the_engine_that_answers(theirs, monkeypatch):
     """With as many k as it has."""
     monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
-    scenario = resolve(SweepRequest(attach_url=theirs.leader_url), fresh_seed=1)
+    scenario = resolve(sweep_request(attach_url=theirs.leader_url), fresh_seed=1)
     largest = {"mariadb": 1, "mysql": FOLLOWERS}[theirs.engine.name]
     assert (scenario.engine, scenario.quorums[-1]) == (theirs.engine.name, largest)
 
@@ -436,10 +430,10 @@ def test_replica_that_does_not_acknowledge_is_no_follower(theirs):
 @pytest.mark.parametrize("secret", ["", SECRET])
 def test_who_has_no_token_is_told_where_to_get_one(theirs, secret):
     admit(theirs, RIGHTS["etcd"], SECRET)
-    order = ClusterOrder(place="attached", attach_url=theirs.leader_url, secret=secret)
+    options = {"url": theirs.leader_url, "secret": secret}
     try:
         with pytest.raises(ClusterError, match="/v3/auth/authenticate"):
-            make_cluster("etcd", order).start()
+            cluster_of("etcd", **options).start()
     finally:
         dismiss(theirs, SECRET)
 
@@ -457,7 +451,7 @@ def test_etcd_without_its_gateway_is_told_how_to_open_it(tmp_path, require_serve
     }
     (tmp_path / "etcd.yml").write_text(json.dumps(config))
     command = [require_server("etcd"), "--config-file", tmp_path / "etcd.yml"]
-    cluster = make_cluster("etcd", ClusterOrder(place="attached", attach_url=url))
+    cluster = cluster_of("etcd", url=url)
 
     def is_told():
         with pytest.raises(ClusterError) as refused:
@@ -674,9 +668,9 @@ def test_suggested_grant_quotes_the_user(theirs):
 def test_rejected_login_is_not_reported_as_unreachable(theirs, secret, monkeypatch):
     monkeypatch.delenv("PGPASSWORD", raising=False)
     engine = theirs.engine
-    order = ClusterOrder(place="attached", attach_url=theirs.leader_url, secret=secret)
+    options = {"url": theirs.leader_url, "secret": secret}
     with pytest.raises(ClusterError) as error:
-        make_cluster(engine.name, order).check()
+        cluster_of(engine.name, **options).check()
     assert "The connection to" not in str(error.value)
     if secret:
         assert isinstance(error.value, RefusedError)
@@ -712,7 +706,7 @@ def test_delayed_standby_never_becomes_synchronous_unless_it_is_named(theirs):
                     "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'quorum'"
                 )
                 assert {name for (name,) in theirs._ask(theirs.leader_url, query)} == {*names}
-                assert (chosen.facts().follower_names, chosen.compare().status) == (names, "match")
+                assert (chosen.info().follower_names, chosen.compare().status) == (names, "match")
                 with pytest.raises(ClusterError, match="writes would block"):
                     chosen.set_quorum(len(names) + 1)
             finally:
@@ -755,7 +749,7 @@ def test_replica_that_is_never_promoted_is_left_out(theirs):
     try:
         assert "is excluded because its replica-priority is 0" in attached(theirs).warning()
         assert attached(theirs).quorum().followers == 1
-        assert len(attached(theirs).facts().left_out_names) == 1
+        assert len(attached(theirs).info().left_out_names) == 1
     finally:
         ask(url, "CONFIG", "SET", "replica-priority", "100")
 
@@ -767,11 +761,11 @@ def test_sentinel_is_named_as_such(require_server, tmp_path):
     (port,) = free_ports(1)
     (tmp_path / "sentinel.conf").write_text(f"bind 127.0.0.1\nport {port}\n")
     command = [require_server("valkey"), tmp_path / "sentinel.conf", "--sentinel"]
-    order = ClusterOrder(place="attached", attach_url=f"valkey://127.0.0.1:{port}")
+    options = {"url": f"valkey://127.0.0.1:{port}"}
 
     def is_told():
         with pytest.raises(ClusterError) as refused:
-            make_cluster("valkey", order).quorum()
+            cluster_of("valkey", **options).quorum()
         return "is a Sentinel. Use the URL of the primary" in str(refused.value)
 
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
@@ -951,9 +945,9 @@ class BusyServers(AttachedServers):
 
 def test_followers_of_a_busy_deployment_need_what_was_there_before(monkeypatch):
     """Else no trial on one would ever be valid; who falls behind is named all the same."""
-    monkeypatch.setattr("orchestration.engines.servers.attached.SETTLE_TIMEOUT_S", 0.1)
-    order = ClusterOrder(place="attached", attach_url="valkey://theirs")
-    cluster = BusyServers(registry.VALKEY, order)
+    monkeypatch.setattr("orchestration.engines.base.attached.SETTLE_TIMEOUT_S", 0.1)
+    order = described(url="valkey://theirs")
+    cluster = BusyServers(VALKEY, order)
     assert cluster.compare().status == "match"
     cluster.lag = 10**6
     assert cluster.compare().status == "error"

@@ -8,19 +8,14 @@ from typing import Any
 
 import msgspec
 
-from orchestration.engines import nats
-from orchestration.engines.cluster import (
-    POLL_S,
-    SETTLE_TIMEOUT_S,
-    ClusterOrder,
-    FollowerPosition,
-    Parity,
-    Positions,
-    compare_contents,
-)
-from orchestration.engines.nats import NatsCluster
+from orchestration.engines.nats import cluster as nats
+from orchestration.engines.nats.cluster import NatsCluster
+from orchestration.engines.polling import POLL_S
+from orchestration.engines.replica_check import SETTLE_TIMEOUT_S, Parity, compare_contents
+from orchestration.engines.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.drivers.nats import subject_of
+from tests.orchestration.clusters import described
 
 FULL = {"a": "1", "b": "2"}
 
@@ -34,7 +29,7 @@ def test_replicas_of_a_stream_are_compared_by_all_their_subjects(monkeypatch):
         page = names[asked["offset"] :][:3]
         return {"total": 7, "state": {"subjects": dict.fromkeys(page, 1)}}
 
-    cluster = NatsCluster(ClusterOrder(place="local"))
+    cluster = NatsCluster(*described())
     monkeypatch.setattr(cluster, "_ask", ask)
     monkeypatch.setattr(NatsCluster, "leader_url", "nats://leader")
     monkeypatch.setattr(nats, "_ask_all", lambda _url, asked: [b"value"] * len(asked))

@@ -12,11 +12,16 @@ import psutil
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import ClusterOrder, Node, make_cluster
+from orchestration.engines.base.local import NOWHERE, wait_until
+from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.registry import ENGINES, KV, MARIADB, POSTGRES, VALKEY
-from orchestration.engines.servers.local import NOWHERE, wait_until
-from orchestration.engines.valkey import ValkeyCluster
+from orchestration.engines.mariadb import MARIADB
+from orchestration.engines.postgres import POSTGRES
+from orchestration.engines.registry import ENGINES
+from orchestration.engines.status import Node
+from orchestration.engines.valkey import VALKEY
+from orchestration.engines.valkey.cluster import ValkeyCluster
+from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.test_servers import SECRET, client_of
 
 LIMIT_S = 60.0
@@ -50,17 +55,16 @@ def shared_memory_of(node):
 def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path, require_server):
     """With k=1 and a promotion that asks enough replicas, one fault after the other."""
     require_server(engine.name)
-    order = ClusterOrder(
-        place="local",
-        followers=2,
-        log_dir=tmp_path / "nodes",
-        data_dir=tmp_path / "data" if engine.needs_disk else None,
-        ack=next(iter(engine.acks)),
-        delay_ms=(0.0, 2.0),
-        settings={"electionTimeoutMillis": "1000"},
-        secret=SECRET if engine.has_password else "",
-    )
-    cluster, shared = make_cluster(engine.name, order), []
+    options = {
+        "followers": 2,
+        "log_dir": tmp_path / "nodes",
+        "data_dir": tmp_path / "data" if engine.needs_disk else None,
+        "ack": next(iter(engine.acks)),
+        "delay_ms": (0.0, 2.0),
+        "settings": {"electionTimeoutMillis": "1000"},
+        "secret": SECRET if engine.has_password else "",
+    }
+    cluster, shared = cluster_of(engine.name, **options), []
     try:
         cluster.start()
         cluster.set_quorum(1)
@@ -91,7 +95,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
 
 def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
     """Nor by the end of its own isolation; only who leads next is reached again."""
-    cluster = ValkeyCluster(VALKEY, ClusterOrder(place="local", followers=2))
+    cluster = ValkeyCluster(VALKEY, *described(followers=2))
     urls = [f"valkey://127.0.0.1:{port}" for port in (7001, 7002, 7003)]
     cluster._nodes = [Node(url[-1], url, None) for url in urls]
     ports: dict[int, int] = {}
@@ -116,8 +120,8 @@ def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
 
 def test_leader_that_changes_by_itself_is_found(tmp_path):
     """A former leader of our store leads again if the new one does not answer it in time."""
-    order = ClusterOrder(place="local", followers=2, log_dir=tmp_path, delay_ms=(0.0, 0.0))
-    cluster = make_cluster(KV.name, order)
+    options = {"followers": 2, "log_dir": tmp_path, "delay_ms": (0.0, 0.0)}
+    cluster = cluster_of(KV.name, **options)
     try:
         cluster.start()
         wait_whole(cluster)
@@ -139,15 +143,14 @@ def test_replicas_follow_one_that_was_promoted_while_writes_went_on(
 ):
     """What they received after the furthest was chosen would be too much for its history."""
     require_server(engine.name)
-    order = ClusterOrder(
-        place="local",
-        followers=3,
-        log_dir=tmp_path / "nodes",
-        data_dir=tmp_path / "data",
-        ack="memory",
-        secret=SECRET,
-    )
-    cluster = make_cluster(engine.name, order)
+    options = {
+        "followers": 3,
+        "log_dir": tmp_path / "nodes",
+        "data_dir": tmp_path / "data",
+        "ack": "memory",
+        "secret": SECRET,
+    }
+    cluster = cluster_of(engine.name, **options)
     try:
         cluster.start()
         cluster.set_quorum(0)
@@ -183,10 +186,8 @@ def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(
     """The copy's own log has no transaction up to there, yet has to know that position."""
     require_server("mariadb")
     folders = {"log_dir": tmp_path / "nodes", "data_dir": tmp_path / "data"}
-    order = ClusterOrder(
-        place="local", followers=2, ack="memory", delay_ms=(1, 1), secret=SECRET, **folders
-    )
-    cluster = make_cluster("mariadb", order)
+    options = dict(followers=2, ack="memory", delay_ms=(1, 1), secret=SECRET, **folders)
+    cluster = cluster_of("mariadb", **options)
     try:
         cluster.start()
         # A server that starts removes such files from its tmpdir; their owner would crash.

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from orchestration.engines.cluster import ClusterGroup
 from orchestration.errors import ClusterError
+from tests.orchestration.stand_ins import group_of
 
 
 class Fake:
@@ -27,7 +27,7 @@ def test_a_group_stands_for_the_cluster_in_use():
     """Whoever asks for the cluster in use gets that of the kind that is measured now."""
     clusters: dict[str, Any] = {"memory": Fake("memory"), "fsync": Fake("disk")}
     memory, disk = clusters.values()
-    group = ClusterGroup(clusters)
+    group = group_of(clusters)
     assert group.used is memory
     assert group.use("fsync") is disk is group.used
     assert tuple(group) == ("memory", "fsync")
@@ -36,7 +36,7 @@ def test_a_group_stands_for_the_cluster_in_use():
 def test_all_clusters_of_a_group_start_and_stop_together():
     """None is left behind, whichever is in use."""
     clusters: list[Any] = [Fake("memory"), Fake("disk")]
-    group = ClusterGroup(dict(zip(("memory", "fsync"), clusters, strict=True)))
+    group = group_of(dict(zip(("memory", "fsync"), clusters, strict=True)))
     group.start()
     group.use("fsync")
     group.stop()
@@ -52,7 +52,7 @@ def test_a_cluster_that_cannot_be_stopped_keeps_no_other_running():
             raise ClusterError(f"{self.leader_url} is left.")
 
     clusters: list[Any] = [Stuck("memory"), Stuck("disk"), Fake("other")]
-    group = ClusterGroup(dict(zip("abc", clusters, strict=True)))
+    group = group_of(dict(zip("abc", clusters, strict=True)))
     with pytest.raises(ClusterError, match=r"http://memory is left\. http://disk is left\."):
         group.stop()
     assert [cluster.calls for cluster in clusters] == [["stop"]] * 3

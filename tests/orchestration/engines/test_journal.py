@@ -6,8 +6,8 @@ import psutil
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import Node
 from orchestration.engines.state import Before, forget_before, note_before, noted_before
+from orchestration.engines.status import Node
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 

@@ -3,8 +3,9 @@
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
+from orchestration.engines.polling import wait_until
 from orchestration.engines.registry import ENGINES
+from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.test_servers import SECRET, client_of
 
 
@@ -12,16 +13,15 @@ from tests.orchestration.engines.test_servers import SECRET, client_of
 def cluster(request, tmp_path, require_server):
     require_server(request.param)
     engine = ENGINES[request.param]
-    order = ClusterOrder(
-        place="local",
-        followers=2,
-        log_dir=tmp_path / "nodes",
-        data_dir=tmp_path / "data" if engine.needs_disk else None,
-        ack=next(iter(engine.acks)),
-        delay_ms=(1.0, 1.0),
-        secret=SECRET,
-    )
-    cluster = make_cluster(engine.name, order)
+    options = {
+        "followers": 2,
+        "log_dir": tmp_path / "nodes",
+        "data_dir": tmp_path / "data" if engine.needs_disk else None,
+        "ack": next(iter(engine.acks)),
+        "delay_ms": (1.0, 1.0),
+        "secret": SECRET,
+    }
+    cluster = cluster_of(engine.name, **options)
     try:
         cluster.start()
         yield cluster

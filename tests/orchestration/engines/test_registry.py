@@ -5,16 +5,18 @@ from importlib import import_module
 
 import pytest
 
+from orchestration.commands.chaos.plan import make_plan
+from orchestration.compat import renamed
+from orchestration.config.links import parse_links
+from orchestration.config.request import to_scenario
+from orchestration.config.scenario import Scenario
 from orchestration.engines import registry
-from orchestration.engines.registry import ENGINES, KV
+from orchestration.engines.kv import KV
+from orchestration.engines.registry import ENGINES
 from orchestration.errors import UsageError
-from orchestration.experiments.chaos.plan import ChaosRequest, make_plan
-from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import DEFAULT_ENGINE
-from orchestration.spec.links import parse_links
-from orchestration.spec.request import SweepRequest, to_scenario
-from orchestration.spec.scenario import Scenario
-from tests.orchestration.experiments.test_sweep import SCENARIO
+from tests.orchestration.commands.test_sweep import SCENARIO
+from tests.orchestration.requests import chaos_request, sweep_request
 
 
 @pytest.mark.parametrize("name", ENGINES)
@@ -81,18 +83,18 @@ def test_run_of_an_unknown_engine_claims_nothing():
 
 @pytest.mark.parametrize(("followers", "k"), [(1, 1), (2, 1), (3, 2), (4, 2)])
 def test_a_majority_is_the_one_k_of_a_sweep(followers, k):
-    request = SweepRequest(engine="mongodb", acks=("majority",))
+    request = sweep_request(engine="mongodb", acks=("majority",))
     assert to_scenario(request, followers=followers, fresh_seed=1).quorums == (k,)
     with pytest.raises(UsageError, match=f"--k must be {k} with --ack majority"):
         to_scenario(replace(request, quorums="0"), followers=followers, fresh_seed=1)
 
 
 def test_links_that_differ_fit_one_size():
-    request = SweepRequest(engine="etcd", links=parse_links("1:2,3:4", "--delay"))
+    request = sweep_request(engine="etcd", links=parse_links("1:2,3:4", "--delay"))
     with pytest.raises(UsageError, match="Pass --size 3"):
         to_scenario(request, followers=2, fresh_seed=1)
     assert len(to_scenario(replace(request, sizes="3"), followers=2, fresh_seed=1).links) == 2
-    assert make_plan(ChaosRequest(engine="etcd", links=request.links), fresh_seed=1).followers == 2
+    assert make_plan(chaos_request(engine="etcd", links=request.links), fresh_seed=1).followers == 2
 
 
 @pytest.mark.parametrize(

@@ -22,16 +22,18 @@ import httpx
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import ClusterOrder, make_cluster, wait_until
-from orchestration.engines.registry import ENGINES, KV
-from orchestration.engines.runbooks import mongodb as runbook
+from orchestration.engines.kv import KV
+from orchestration.engines.mongodb import runbook
+from orchestration.engines.polling import wait_until
+from orchestration.engines.registry import ENGINES
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
+from tests.orchestration.clusters import cluster_of
 
 if TYPE_CHECKING:
-    from orchestration.engines.cluster import Cluster
-    from orchestration.engines.registry import Engine
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
 
 SECRET = "not-to-be-seen"
 PROGRAM = Path(__file__).parents[1] / "load" / "programs" / "asking_program.py"
@@ -53,15 +55,14 @@ def running(request, tmp_path_factory, require_server):
     """A leader and two followers; they end at last, and leave nothing but their logs."""
     require_server(request.param)
     engine, folder = ENGINES[request.param], tmp_path_factory.mktemp(request.param)
-    order = ClusterOrder(
-        place="local",
-        followers=FOLLOWERS,
-        log_dir=folder / "nodes",
-        data_dir=folder / "data" if engine.needs_disk else None,
-        ack=next(iter(engine.acks)),
-        secret=SECRET,
-    )
-    cluster = make_cluster(engine.name, order)
+    options = {
+        "followers": FOLLOWERS,
+        "log_dir": folder / "nodes",
+        "data_dir": folder / "data" if engine.needs_disk else None,
+        "ack": next(iter(engine.acks)),
+        "secret": SECRET,
+    }
+    cluster = cluster_of(engine.name, **options)
     try:
         with pytest.MonkeyPatch.context() as patch:  # as in the shell of an operator
             patch.setenv("PATRONI_NAME", "db1")
@@ -286,8 +287,8 @@ def test_other_users_cannot_configure_patroni(cluster):
 @pytest.mark.engines("patroni")
 def test_attached_to_patroni_k_stays_as_patroni_has_set_it(cluster):
     """It promotes by what it has written into the setting."""
-    order = ClusterOrder(place="attached", attach_url=cluster.leader_url, secret=SECRET)
-    attached = make_cluster("postgres", order)
+    options = {"url": cluster.leader_url, "secret": SECRET}
+    attached = cluster_of("postgres", **options)
     assert attached.quorum() == (1, FOLLOWERS, True)
     assert "stays at k=1 because Patroni" in attached.warning()
     assert not attached.setting()

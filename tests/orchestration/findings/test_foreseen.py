@@ -3,8 +3,8 @@
 import pytest
 
 from orchestration.analysis.links import same_links
+from orchestration.config.request import SweepRequest, to_scenario
 from orchestration.findings.threshold_results import foreseen
-from orchestration.spec.request import SweepRequest, to_scenario
 
 
 @pytest.mark.parametrize(
@@ -24,7 +24,7 @@ from orchestration.spec.request import SweepRequest, to_scenario
 def test_what_trials_are_too_short_for_is_known_before_they_start(text, changes, words):
     usual = {"links": same_links(1, (0.0, 0.0)), "rate_per_s": 260.0, "thresholds": (text,)}
     request = SweepRequest.from_options(usual | changes)
-    found = foreseen(to_scenario(request, followers=5, fresh_seed=1))
+    found = foreseen(to_scenario(request, fresh_seed=1))
     assert (words in found[0]) if words else found == []
 
 
@@ -62,7 +62,7 @@ def test_what_trials_are_too_short_for_is_known_before_they_start(text, changes,
     ],
 )
 def test_what_no_store_can_do_is_told_with_a_remedy(changes, words):
-    scenario = to_scenario(SweepRequest.from_options(changes), followers=5, fresh_seed=1)
+    scenario = to_scenario(SweepRequest.from_options(changes), fresh_seed=1)
     found = foreseen(scenario)
     assert len(found) == bool(words)
     assert all(word in found[0] for word in words)

@@ -5,7 +5,7 @@ import pytest
 
 from orchestration.analysis.links import Link, same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.experiments.sweep.results import summarise
+from orchestration.commands.sweep.results import summarise
 from orchestration.findings.validity import model_of
 from orchestration.report.sections import acknowledgment
 from tests.orchestration.report import simulated

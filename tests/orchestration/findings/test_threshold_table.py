@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from orchestration.experiments.sweep.report import document
-from orchestration.experiments.sweep.results import summarise
+from orchestration.commands.sweep.report import document
+from orchestration.commands.sweep.results import summarise
 from orchestration.findings import threshold_results
 from orchestration.findings.threshold_results import Check, ThresholdResult, finding, result_of
 from orchestration.findings.wording import labels

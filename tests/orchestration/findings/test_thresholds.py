@@ -6,8 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orchestration.commands.sweep.results import summarise
+from orchestration.config import thresholds
+from orchestration.config.thresholds import OPERATIONS, Threshold, parse_threshold
 from orchestration.errors import UsageError
-from orchestration.experiments.sweep.results import summarise
 from orchestration.findings import threshold_results
 from orchestration.runs.records import (
     Manifest,
@@ -17,8 +19,6 @@ from orchestration.runs.records import (
     TrialLatency,
     TrialRow,
 )
-from orchestration.spec import thresholds
-from orchestration.spec.thresholds import OPERATIONS, Threshold, parse_threshold
 from tests.orchestration.report import simulated
 
 NAME = "--threshold"

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.engines.nats import key_of
+from orchestration.engines.nats.cluster import key_of
 from orchestration.load.drivers import etcd, nats
 from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
 

@@ -6,8 +6,8 @@ import argparse
 
 import pytest
 
+from orchestration.compat import renamed
 from orchestration.load import options
-from orchestration.load.contract import renamed
 from orchestration.load.contract.plan import LoadPlan
 
 

@@ -14,11 +14,11 @@ import sys
 import psutil
 import pytest
 
+from orchestration.commands import worker
+from orchestration.config.workers import Address, WorkerOptions
 from orchestration.errors import UsageError
-from orchestration.experiments import worker
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import read_process
-from orchestration.spec.request import Address, WorkerOrder
 from orchestration.system.network import HOST, free_ports
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.workers import Workers
@@ -54,7 +54,7 @@ def started_workers():
 @pytest.fixture(scope="module")
 def three(tmp_path_factory):
     """Three workers of this machine; none is left at the end."""
-    with Workers(WorkerOrder(3, None), tmp_path_factory.mktemp("logs"), say=print) as workers:
+    with Workers(WorkerOptions(3, None), tmp_path_factory.mktemp("logs"), say=print) as workers:
         yield workers
     assert not started_workers()
 
@@ -129,7 +129,7 @@ def test_workers_from_elsewhere_carry_the_load_until_the_sweep_is_over(
     others = [Elsewhere(tmp_path / name, address) for name in ("one", "two")]
     assert "Waiting for a sweep to start" in others[0].first_line()
     told: list[str] = []
-    with Workers(WorkerOrder(2, address), tmp_path, say=told.append) as workers:
+    with Workers(WorkerOptions(2, address), tmp_path, say=told.append) as workers:
         result = run_locust(trial_of(leader_url, tmp_path / "trial", workers, 2))
     assert result.operations["write"].ok == 800
     assert f"`quorumeter worker {address}`" in told[0]
@@ -176,7 +176,7 @@ def test_a_worker_of_another_version_is_refused(tmp_path, address):
     told: list[str] = []
     other = Elsewhere(tmp_path / "other", address)
     other.first_line()
-    with Workers(WorkerOrder(1, address), tmp_path, say=told.append, version="9.9") as workers:
+    with Workers(WorkerOptions(1, address), tmp_path, say=told.append, version="9.9") as workers:
         server = workers._listening()
         while not told:
             workers._admit(server)
@@ -200,7 +200,7 @@ def test_a_port_that_is_taken_is_reported_before_any_wait(tmp_path, address, tak
     port = address.port + taken
     with (
         socket.create_server((HOST, port)),
-        Workers(WorkerOrder(1, address), tmp_path, say=print) as workers,
+        Workers(WorkerOptions(1, address), tmp_path, say=print) as workers,
         pytest.raises(
             UsageError, match=rf":{port} \(Address already in use\)\. Pass --master-bind"
         ),
@@ -210,7 +210,7 @@ def test_a_port_that_is_taken_is_reported_before_any_wait(tmp_path, address, tak
 
 def test_strangers_at_the_port_are_no_workers(tmp_path, address):
     """What is no worker is sent away, and the sweep goes on waiting."""
-    with Workers(WorkerOrder(1, address), tmp_path, say=print) as workers:
+    with Workers(WorkerOptions(1, address), tmp_path, say=print) as workers:
         server = workers._listening()
         with socket.create_connection(address) as stranger:
             stranger.sendall(b"GET / HTTP/1.1\r\n\r\n")

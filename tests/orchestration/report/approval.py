@@ -17,13 +17,13 @@ from unittest.mock import patch
 
 from rich.console import Console
 
-from orchestration.experiments.advise.report import document as document_of_advice
-from orchestration.experiments.compare.command import write_comparison
-from orchestration.experiments.compare.report import document as document_of_comparison
-from orchestration.experiments.compare.results import FIGURES, NoiseFloor, compare
-from orchestration.experiments.kind import kind_of
+from orchestration.commands.advise.report import document as document_of_advice
+from orchestration.commands.compare.command import write_comparison
+from orchestration.commands.compare.report import document as document_of_comparison
+from orchestration.commands.compare.results import FIGURES, NoiseFloor, compare
 from orchestration.report import charts
 from orchestration.report.media import print_document, render_markdown
+from orchestration.runner.run_types import kind_of
 from orchestration.runs.records import read_run
 from tests.orchestration.engines.runbooks.memos import advice_for
 from tests.orchestration.report import simulated, simulated_search

@@ -7,25 +7,26 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from orchestration.experiments.progress import Progress
-from orchestration.experiments.saturate.command import search
-from orchestration.experiments.saturate.results import SearchRun, summarise
+from orchestration.commands.saturate.command import search
+from orchestration.commands.saturate.results import SearchRun, summarise
+from orchestration.config.goal import Goal, make_goal
+from orchestration.config.request import to_scenario
+from orchestration.runner.progress import Progress
 from orchestration.runs.records import read_run
-from orchestration.spec.goal import Goal, make_goal
-from orchestration.spec.request import SweepRequest, to_scenario
 from tests.orchestration.report import simulated
+from tests.orchestration.requests import sweep_request
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
-    from orchestration.experiments.saturate.results import SaturationSummary
-    from orchestration.spec.scenario import PlannedTrial
+    from orchestration.commands.saturate.results import SaturationSummary
+    from orchestration.config.scenario import PlannedTrial
 
     # What replaces the fields of the n-th trial of a k at this rate.
     Store = Callable[[float, int], dict[str, Any]]
 
-SCENARIO = to_scenario(SweepRequest(duration_s=40.0), followers=5, fresh_seed=1)
+SCENARIO = to_scenario(sweep_request(duration_s=40.0), fresh_seed=1)
 FIGURES = ("mean", "p50", "p95", "p99", "max")
 LATE = {
     "stamp": "generator-bound",
@@ -94,7 +95,7 @@ class Simulated:
         row = simulated.trial(0, writes=1_000, n=20, **changes)
         row |= {"k": trial.k, "block": trial.block, "rate": trial.rate_per_s}
         row |= {"scenario": "saturate", "ack": "memory", "offered_rate": trial.rate_per_s}
-        row["followers"] = max(self.scenario.followers, *self._stores)
+        row["followers"] = max(self.scenario.cluster.followers, *self._stores)
         row["duration_s"] = trial.duration_s or self.scenario.duration_s
         self.rows.append(row)
         return row

@@ -7,15 +7,15 @@ import numpy as np
 import pytest
 from matplotlib.colors import to_rgb
 
-from orchestration.experiments.advise.report import document as advice_page
-from orchestration.experiments.chaos.report import document as chaos_page
-from orchestration.experiments.chaos.results import summarise as summarise_chaos
-from orchestration.experiments.engines import compare_engines
-from orchestration.experiments.engines import document as engines_page
+from orchestration.commands.advise.report import document as advice_page
+from orchestration.commands.chaos.report import document as chaos_page
+from orchestration.commands.chaos.results import summarise as summarise_chaos
+from orchestration.commands.engines import compare_engines
+from orchestration.commands.engines import document as engines_page
 from orchestration.report.charts import to_svg
-from tests.orchestration.experiments.test_advise import advice, measured, run_with_losses
-from tests.orchestration.experiments.test_chaos import MS, cluster, lost_leader
-from tests.orchestration.experiments.test_contradictions import contradiction
+from tests.orchestration.commands.test_advise import advice, measured, run_with_losses
+from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader
+from tests.orchestration.commands.test_contradictions import contradiction
 from tests.orchestration.report.approval import FOLDER
 
 # WCAG 2.2, for text of usual size.

@@ -11,12 +11,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
-from orchestration.experiments.sweep.report import suite as suite_of
-from orchestration.experiments.sweep.results import summarise
+from orchestration.commands.sweep.report import suite as suite_of
+from orchestration.commands.sweep.results import summarise
+from orchestration.config.request import to_scenario, with_environment
 from orchestration.report import junit
 from orchestration.runs.records import Manifest, Run
-from orchestration.spec.request import SweepRequest, to_scenario, with_environment
 from tests.orchestration.report import approval, simulated
+from tests.orchestration.requests import sweep_request
 
 Rows = list[dict[str, Any]]
 
@@ -98,7 +99,7 @@ def fault_of(case):
 
 def suite_with(make_run, **options):
     """Return the parsed document of a sweep with these options."""
-    request = with_environment(SweepRequest(**options), {})
+    request = with_environment(sweep_request(**options), {})
     scenario = to_scenario(request, followers=options.get("followers", 5), fresh_seed=3)
     run = make_run(
         simulated.sweep(scenario.quorums, trials=1, engine=scenario.cluster_kind),

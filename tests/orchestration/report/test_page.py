@@ -5,10 +5,10 @@ from itertools import combinations
 
 import pytest
 
-from orchestration.experiments.index import write_index
-from orchestration.experiments.sweep.report import KIND as SWEEP
+from orchestration.commands.sweep.report import KIND as SWEEP
 from orchestration.report import charts, media, sections
 from orchestration.report.document import Chart, Document
+from orchestration.runner.index import write_index
 from orchestration.runs.records import read_run
 from tests.orchestration.report import simulated
 from tests.orchestration.report.test_over_time import write_timeline

@@ -14,9 +14,9 @@ from markdown_it import MarkdownIt
 from orchestration.report import charts, junit, media
 from orchestration.report.document import (
     Chart,
+    ClusterInfo,
     Curves,
     Document,
-    Facts,
     Judgement,
     Marked,
     Passage,
@@ -116,7 +116,7 @@ def document_with(name: str) -> Document:
             Terms(heading=text, terms={text: text}),
             Section(heading=text, passages=passages, is_on_console=True),
             Section(heading=text, passages=passages, is_numbered=True),
-            Facts(heading=text, facts=[(verbatim, verbatim)]),
+            ClusterInfo(heading=text, facts=[(verbatim, verbatim)]),
         ],
     )
 

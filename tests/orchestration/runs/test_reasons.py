@@ -2,8 +2,8 @@
 
 import pytest
 
-from orchestration.experiments.measuring import is_spoilt
 from orchestration.findings.validity import has_failed
+from orchestration.runner.measuring import is_spoilt
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from tests.orchestration.report import simulated
 

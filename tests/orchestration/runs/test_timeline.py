@@ -1,8 +1,8 @@
 """All trials' timelines in one file."""
 
+from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.load.contract.results import TimelineRow, TimelineWriter, timeline_path
 from orchestration.runs.folder import TIMELINE_COLUMNS, RunFolder, gather_timelines
-from orchestration.spec.scenario import BURN_IN, PlannedTrial
 
 
 def write(folder, process, *rows):

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestration.engines.registry import KV, POSTGRES
+from orchestration.engines.kv import KV
+from orchestration.engines.postgres import POSTGRES
 from orchestration.trials.local_target import is_on_this_machine, server_pids
 from orchestration.trials.machine import MachineWatch
 

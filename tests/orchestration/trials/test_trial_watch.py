@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from orchestration.engines.cluster import Quorum, Written
+from orchestration.engines.status import Quorum, Written
 from orchestration.trials.machine import TrialWatch
 from orchestration.trials.row import empty_result
-from tests.orchestration.experiments.test_sweep import FakeCluster
+from tests.orchestration.commands.test_sweep import FakeCluster
 
 
 class CountingCluster(FakeCluster):

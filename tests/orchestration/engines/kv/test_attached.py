@@ -8,11 +8,12 @@ from typing import Any
 import httpx
 import pytest
 
-from orchestration.engines.cluster import ClusterOrder, Parity, ReplicaParity
 from orchestration.engines.kv.attached import AttachedCluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
+from orchestration.engines.replica_check import Parity, ReplicaParity
 from orchestration.errors import ClusterError
+from tests.orchestration.clusters import described
 
 LEADER = "http://leader"
 
@@ -103,7 +104,7 @@ class FailingNodes(FakeNodes):
 
 def attached(url, control, **settings):
     """The cluster at a URL."""
-    return AttachedCluster(ClusterOrder(place="attached", attach_url=url, **settings), control)
+    return AttachedCluster(*described(url=url, **settings), control)
 
 
 def test_followers_are_those_that_the_leader_knows():

@@ -9,11 +9,11 @@ import httpx
 import pytest
 import yaml
 
-from orchestration.engines.cluster import ClusterOrder
 from orchestration.engines.kv import compose, kept
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.state import KeptCluster, KeptNode, StateFile
 from orchestration.errors import ClusterError
+from tests.orchestration.clusters import described
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 def compose_cluster(control=None, **settings):
     """That of the project p."""
-    order = ClusterOrder(place="compose", name="p", **settings)
+    order = described(location=Compose("p"), **settings)
     return compose.ComposeCluster(order, control or NodeClient())
 
 

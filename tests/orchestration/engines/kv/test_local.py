@@ -8,7 +8,6 @@ import httpx
 import pytest
 
 from kv_app.settings import Settings
-from orchestration.engines.cluster import ClusterOrder
 from orchestration.engines.kv import cluster as kv_cluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import (
@@ -19,6 +18,7 @@ from orchestration.engines.kv.cluster import (
 from orchestration.errors import PortTakenError
 from orchestration.system import processes
 from orchestration.system.network import free_ports
+from tests.orchestration.clusters import described
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def test_a_cluster_runs_when_start_returns_and_is_gone_after_stop(tmp_path, cont
     noted: list[int] = []
     foreign = {**os.environ, "ROLE": "follower", "WRITE_QUORUM": "7", "LOG_LEVEL": "nonsense"}
     cluster = LocalCluster(
-        ClusterOrder(place="local", followers=1, write_quorum=1),
+        *described(followers=1, initial_quorum=1),
         tmp_path / "logs",
         control,
         note=lambda: noted.append(len(cluster.nodes)),
@@ -75,9 +75,7 @@ def test_a_port_that_was_asked_for_and_is_taken_is_told(tmp_path, control):
     """The sentence names the address and the way out, and no node is left."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        cluster = LocalCluster(
-            ClusterOrder(place="local", followers=0, port=port), tmp_path, control
-        )
+        cluster = LocalCluster(*described(followers=0, port=port), tmp_path, control)
         with pytest.raises(PortTakenError, match=f"http://127.0.0.1:{port}.*another --port"):
             cluster.start()
         assert cluster.nodes == ()
@@ -89,7 +87,7 @@ def test_a_port_that_was_taken_meanwhile_is_replaced(tmp_path, control, monkeypa
         port = taken.getsockname()[1]
         offered = iter([[port], free_ports(1)])
         monkeypatch.setattr(kv_cluster, "free_ports", lambda _: next(offered))
-        cluster = LocalCluster(ClusterOrder(place="local", followers=0), tmp_path, control)
+        cluster = LocalCluster(*described(followers=0), tmp_path, control)
         try:
             cluster.start()
             assert cluster.leader_url != f"http://127.0.0.1:{port}"
@@ -107,7 +105,7 @@ def test_a_stranger_that_answers_is_not_taken_for_the_node(tmp_path, wrong):
 
     control = NodeClient(transport=httpx.MockTransport(answer))
     [port] = free_ports(1)
-    cluster = LocalCluster(ClusterOrder(place="local", followers=0, port=port), tmp_path, control)
+    cluster = LocalCluster(*described(followers=0, port=port), tmp_path, control)
     with pytest.raises(
         PortTakenError, match=(f"Another program is already listening at http://127.0.0.1:{port}")
     ):
@@ -117,17 +115,14 @@ def test_a_stranger_that_answers_is_not_taken_for_the_node(tmp_path, wrong):
 
 def test_ports_follow_the_one_that_was_asked_for(control):
     """Users find the followers by counting on; free ports differ from each other."""
-    cluster = LocalCluster(ClusterOrder(place="local", followers=2, port=8100), Path(), control)
+    cluster = LocalCluster(*described(followers=2, port=8100), Path(), control)
     assert cluster._ports() == [8100, 8101, 8102]
-    assert (
-        len(set(LocalCluster(ClusterOrder(place="local", followers=2), Path(), control)._ports()))
-        == 3
-    )
+    assert len(set(LocalCluster(*described(followers=2), Path(), control)._ports())) == 3
 
 
 def test_nodes_have_no_delay_and_keep_nothing_unless_they_are_told_to():
     """The plain cluster is the quick one."""
-    [leader] = node_environments(ClusterOrder(place="local", followers=0), [8000], "nonce")
+    [leader] = node_environments(*described(followers=0), [8000], "nonce")
     assert (leader["MIN_DELAY_MS"], leader["MAX_DELAY_MS"]) == ("0", "0")
     assert leader["DELAY_MODEL"] == "independent"
     assert not {"DATA_DIR", "DELAY_SEED", "WRITE_QUORUM"} & set(leader)
@@ -135,13 +130,12 @@ def test_nodes_have_no_delay_and_keep_nothing_unless_they_are_told_to():
 
 def test_nodes_get_their_own_settings_and_share_a_start_id():
     """The leader knows all followers and k; every node its name, its port and the delays."""
-    settings = ClusterOrder(
-        place="local",
+    settings = described(
         followers=2,
         delay_ms=(0.5, 100.0),
         delay_model="fifo",
         delay_seed=9,
-        write_quorum=1,
+        initial_quorum=1,
     )
     leader, *followers = node_environments(settings, [8000, 8001, 8002], "nonce")
     assert leader == {
@@ -170,7 +164,7 @@ def test_nodes_get_their_own_settings_and_share_a_start_id():
 
 def test_a_leader_alone_has_no_followers():
     """n=0 is a cluster too."""
-    [leader] = node_environments(ClusterOrder(place="local", followers=0), [8000], "nonce")
+    [leader] = node_environments(*described(followers=0), [8000], "nonce")
     assert not leader["FOLLOWER_URLS"]
 
 
@@ -190,7 +184,7 @@ def test_every_variable_that_a_node_reads_is_kept_from_it():
 
 def test_nodes_with_a_disk_have_a_folder_each(tmp_path):
     """Two nodes never share a folder, wherever the nodes are started."""
-    settings = ClusterOrder(place="local", followers=1, data_dir=tmp_path)
+    settings = described(followers=1, data_dir=tmp_path)
     folders = [node["DATA_DIR"] for node in node_environments(settings, [8000, 8001], "nonce")]
     assert folders == [str(tmp_path / "leader"), str(tmp_path / "follower1")]
 

@@ -10,12 +10,12 @@ from typing import NamedTuple
 from msgspec import structs
 
 from orchestration.analysis.links import Link
-from orchestration.experiments.advise.report import document
-from orchestration.experiments.advise.results import Conditions, advise, parse
-from orchestration.experiments.chaos.results import summarise
+from orchestration.commands.advise.report import document
+from orchestration.commands.advise.results import Conditions, advise, parse
+from orchestration.commands.chaos.results import summarise
 from orchestration.report.media import render_markdown
 from orchestration.runs.records import Run, read_run
-from tests.orchestration.experiments.test_chaos import cluster, lost_leader, run_of
+from tests.orchestration.commands.test_chaos import cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 
 _BLOCK = re.compile(r"([^\n]+)\n\n( *```\w*\n.*?\n *```)", re.DOTALL)

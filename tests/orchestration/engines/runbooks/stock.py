@@ -9,14 +9,15 @@ from urllib.parse import urlsplit
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.cluster import ClusterOrder, wait_until
-from orchestration.engines.mariadb import ACCOUNTS_FILE, MariadbCluster
-from orchestration.engines.mongodb import MongoCluster
-from orchestration.engines.mysql import MysqlCluster
-from orchestration.engines.patroni import PatroniCluster
-from orchestration.engines.postgres import PostgresCluster
+from orchestration.engines.mariadb.cluster import ACCOUNTS_FILE, MariadbCluster
+from orchestration.engines.mongodb.cluster import MongoCluster
+from orchestration.engines.mysql.cluster import MysqlCluster
+from orchestration.engines.patroni.cluster import PatroniCluster
+from orchestration.engines.polling import wait_until
+from orchestration.engines.postgres.cluster import PostgresCluster
 from orchestration.engines.registry import find
-from orchestration.engines.valkey import ValkeyCluster
+from orchestration.engines.valkey.cluster import ValkeyCluster
+from tests.orchestration.clusters import described
 
 SECRET = "stock-secret"
 HOST = "127.0.0.1"
@@ -192,8 +193,7 @@ CLASSES = {
 
 @contextmanager
 def stock_servers(engine, folder, followers=2, **attributes):
-    order = ClusterOrder(
-        place="local",
+    order = described(
         followers=followers,
         log_dir=folder / "nodes",
         data_dir=folder / "data",

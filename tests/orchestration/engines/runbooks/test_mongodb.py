@@ -7,8 +7,8 @@ import pymongo
 import pytest
 from pymongo.errors import NotPrimaryError, WriteConcernError
 
-from orchestration.engines.cluster import wait_until
-from orchestration.engines.runbooks.mongodb import WAIT_TIMEOUT_MS
+from orchestration.engines.mongodb.runbook import WAIT_TIMEOUT_MS
+from orchestration.engines.polling import wait_until
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.engines.runbooks.stock import HOST, SECRET
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from orchestration.engines.registry import PATRONI
+from orchestration.engines.patroni import PATRONI
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import memo_for
 from tests.orchestration.engines.runbooks.stock import blocked

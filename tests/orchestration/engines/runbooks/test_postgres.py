@@ -5,9 +5,9 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.engines.postgres import quorum_of
-from orchestration.engines.runbooks.postgres import standby_names
-from orchestration.experiments.estimate.state import listed_names
+from orchestration.commands.estimate.state import listed_names
+from orchestration.engines.postgres.cluster import quorum_of
+from orchestration.engines.postgres.runbook import standby_names
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST, blocked

@@ -4,12 +4,12 @@ import time
 
 import pytest
 
-from orchestration.engines.cluster import ClusterOrder, make_cluster
-from orchestration.engines.mariadb import number_of
-from orchestration.engines.mysql import count_of
+from orchestration.engines.mariadb.cluster import number_of
+from orchestration.engines.mysql.cluster import count_of
 from orchestration.errors import ClusterError
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until
+from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.owners import GUEST, RIGHTS, admit
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST, SECRET, blocked
@@ -92,9 +92,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
 
 def attach(servers, user="quorumeter"):
     url = servers.leader_url.replace("quorumeter@", f"{user}@")
-    return make_cluster(
-        servers.engine.name, ClusterOrder(place="attached", attach_url=url, secret=SECRET)
-    )
+    return cluster_of(servers.engine.name, url=url, secret=SECRET)
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ from functools import partial
 
 import pytest
 
-from orchestration.engines import valkey
-from orchestration.engines.cluster import wait_until
+from orchestration.engines.polling import wait_until
+from orchestration.engines.valkey import cluster as valkey
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST
 

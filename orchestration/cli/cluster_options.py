@@ -1,0 +1,257 @@
+"""The option group that describes the cluster under test, and its decorator.
+
+A command that runs or models a cluster lists `cluster_group` among its groups, and is decorated
+with `with_cluster`. It then receives a `ClusterRequest`, whose `to_spec` returns the `ClusterSpec`.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import wraps
+from typing import Any, TypeVar
+
+import click
+
+from orchestration.analysis.links import Link, leaders_zone
+from orchestration.cli.command import Option, old_words, warn
+from orchestration.cli.options import FILE, FOLLOWER_URL, FOLLOWERS, TARGET, Choice, Parsed
+from orchestration.compat.renamed import ENGINE_ALIASES
+from orchestration.config import limits
+from orchestration.config.cluster import (
+    ACKS,
+    DEFAULT_FOLLOWERS,
+    FIELDS,
+    ClusterRequest,
+    parse_acks,
+    parse_engine,
+)
+from orchestration.config.links import (
+    describe_layout,
+    layout_warnings,
+    parse_links,
+    parse_zone,
+    with_leader_zone,
+)
+from orchestration.config.request import SweepRequest
+from orchestration.engines.registry import DEFAULT_ENGINE, ENGINES
+from orchestration.engines.spec import DELAY_MODELS
+from orchestration.text import series
+
+SIZED_ENGINES = series(name for name, engine in ENGINES.items() if engine.axis == "size")
+USUAL_DELAY = "0:100 for kv, 0 for other engines"
+
+
+def cluster_group(
+    quorum_option: Option, *, delay: str = USUAL_DELAY, sizes: str = "5"
+) -> tuple[Option, ...]:
+    """Return the options that describe a cluster.
+
+    Args:
+        quorum_option: the command's --k, which takes one value or a list.
+        delay: the command's default for --delay, as text.
+        sizes: its default for --size.
+    """
+    others = (name for name in ENGINES if name != DEFAULT_ENGINE.name)
+    return (
+        Option(
+            "--engine",
+            type=Parsed("NAME", parse_engine, choices=[*ENGINES, *ENGINE_ALIASES]),
+            help=f"Database: kv (the built-in store), {series(others, 'or')}. `quorumeter engines` "
+            "shows which are installed, including those of other packages. Default: kv.",
+        ),
+        quorum_option,
+        *layout(delay=delay),
+        Option(
+            "--ack",
+            "acks",
+            type=Parsed("LEVEL", parse_acks, choices=ACKS),
+            help="When followers acknowledge a write: memory (on receipt) or fsync (once it is on "
+            "disk). postgres also has apply, valkey has waitaof, and mongodb has majority. "
+            "PostgreSQL's names work too: remote_write (memory), on (fsync) and remote_apply "
+            "(apply). Pass fsync to measure PostgreSQL's default setting. With a list, sweep "
+            "compares the levels. Default: memory (fsync for etcd).",
+        ),
+        Option(
+            "--scenario",
+            metavar="FILE",
+            help="Read settings from a TOML file, or from a bundled scenario: zones, wan, disks or "
+            "sessions. Options override the scenario.",
+        ),
+        Option(
+            "--size",
+            "sizes",
+            metavar="LIST" if "," in sizes else "N",
+            help=f"Number of members. Replaces --k and --followers for {SIZED_ENGINES}, whose "
+            f"quorum is always a majority. Default: {sizes}.",
+        ),
+        Option(
+            "--set",
+            "settings",
+            multiple=True,
+            metavar="NAME=VALUE",
+            help="Engine setting, such as synchronous_standbys=FIRST for postgres. "
+            "docs/reference/engines.md lists the settings. Can be repeated.",
+        ),
+        delay_model(),
+        Option(
+            "--in",
+            "place",
+            type=Choice(["local", "compose"]),
+            help="Run the nodes as local processes or, for kv only, in Docker Compose. Default: "
+            "local.",
+        ),
+    )
+
+
+def with_cluster(function: Callable[..., int]) -> Callable[..., int]:
+    """Decorate a command, which then receives its cluster options as ``cluster``.
+
+    The options are completed by the scenario file. A command that takes other settings from that
+    file gets them from `scenario_request`. The layout that was understood is reported on stderr.
+    """
+
+    @wraps(function)
+    def run(leader_zone: str | None, scenario: str | None = None, **chosen: Any) -> int:
+        from orchestration.config.scenario_file import read_scenario  # noqa: PLC0415
+
+        cluster = ClusterRequest(**{name: chosen.pop(name) for name in FIELDS & chosen.keys()})
+        if scenario is not None:
+            in_file = read_scenario(scenario, old_words())
+            click.get_current_context().meta[_SCENARIO] = replace(in_file, cluster=ClusterRequest())
+            cluster = cluster.over(in_file.cluster)
+            if in_file.cluster.links and cluster.links:
+                leader_zone = leader_zone or in_file.cluster.links[0].leader_zone or None
+        cluster = replace(cluster, links=with_leader_zone(cluster.links, leader_zone))
+        _report_layout(cluster.links, is_quiet=bool(chosen.get("is_quiet")))
+        return function(cluster=cluster, **chosen)
+
+    return run
+
+
+_SCENARIO = f"{__name__}.scenario"
+
+
+def scenario_request() -> SweepRequest:
+    """Return the settings of --scenario other than the cluster's; all unset without that option."""
+    request: SweepRequest = click.get_current_context().meta.get(_SCENARIO, SweepRequest())
+    return request
+
+
+def _report_layout(links: tuple[Link, ...] | None, *, is_quiet: bool) -> None:
+    from orchestration.system.terminal import one_line  # noqa: PLC0415
+
+    if links and (len(links) > 1 or leaders_zone(links)[0]):
+        if not is_quiet:
+            click.echo(one_line(describe_layout(links)), err=True)
+        for warning in layout_warnings(links):
+            warn(one_line(warning))
+
+
+def one_cluster(cluster: ClusterRequest) -> ClusterRequest:
+    """Narrow a request to one cluster, and warn about whatever has no effect then."""
+    return warned(*warned(*cluster.with_one_ack()).with_one_size())
+
+
+T = TypeVar("T")
+
+
+def warned(request: T, warnings: list[str]) -> T:
+    for warning in warnings:
+        warn(warning)
+    return request
+
+
+def quorum(help_text: str) -> Option:
+    """Return --k for a command that takes a single write quorum."""
+    return Option("--k", "-k", "quorum", type=Parsed("K", limits.FOLLOWERS.parse), help=help_text)
+
+
+def quorums(default: str = "every k that the engine supports") -> Option:
+    return Option(
+        "--k",
+        "-k",
+        "quorums",
+        metavar="LIST",
+        help="Write quorums, such as 2, 0-3 or 0-2,5. k is the number of followers that must "
+        f"acknowledge a write. Default: {default}.",
+    )
+
+
+def layout(
+    *,
+    followers: str = str(DEFAULT_FOLLOWERS),
+    delay: str = USUAL_DELAY,
+) -> tuple[Option, ...]:
+    """Return the options that describe the followers and their links, with these defaults."""
+    return (
+        Option("--followers", type=FOLLOWERS, help=f"Number of followers. Default: {followers}."),
+        Option(
+            "--delay",
+            "links",
+            type=Parsed("MS:MS", parse_links),
+            help="Round-trip time from the leader to the followers in ms: a range such as 1:2, or "
+            "a file with the output of ping. Pass one value for all followers, or a list with one "
+            "per follower, such as 1:2,30:40. A value can name its zone, as in a=0.3:0.6,b=1:2. "
+            f"Default: {delay}.",
+        ),
+        Option(
+            "--leader-zone",
+            type=Parsed("ZONE", parse_zone),
+            help="Zone of the leader. It need not contain a follower. Default: the first zone "
+            "named in --delay.",
+        ),
+    )
+
+
+def delay_model(default: str = "independent for kv; other engines support only fifo") -> Option:
+    return Option(
+        "--delay-model",
+        type=Choice(DELAY_MODELS),
+        help="With independent, each write has its own link delay and can overtake others. With "
+        f"fifo, writes arrive in order, as in a WAL or binlog stream. Default: {default}.",
+    )
+
+
+confirmed = Option(
+    "--yes",
+    "is_confirmed",
+    is_flag=True,
+    help="Change the existing cluster without asking for confirmation.",
+)
+
+
+password = Option(
+    "--password-file",
+    type=FILE,
+    help="File that contains the database password. Default: the password in the environment "
+    "variable QUORUMETER_PASSWORD.",
+)
+
+
+EXISTING_CLUSTER = (
+    Option(
+        "--attach",
+        "attach_url",
+        type=TARGET,
+        help="Use an existing cluster instead of starting one. Pass the URL of its leader, such "
+        "as postgresql://user@host/db. The command sends writes to the cluster and may change "
+        "its write quorum. It restores the settings afterward.",
+    ),
+    password,
+    confirmed,
+    Option(
+        "--follower",
+        "follower_urls",
+        multiple=True,
+        type=FOLLOWER_URL,
+        help="URL of a follower, so that the replica check can compare its data with the "
+        "leader's. Can be repeated.",
+    ),
+    Option(
+        "--replica",
+        "replica_names",
+        multiple=True,
+        metavar="NAME",
+        help="Count only the named replicas toward k. The confirmation prompt shows their names. "
+        "Can be repeated. Default: all replicas except delayed and non-promotable ones.",
+    ),
+)

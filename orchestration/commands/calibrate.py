@@ -1,0 +1,201 @@
+"""``quorumeter calibrate``: identical runs, and the noise floor that they show.
+
+Each run has new nodes and another seed, like two runs that a user compares. The file has the
+standard deviations of their means; ``analysis.stats`` computes noise floors from them.
+"""
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from msgspec.structs import asdict
+from rich import box
+from rich.table import Table
+
+from orchestration.analysis.stats import RUNS_NEEDED, Calibrated, percent_of
+from orchestration.commands.compare.results import (
+    CALIBRATION_FOLDER,
+    FIGURES,
+    FILE_NAME,
+    NoiseFloor,
+    figure_name,
+    noise_floor_of,
+    trials_by_cell,
+    values_of,
+)
+from orchestration.commands.sweep.command import sweep_all
+from orchestration.compat import renamed
+from orchestration.config import limits
+from orchestration.config.limits import format_duration
+from orchestration.config.request import DEFAULT_OUT, SweepRequest
+from orchestration.config.scenario import expected_duration_s
+from orchestration.errors import ExitCode
+from orchestration.findings.threshold_results import foreseen
+from orchestration.runner.index import write_index
+from orchestration.runner.progress import announcement
+from orchestration.runner.session import print_plan, resolve
+from orchestration.runs.folder import to_json
+from orchestration.runs.records import Run, read_run
+from orchestration.system.files import replace_file
+from orchestration.system.interrupt import SignalGuard
+from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import ABSENT, count, exact, fixed, series
+
+DEFAULT_RUNS = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Calibration:
+    """A calibration as the user asked for it.
+
+    Attributes:
+        request: The sweep to repeat, without ``out``.
+        runs: The number of sweeps, at least 2.
+        out: The folder for ``noise_floor.json``.
+    """
+
+    request: SweepRequest
+    runs: int
+    seed: int
+    out: Path
+
+    def sweeps(self) -> list[SweepRequest]:
+        """The sweeps; only their seeds differ."""
+        draw = random.Random(self.seed)  # noqa: S311 - reproducible, no secret
+        # Below the root: a calibration must not become the root's latest run.
+        request = replace(self.request, out=self.out / CALIBRATION_FOLDER)
+        return [
+            replace(request, seed=draw.randrange(limits.SEED.high + 1)) for _ in range(self.runs)
+        ]
+
+
+def plan(
+    request: SweepRequest, *, runs: int | None, fresh_seed: int, out: Path | None
+) -> Calibration:
+    if request.cluster.quorums is None:
+        followers = request.cluster.to_spec().followers
+        request = request.with_cluster(quorums=f"0,{(followers + 1) // 2}")
+    return Calibration(
+        request=request,
+        runs=DEFAULT_RUNS if runs is None else runs,
+        seed=fresh_seed if request.seed is None else request.seed,
+        out=(out or DEFAULT_OUT).resolve(),
+    )
+
+
+def dry_run(calibration: Calibration, *, is_json: bool) -> int:
+    """Print what would run and for how long; start nothing."""
+    scenario = resolve(calibration.sweeps()[0], fresh_seed=0)
+    for sentence in foreseen(scenario):
+        tell(sentence)
+    total_s = calibration.runs * expected_duration_s(scenario)
+    content = {
+        "scenario": scenario.as_dict(),
+        "runs": calibration.runs,
+        "seed": calibration.seed,
+        "expected_duration_s": round(total_s, 1),
+    }
+    followers = count(scenario.cluster.followers, scenario.engine.follower_noun)
+    text = (
+        f"The calibration repeats one sweep {calibration.runs} times, with seed "
+        f"{calibration.seed}. Each sweep runs the {scenario.workload} workload at "
+        f"{exact(scenario.rate_per_s or 0)} requests/s with {followers}. It measures "
+        f"k={limits.format_quorums(scenario.quorums)} in {count(scenario.trials, 'trial')} of "
+        f"{exact(scenario.duration_s or 0)} s per k. The calibration will take about "
+        f"{format_duration(total_s)}."
+    )
+    return print_plan(content, text, is_json=is_json)
+
+
+def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int:
+    """Run the sweeps, store the noise floor of the completed ones, and print it."""
+    if not is_quiet:
+        sweep_s = expected_duration_s(resolve(calibration.sweeps()[0], fresh_seed=0))
+        subject = f"the noise floor in {count(calibration.runs, 'sweep')}"
+        print_note(announcement(subject, calibration.runs * sweep_s))
+    with SignalGuard(watch_parent=True) as guard:
+        sweeps = {
+            f"Sweep {index} of {calibration.runs}": request
+            for index, request in enumerate(calibration.sweeps(), 1)
+        }
+        # The report of each sweep is in its folder: stdout is for the noise floor.
+        folders, code = sweep_all(
+            sweeps, guard, ends_at=("interrupted", "failed"), is_quiet=is_quiet
+        )
+        every = [read_run(folder) for folder in folders]
+        runs = [run for run in every if run.manifest.status == "complete"]
+        with guard.held():
+            write_index(calibration.out)
+            floor = noise_floor_of(runs, calibration.seed) if len(runs) >= RUNS_NEEDED else None
+            for line in without_floor(runs):
+                print_note(line)
+            if floor is None or not floor.deviation:
+                tell(
+                    f"No noise floor was written. It requires at least {RUNS_NEEDED} complete "
+                    "sweeps, and a k with valid results in all of them. "
+                    f"{count(len(runs), 'sweep')} completed. Run `quorumeter calibrate` again, "
+                    "with a lower --rate if the results were not valid."
+                )
+                return code or ExitCode.UNKNOWN
+            path = calibration.out / FILE_NAME
+            replace_file(path, _to_json(floor))
+            _print(floor, is_json=is_json)
+            if not is_quiet:
+                print_note(f"Noise floor: {path}")
+            if code != ExitCode.OK:
+                tell(
+                    f"The noise floor in {path} is based on {count(len(runs), 'complete sweep')}. "
+                    "At least one sweep was stopped or reported a problem (see above)."
+                )
+    return code
+
+
+def without_floor(runs: Sequence[Run]) -> list[str]:
+    """Return a sentence for each k without valid results in one of the runs."""
+    reasons: dict[int, list[str]] = {}
+    for run in runs:
+        for key, trials in trials_by_cell(run).items():
+            figures = [values_of(trials, name) for name in FIGURES]
+            if not any(figure.values for figure in figures):
+                reason = f"{run.manifest.run} {figures[0].reason}"
+                reasons.setdefault(key.k, []).append(reason)
+    return [
+        f"There is no noise floor for k={k}, because {series(why)}."
+        for k, why in sorted(reasons.items())
+    ]
+
+
+def _to_json(floor: NoiseFloor) -> bytes:
+    """The content of the file, with fields for the first version, such as ``percent``."""
+    trials = floor.conditions["trials"]
+    percent = {
+        k: {
+            name: percent_of(Calibrated(size, len(floor.runs), trials).apart((trials, trials)))
+            for name, size in deviation.items()
+        }
+        for k, deviation in floor.deviation.items()
+    }
+    conditions = renamed.with_old_settings(floor.conditions)
+    return to_json({**asdict(floor), "conditions": conditions, "percent": percent})
+
+
+def _print(floor: NoiseFloor, *, is_json: bool) -> None:
+    stdout = make_console()
+    if is_json:
+        print_json(_to_json(floor).decode())
+        return
+    table = Table("k", *map(figure_name, FIGURES), box=box.SIMPLE_HEAD)
+    (ack, *_), trials = floor.conditions["acks"], floor.conditions["trials"]
+    for k, deviation in floor.deviation.items():
+        scatter = [floor.of(k, ack, name) if name in deviation else None for name in FIGURES]
+        shown = [
+            f"{fixed(found.floor_percent((trials, trials)), 1)}%" if found else ABSENT
+            for found in scatter
+        ]
+        table.add_row(str(k), *shown)
+    stdout.print(table)
+    stdout.print(
+        "Identical runs on this machine differ by up to these percentages (measured in "
+        f"{count(len(floor.runs), 'sweep')}). `quorumeter compare` treats smaller changes as noise."
+    )

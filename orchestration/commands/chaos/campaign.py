@@ -1,0 +1,680 @@
+"""Injects faults into one cluster under load, fails over, and checks for lost writes."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import sys
+import threading
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+import msgspec
+import numpy as np
+from msgspec.structs import asdict, replace
+
+from orchestration.commands.chaos.plan import CLIENTS
+from orchestration.commands.chaos.results import (
+    HISTORIES,
+    SHOWN_AFTER_S,
+    SHOWN_S,
+    STEP_S,
+    Contradiction,
+    Part,
+    Round,
+)
+from orchestration.engines import faults
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.lifecycle import create_cluster, for_failovers
+from orchestration.engines.polling import wait_until
+from orchestration.engines.registry import find
+from orchestration.errors import ClusterError
+from orchestration.histories.files import read_history, write_history
+from orchestration.histories.judgment import Model, judge, window
+from orchestration.histories.operation import Kind, Operation, Outcome, Verdict
+from orchestration.histories.sessions import SessionFindings, first_loss
+from orchestration.load.contract.clients import MODULE, ONCE, ClientsPlan, Look
+from orchestration.runner.clusters import password_of
+from orchestration.system import processes
+from orchestration.system.terminal import tell
+from orchestration.trials.locust import SECRET_VARIABLE
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from orchestration.commands.chaos.plan import ChaosPlan, Strike
+    from orchestration.engines.faults import Fault
+    from orchestration.engines.status import Node
+    from orchestration.histories.judgment import Judgment
+    from orchestration.runs.folder import RunFolder
+    from orchestration.system.interrupt import SignalGuard
+
+
+PROMOTE_LIMIT_S = 30.0
+WHOLE_LIMIT_S = 60.0  # until all nodes follow the leader
+POLL_S = 0.02
+# How long lagging followers are cut off before the leader fails.
+LAG_S = 0.5
+# How long half of the clients still write to the old leader once its fault has ended.
+LINGER_S = 0.3
+# With enough followers left, writes resume within PostgreSQL's wal_sender_timeout of 60 s.
+RESUME_LIMIT_S = 75.0
+# With too few, they count as blocked this long after the engine's own timeout, if it has one.
+BLOCKED_AFTER_S = 2.0
+# How many keys clients overwrite; each other key is written once.
+KEYS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """One cluster of a run: its number ``part``, its write quorum ``k``, and where it runs."""
+
+    plan: ChaosPlan
+    run: RunFolder
+    part: int
+    k: int
+    guard: SignalGuard
+
+    @property
+    def name(self) -> str:
+        return f"k{self.k}-{self.part}"
+
+
+@dataclass(frozen=True, slots=True)
+class FinalState:
+    """The leader's contents after the last write, and whether its followers hold the same."""
+
+    contents: Mapping[str, str]
+    replicas: str
+    version: str
+
+
+class Campaign:
+    """A context manager that runs one cluster and its clients.
+
+    Attributes:
+        rounds: a record of each fault so far. A leader's fault is recorded as interrupted until
+            it is complete, because it can lose writes from the moment it is injected.
+    """
+
+    def __init__(self, stage: Stage) -> None:
+        self._stage = stage
+        self.rounds: list[Round] = []
+        plan, engine = stage.plan, find(stage.plan.engine)
+        secret = password_of(plan.cluster)
+        self._logs = stage.run.node_logs / stage.name
+        self._logs.mkdir(parents=True)
+        # Part of our keys on an existing cluster, which may hold those of an earlier run.
+        self._tag = f"{secrets.token_hex(4)}-" if plan.attached else ""
+        has_disk = plan.attached is None and engine.uses_disk(plan.ack)
+        self._context = ClusterContext(
+            log_dir=self._logs,
+            data_dir=stage.run.make_node_data() / stage.name if has_disk else None,
+            secret=secret,
+            delay_seed=plan.seed + stage.part,
+            may_fail=True,
+            key_tag=self._tag,
+            held=stage.guard.held,
+            say=tell,
+        )
+        self._cluster = for_failovers(create_cluster(plan.cluster, self._context))
+        self._secret = secret
+        self._stack = ExitStack()
+        self._current_fault: tuple[Fault, Node] | None = None
+        self._lagging: list[Node] = []
+        self._silenced: Node | None = None
+        # The first group moves to a new leader at once, the second when the old one restarts.
+        self._clients: tuple[Clients, ...] = ()
+
+    def __enter__(self) -> Self:
+        with ExitStack() as stack:
+            stack.callback(self._stop)
+            self._cluster.start()
+            self._wait_whole()
+            self._cluster.set_quorum(self._stage.k)
+            self._clients = tuple(self._start_clients(group, stack) for group in "ab")
+            self._stack = stack.pop_all()
+        return self
+
+    def _start_clients(self, group: str, stack: ExitStack) -> Clients:
+        with self._stage.guard.held():
+            clients = Clients(
+                self._plan_of(group), self._logs / f"clients-{group}.log", self._secret
+            )
+            stack.callback(clients.kill)
+        clients.move(self._leader())
+        return clients
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    @property
+    def histories(self) -> list[str]:
+        return [str(clients.history) for clients in self._clients]
+
+    def strike(self, strike: Strike) -> None:
+        """Make the leader fail, promote another node, and read the acknowledged writes again.
+
+        Raises:
+            ClusterError: No node could be promoted, or not all nodes follow it in the end.
+        """
+        time.sleep(strike.after_s)  # under load
+        self._wait_whole()  # nodes may have chosen another leader meanwhile
+        old, cluster = self._leader(), self._cluster
+        others = [node for node in cluster.nodes if node.node_id != old.node_id]
+        if strike.fault == faults.SILENT_FOLLOWER:
+            self.rounds.append(self._silence(others[0]))
+            return
+        further = [others[number] for number in strike.followers]
+        self._cut_off([others[number] for number in strike.lagging])
+        began_ns, aim_ms = self._inject(strike.fault, old, further)
+        self._reconnect()
+        if strike.fault not in faults.PARTITIONS:
+            # An operator promotes after all that was sent has arrived.
+            _sleep_until(began_ns, self._stage.plan.delay_ms[1] / 1_000)
+        is_refused = self._promote()
+        led_ns = self._record_promotion(is_forced=is_refused)
+        new = self._leader()
+        movers, stayers = self._clients
+        movers.move(new)
+        # The failed nodes stay down meanwhile: restoring them at once would hide blocked writes.
+        is_blocked = not self._do_writes_resume(strike.fault)
+        if strike.fault == "long-isolate":
+            _sleep_until(began_ns, faults.LONG_ISOLATE_S)
+        if strike.fault not in faults.DEADLY:
+            # The stayers still write to the old leader; what it acknowledges now may be lost.
+            faults.end(strike.fault, cluster, old)
+            time.sleep(LINGER_S)
+        with self._stage.guard.held():
+            for node in (old, *further):
+                cluster.restart(node.node_id)
+            faults.note_fault(cluster.nodes)
+        stayers.move(new)
+        self._wait_whole()
+        if self._leader() != new:
+            self._move_all()
+        self._current_fault = None
+        measured = self._round(strike.fault, old, began_ns, led_ns, is_blocked=is_blocked)
+        self.rounds[-1] = replace(measured, aim_ms=aim_ms, is_refused=is_refused)
+
+    def _record_promotion(self, *, is_forced: bool) -> int:
+        """Add the promotion to the record of the current fault, and return its time in ns."""
+        led_ns, current = time.perf_counter_ns(), self.rounds[-1]
+        self.rounds[-1] = replace(
+            current, led_ns=led_ns, whole_ns=led_ns, is_refused=current.is_refused or is_forced
+        )
+        return led_ns
+
+    def _silence(self, follower: Node) -> Round:
+        """Freeze a follower until writes resume without it, or turn out to be blocked."""
+        self._silenced = follower
+        began_ns = time.perf_counter_ns()
+        faults.begin(faults.SILENT_FOLLOWER, self._cluster, follower)
+        # Acknowledgments that it sent before must not pass for resumed writes.
+        time.sleep(self._stage.plan.delay_ms[1] / 1_000 + LINGER_S)
+        is_blocked = not self._do_writes_resume(faults.SILENT_FOLLOWER)
+        resumed_ns = time.perf_counter_ns()
+        self._reconnect()
+        self._wait_whole()
+        self._move_all()
+        return self._round(
+            faults.SILENT_FOLLOWER, follower, began_ns, resumed_ns, is_blocked=is_blocked
+        )
+
+    def _do_writes_resume(self, fault: Fault) -> bool:
+        plan = self._stage.plan
+        limit_s = RESUME_LIMIT_S
+        if plan.followers_left(fault) < self._stage.k:
+            engine = find(plan.engine)
+            # At a low rate, the next write is not due at once.
+            limit_s = BLOCKED_AFTER_S + CLIENTS / plan.rate_per_s
+            if engine.fallback_s is not None:
+                limit_s += engine.fallback_s + engine.election_s
+        return self._clients[0].await_write(limit_s) is not None
+
+    def _round(
+        self, fault: Fault, node: Node, began_ns: int, led_ns: int, *, is_blocked: bool
+    ) -> Round:
+        """Read the acknowledged writes again, and return the record of a fault."""
+        looks = [clients.look() for clients in self._clients]
+        return Round(
+            k=self._stage.k,
+            part=self._stage.part,
+            fault=fault,
+            node=node.node_id,
+            began_ns=began_ns,
+            led_ns=led_ns,
+            whole_ns=time.perf_counter_ns(),
+            checked=sum(look.read for look in looks),
+            lost=[key for look in looks for key in look.lost],
+            survived=sum(look.survived for look in looks),
+            vanished=sum(look.vanished for look in looks),
+            is_blocked=is_blocked,
+        )
+
+    def _inject(
+        self, fault: Fault, leader: Node, followers: Sequence[Node]
+    ) -> tuple[int, float | None]:
+        """Inject a fault into the leader, and crash these followers with it.
+
+        Returns:
+            When, in ns; and if it was aimed, how many ms after a write's acknowledgment.
+        """
+        injections = [
+            faults.prepare(fault, self._cluster, leader),
+            *(faults.prepare("crash", self._cluster, node) for node in followers),
+        ]
+        aimed_ns = (
+            self._clients[0].await_write(RESUME_LIMIT_S) if self._stage.plan.is_aimed else None
+        )
+        began_ns = time.perf_counter_ns()
+        self.rounds.append(
+            Round(
+                k=self._stage.k,
+                part=self._stage.part,
+                fault=fault,
+                node=leader.node_id,
+                began_ns=began_ns,
+                led_ns=began_ns,
+                whole_ns=began_ns,
+                checked=0,
+                lost=[],
+                survived=0,
+                vanished=0,
+                is_blocked=False,
+                is_interrupted=True,
+            )
+        )
+        self._current_fault = fault, leader
+        for inject in injections:
+            inject()
+        return began_ns, None if aimed_ns is None else (began_ns - aimed_ns) / 1e6
+
+    def _cut_off(self, nodes: Sequence[Node]) -> None:
+        """Isolate these followers until `_reconnect`, so that they lack the latest writes."""
+        for node in nodes:
+            self._lagging.append(node)
+            self._cluster.isolate(node.node_id, is_on=True)
+        if nodes:
+            time.sleep(LAG_S)
+
+    def _reconnect(self) -> None:
+        if self._silenced is not None:
+            faults.end(faults.SILENT_FOLLOWER, self._cluster, self._silenced)
+            self._silenced = None
+        while self._lagging:
+            self._cluster.isolate(self._lagging[-1].node_id, is_on=False)
+            self._lagging.pop()
+
+    def heal(self) -> None:
+        """Repair the cluster after an interrupted `strike`, so that its writes can be judged."""
+        self._reconnect()
+        if self._current_fault is None:
+            self._wait_whole()
+            return
+        (fault, old), cluster = self._current_fault, self._cluster
+        with suppress(ClusterError):  # the fault may have ended its process
+            faults.end(fault, cluster, old)
+        # A second promotion completes an interrupted one. Members that elect their leader
+        # need none: they may keep the old one, now that its fault has ended.
+        if self._leader().node_id == old.node_id and self._stage.plan.rule != OWN_RULE:
+            self._record_promotion(is_forced=self._promote())
+        for node in cluster.nodes:
+            if node.process is None or processes.find(node.process) is None or node == old:
+                cluster.restart(node.node_id)
+        self._wait_whole()
+        self._move_all()
+
+    def _move_all(self) -> None:
+        for clients in self._clients:
+            clients.move(self._leader())
+
+    def finish(self) -> FinalState:
+        """End the load, resolve unknown writes, and read the contents of all nodes."""
+        for clients in self._clients:
+            clients.end()
+        cluster = self._cluster
+        return FinalState(
+            cluster.contents(cluster.leader_url),
+            cluster.compare().status,
+            cluster.info().version,
+        )
+
+    def _promote(self) -> bool:
+        """Promote another node; retry while that is refused, as an operator would.
+
+        Returns:
+            Whether it took force, since too few nodes were left to surely have each write.
+        """
+        deadline_s = time.monotonic() + PROMOTE_LIMIT_S
+        old, plan = self._cluster.leader_url, self._stage.plan
+        if plan.rule == OWN_RULE:  # only a wait, which Ctrl-C may end
+            self._cluster.promote(OWN_RULE)
+            return False
+        rule, engine = plan.rule, find(plan.engine)
+        may_refuse = plan.most_taken > engine.failures_without_force(plan.followers, self._stage.k)
+        while True:
+            try:
+                # After an interrupt here, we would not know which node leads.
+                with self._stage.guard.held():
+                    promotion = self._cluster.promote(rule)
+            except ClusterError:
+                if self._cluster.leader_url != old or time.monotonic() > deadline_s:
+                    raise
+                if may_refuse and rule == "quorum":
+                    rule = engine.forced_rule
+                time.sleep(POLL_S)
+            else:
+                return promotion.is_forced
+
+    def _leader(self) -> Node:
+        url = self._cluster.leader_url
+        return next(node for node in self._cluster.nodes if node.url == url)
+
+    def _wait_whole(self) -> None:
+        hint = f"their logs are in {self._logs}"
+        if self._stage.plan.attached:
+            hint = f"check them with `quorumeter status --attach {self._cluster.leader_url}`"
+        leader = find(self._stage.plan.engine).leader_noun
+        problem = f"some nodes are not replicating from the {leader} ({hint})"
+        wait_until(self._cluster.is_whole, problem, WHOLE_LIMIT_S)
+        faults.note_fault(self._cluster.nodes)
+
+    def _plan_of(self, group: str) -> ClientsPlan:
+        stage, plan, engine = self._stage, self._stage.plan, find(self._stage.plan.engine)
+        folder = stage.run.path / HISTORIES
+        folder.mkdir(exist_ok=True)
+        return ClientsPlan(
+            engine=engine.driver,
+            write_quorum=stage.k if engine.quorum_is_of == "client" else None,
+            group=group,
+            clients=CLIENTS // 2,
+            rate_per_s=plan.rate_per_s / 2,
+            keys=KEYS,
+            seed=plan.seed + stage.part,
+            is_linearizable=promises_linearizability(plan, stage.k),
+            is_idempotent=engine.is_idempotent,
+            history=str(folder / f"{stage.name}-{group}.jsonl"),
+            tag=self._tag,
+        )
+
+    def _stop(self) -> None:
+        with self._stage.guard.held():
+            self._cluster.stop()
+            faults.forget_fault()
+
+
+def _sleep_until(began_ns: int, after_s: float) -> None:
+    time.sleep(max(0.0, after_s - (time.perf_counter_ns() - began_ns) / NS_PER_S))
+
+
+def promises_linearizability(plan: ChaosPlan, k: int) -> bool:
+    """Whether reads have to be linearizable.
+
+    They do not if a fault can take down every copy of a write. That includes k=0, where a leader
+    keeps acknowledging writes even after another node was promoted.
+    """
+    return find(plan.engine).has_linearizable_reads and plan.keeps_writes(k)
+
+
+# --------------------------------------------------------------------------------------------------
+# The history of one cluster, judged: its faults, its reads, and its final contents.
+
+NS_PER_MS = 1e6
+NS_PER_S = 1_000_000_000
+# At k = 0 a write that was acknowledged up to 50 ms ago may have reached no follower yet.
+REPLICATION_NS = 50_000_000
+
+
+class Writes:
+    """The writes of a history as arrays; ``acked_ns`` is when they were acknowledged, ascending."""
+
+    def __init__(self, operations: Sequence[Operation]) -> None:
+        writes = [one for one in operations if one.is_write]
+        self.start_ns = np.array([one.start_ns for one in writes], np.int64)
+        self.end_ns = np.array([one.end_ns or 0 for one in writes], np.int64)
+        is_ok = np.array([one.is_ok for one in writes], np.bool_)
+        order = np.argsort(self.end_ns[is_ok])
+        self.acked_ns = self.end_ns[is_ok][order]
+        self._once_ns = {one.key: one.end_ns or 0 for one in writes if one.is_ok and _is_once(one)}
+        self._took_ms = (self.acked_ns - self.start_ns[is_ok][order]) / NS_PER_MS
+
+    def measure(self, one: Round, whole_since_ns: int = 0) -> Round:
+        """Fill in the round's outage, and its writes in flight and just before the fault.
+
+        Their rate counts from the end of the fault before, which is often less than a second ago.
+        """
+        began_ns = one.began_ns
+        until_ns = began_ns if one.fault in {"crash", "wipe"} else one.led_ns
+        since_ns = began_ns if one.k else began_ns - REPLICATION_NS
+        acked = self.acked_ns
+        first, last = np.searchsorted(acked, (began_ns, one.whole_ns))
+        gaps_ns = np.diff(acked[max(first - 1, 0) : last + 1])
+        calm = acked[np.searchsorted(acked, whole_since_ns) : first]
+        return replace(
+            one,
+            writes_per_s=round((calm.size - 1) * NS_PER_S / int(began_ns - calm[0]), 1)
+            if calm.size
+            else None,
+            lost_late=sum(self._once_ns.get(key, 0) > one.led_ns for key in one.lost),
+            in_flight=int(((self.start_ns < until_ns) & (self.end_ns > since_ns)).sum()),
+            recent=int(first - np.searchsorted(acked, began_ns - NS_PER_S)),
+            outage_ms=float(gaps_ns.max(initial=0) / NS_PER_MS),
+        )
+
+    def timeline(self, rounds: Sequence[Round], fault: str) -> list[float | None]:
+        """Mean acknowledged writes/s around one kind of fault, a figure for each `STEP_S`."""
+        return [
+            round(sum(map(len, step)) / len(step) / STEP_S, 1) if step else None
+            for step in self._steps(rounds, fault)
+        ]
+
+    def response_ms(self, rounds: Sequence[Round], fault: str) -> dict[str, list[float | None]]:
+        """Percentiles of the response times of the writes in `timeline`."""
+        steps = [[ms for times in step for ms in times] for step in self._steps(rounds, fault)]
+        return {
+            f"p{percent}": [
+                round(float(np.percentile(step, percent)), 2) if step else None for step in steps
+            ]
+            for percent in (50, 95, 99)
+        }
+
+    def _steps(self, rounds: Sequence[Round], fault: str) -> list[list[list[float]]]:
+        """For each step and each fault of a kind, the times of the writes acknowledged then.
+
+        A fault counts until the next one: if all are followed within 4 s, later steps are empty.
+        """
+        shown = [round_ for round_ in rounds if round_.fault == fault and not round_.is_interrupted]
+        led_s = max(round_.led_ns - round_.began_ns for round_ in shown) / NS_PER_S
+        until_s = max(SHOWN_S[1], led_s + SHOWN_AFTER_S)
+        edges = np.round(np.arange(SHOWN_S[0], until_s, STEP_S) * NS_PER_S).astype(np.int64)
+        last_ns = int(self.acked_ns[-1]) if self.acked_ns.size else 0
+        ends_ns = [round_.began_ns for round_ in rounds[1:]] + [last_ns]
+        return [
+            [
+                self._took_ms[slice(*self.acked_ns.searchsorted(one.began_ns + step))].tolist()
+                for one, end_ns in zip(rounds, ends_ns, strict=True)
+                if one.fault == fault
+                and not one.is_interrupted
+                and one.began_ns + step[1] <= end_ns
+            ]
+            for step in map(np.array, pairwise(edges))
+        ]
+
+
+def judge_part(
+    stage: Stage, rounds: Sequence[Round], histories: Sequence[str], state: FinalState | None
+) -> tuple[list[Round], Part]:
+    """Judge one cluster, and merge its history into one file.
+
+    Args:
+        histories: the files that its clients wrote; they are removed.
+        state: after the last write; None if the clients were killed before they had ended.
+    """
+    operations = [one for path in histories for one in read_history(Path(path))]
+    operations.sort(key=lambda one: one.start_ns)
+    final = [] if state is None else _final_reads(operations, state.contents)
+    is_linearizable = promises_linearizability(stage.plan, stage.k)
+    found = judge([*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION)
+    writes = Writes(operations)
+    rounds = _with_final_losses(rounds, found.endings.lost)
+    rounds = [*map(writes.measure, rounds, [0, *(round_.whole_ns for round_ in rounds)])]
+    name = f"{HISTORIES}/{stage.name}.jsonl.gz"
+    write_history(stage.run.path / name, [*operations, *final])
+    for path in histories:
+        Path(path).unlink()
+    known = {key for round_ in rounds for key in round_.lost}
+    findings = found.findings
+    witness = found.contradiction
+    verdict = Verdict.VIOLATED if witness else findings.verdict
+    reason = witness.sentence if witness else ""
+    if state is None:
+        # Killed clients left out some writes: a read of one would look like an error of the store.
+        verdict, reason, witness = Verdict.UNKNOWN, "the history is incomplete", None
+    kinds = dict.fromkeys(round_.fault for round_ in rounds if not round_.is_interrupted)
+    part = Part(
+        part=stage.part,
+        k=stage.k,
+        seed=stage.plan.seed,
+        history=name,
+        operations=len(operations),
+        acknowledged=sum(one.is_ok and one.is_write and _is_once(one) for one in operations),
+        lost_unseen=[str(one.key) for one in found.endings.lost if one.key not in known],
+        model="linearizable" if is_linearizable else "session",
+        verdict=verdict,
+        reason=reason,
+        witness=[asdict(one) for one in witness.operations] if witness else [],
+        reads=findings.reads,
+        stale=findings.stale if isinstance(findings, SessionFindings) else None,
+        contradiction=_contradiction([*operations, *final], found) if state is not None else None,
+        replicas=state.replicas if state is not None else "error",
+        unknown=sum(one.is_write and one.outcome is Outcome.UNKNOWN for one in operations),
+        timeline={fault: writes.timeline(rounds, fault) for fault in kinds},
+        response_ms={fault: writes.response_ms(rounds, fault) for fault in kinds},
+    )
+    return rounds, part
+
+
+def _with_final_losses(rounds: Sequence[Round], lost: Sequence[Operation]) -> Sequence[Round]:
+    """Attribute to an interrupted fault the losses that only the final reads have found.
+
+    A write that was acknowledged before the previous fault may have been lost by any later one,
+    and so stays unattributed.
+    """
+    if not rounds or not rounds[-1].is_interrupted:
+        return rounds
+    *complete, interrupted = rounds
+    known = {key for earlier in complete for key in earlier.lost}
+    since_ns = complete[-1].began_ns if complete else 0
+    keys = [str(op.key) for op in lost if op.key not in known and op.done_by_ns > since_ns]
+    return [*complete, replace(interrupted, lost=keys)]
+
+
+def _contradiction(operations: Sequence[Operation], found: Judgment) -> Contradiction | None:
+    """Return the operations that show the first lost write, or else a contradiction of reads."""
+    witness = first_loss(operations, found.endings) or found.contradiction
+    if witness is None:
+        return None
+    return Contradiction(
+        sentence=witness.sentence,
+        witness=list(witness.operations),
+        operations=window(operations, witness.operations),
+    )
+
+
+def _is_once(operation: Operation) -> bool:
+    """Whether its key is written only once: then no later write hides a loss."""
+    return str(operation.key).startswith(ONCE)
+
+
+def _final_reads(operations: Sequence[Operation], contents: Mapping[str, str]) -> list[Operation]:
+    """A read of each key that is written once, as if a client had made it at the end."""
+    end_ns = max((one.end_ns or one.start_ns for one in operations), default=0) + 1
+    keys = dict.fromkeys(str(one.key) for one in operations if one.is_write and _is_once(one))
+    return [
+        Operation(
+            process="final",
+            kind=Kind.READ,
+            outcome=Outcome.OK,
+            start_ns=end_ns,
+            end_ns=end_ns,
+            key=key,
+            value=contents.get(key),
+            is_final=True,
+        )
+        for key in keys
+    ]
+
+
+# --------------------------------------------------------------------------------------------------
+# The clients of a run with faults: processes of their own, which record the history.
+
+# An answer takes milliseconds, but may have to wait for a leader.
+ANSWER_TIMEOUT_S = 60.0
+
+
+class Clients:
+    """A group of clients; they send nothing before the first `move`."""
+
+    def __init__(self, plan: ClientsPlan, log_path: Path, secret: str) -> None:
+        environment = os.environ | ({SECRET_VARIABLE: secret} if secret else {})
+        command = [sys.executable, "-m", MODULE, msgspec.json.encode(plan).decode()]
+        self.history = Path(plan.history)
+        self._log_path = log_path
+        self._order_number = 0
+        self._process = processes.spawn(command, environment, log_path, has_pipes=True)
+
+    def move(self, node: Node) -> None:
+        """Send requests to this node from now on."""
+        self._ask("move", node.url, node.node_id)
+
+    def await_write(self, limit_s: float) -> int | None:
+        """Wait for the next acknowledged write; returns its time in ns, or None after the limit."""
+        at_ns: int | None = self._ask("await", limit_s, waits_s=limit_s)
+        return at_ns
+
+    def look(self) -> Look:
+        """Read all writes again that were acknowledged since the last look, to find lost ones."""
+        return msgspec.convert(self._ask("look"), Look)
+
+    def end(self) -> None:
+        """Stop the load, find out whether unknown writes happened, and end the process."""
+        self._ask("end")
+        self._process.wait()
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.wait()
+        for pipe in (self._process.stdin, self._process.stdout):
+            if pipe is not None:
+                pipe.close()
+
+    def _ask(self, *words: str | float, waits_s: float = 0.0) -> Any:
+        self._order_number += 1
+        stdin, stdout = self._process.stdin, self._process.stdout
+        # Clients that do not answer in time are killed, which ends `readline`.
+        timer = threading.Timer(waits_s + ANSWER_TIMEOUT_S, self._process.kill)
+        timer.daemon = True  # after an interrupt this process can exit while it runs
+        try:
+            timer.start()
+            order = msgspec.json.encode([self._order_number, *words])
+            stdin.write(order + b"\n")  # type: ignore[union-attr] # it has pipes
+            while line := stdout.readline():  # type: ignore[union-attr] # as above
+                # Skip the answer to an order that was interrupted, or the rest of its line.
+                with suppress(msgspec.MsgspecError):
+                    number, answer = msgspec.json.decode(line, type=tuple[int, Any])
+                    if number == self._order_number:
+                        return answer
+        except OSError:
+            pass
+        finally:
+            timer.cancel()
+        raise ClusterError(
+            f"The client process did not respond to the command {words[0]!r}. Its log ends with:\n"
+            f"{processes.tail(self._log_path)}"
+        )

@@ -1,0 +1,419 @@
+"""The plan of a chaos run: which faults, when, and at which write quorums. Pure and seeded."""
+
+from __future__ import annotations
+
+import random
+import shlex
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, NamedTuple
+
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.links import Link, each_of, leaders_zone, same_links, zones_of_nodes
+from orchestration.analysis.loss import exposed_ms
+from orchestration.analysis.wait import MS_PER_S
+from orchestration.config.cluster import ClusterRequest
+from orchestration.engines import spec as spec_module
+from orchestration.engines.engine import OWN_RULE, Engine
+from orchestration.engines.faults import SILENT_FOLLOWER, Fault, injectable
+from orchestration.engines.registry import all_engines, find
+from orchestration.engines.spec import NO_DELAY_MS, Ack, ClusterSpec, DelayModel
+from orchestration.errors import UsageError
+from orchestration.text import count, plural, series
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from orchestration.engines.status import ClusterInfo, Quorum
+
+DEFAULT_FAULTS: tuple[Fault, ...] = ("crash", "isolate")
+DEFAULT_KILLS = 10
+_NEEDS_DELAY = "Only delayed links can be partitioned, so pass a --delay above 0."
+# For engines without a default delay: only a relay can cut a link, and only delays need a relay.
+PARTITION_DELAY_MS = (0.0, 5.0)
+CLIENTS = 16
+RATE_PER_S = 1_000.0
+# A fault counts if a write was acknowledged in the second before it; 3 of 4 operations are writes.
+LEAST_RATE_PER_S = 3.0
+# The time between the recovery from a fault and the next fault.
+QUIET_S = (0.3, 1.0)
+# About how long it takes from one fault to the next; for --dry-run.
+ROUND_S: dict[Fault, float] = {
+    "crash": 2.5,
+    "isolate": 5.0,
+    "pause": 5.0,
+    "wipe": 2.5,
+    "full-disk": 3.5,
+    "zone": 2.5,
+    "crash-server": 8.0,
+    "long-isolate": 14.0,
+    "silent-follower": 3.0,
+}
+WITHOUT_ELECTION = frozenset({"crash-server", "silent-follower"})
+START_S = 5.0
+
+# After this many faults a new cluster is started: it has so few data that a node that restarts
+# catches up soon. 1 to 4 kinds of faults divide 24; of five, the last comes once less.
+MOST_KILLS = 24
+
+
+class Strike(NamedTuple):
+    """A fault of the leader, ``after_s`` after the cluster has recovered from the last one.
+
+    Attributes:
+        followers: those that crash with the leader, as indices into the followers at that time.
+        lagging: those that are cut off before the fault, so that they lack the latest writes.
+    """
+
+    fault: Fault
+    after_s: float
+    followers: tuple[int, ...] = ()
+    lagging: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attached:
+    """An existing cluster, which runs on afterwards.
+
+    Attributes:
+        url: of one of its nodes.
+        reached_urls: of the followers, if the URLs that their leader uses do not work from here.
+        leader: the name of the node that led at first.
+    """
+
+    url: str
+    reached_urls: tuple[str, ...]
+    nodes: tuple[str, ...]
+    leader: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChaosPlan:
+    """A run with faults.
+
+    At each write quorum ``kills`` leaders are lost, by each of the faults in turn. With a leader
+    ``further`` followers crash. ``lagging`` others are cut off before, so that they lack the latest
+    writes. If ``is_aimed``, a fault comes right after the acknowledgment of a write. The ``links``
+    are set if they are more than one range for all.
+    """
+
+    engine: str
+    ack: Ack
+    followers: int
+    quorums: tuple[int, ...]
+    kills: int
+    faults: tuple[Fault, ...]
+    further: int = 0
+    lagging: int = 0
+    is_aimed: bool = False
+    rule: str
+    delay_ms: tuple[float, float]
+    links: tuple[Link, ...] = ()
+    rate_per_s: float = RATE_PER_S
+    seed: int = 1
+    attached: Attached | None = None
+    settings: tuple[str, ...] = ()
+    delay_model: DelayModel | None = None
+
+    @property
+    def cluster(self) -> ClusterSpec:
+        if self.attached is not None:
+            location = spec_module.Attached(self.attached.url, self.attached.reached_urls)
+            return ClusterSpec(engine=self.engine, location=location, followers=self.followers)
+        return ClusterSpec(
+            engine=self.engine,
+            followers=self.followers,
+            ack=self.ack,
+            settings=find(self.engine).parse_settings(self.settings),
+            links=self.links or same_links(1, self.delay_ms),
+            delay_model=self.delay_model,
+        )
+
+    @property
+    def neighbours(self) -> tuple[int, ...]:
+        """The followers in the leader's zone; none if the links name no zones."""
+        return tuple(sorted(leaders_zone(self.links)[1]))
+
+    @property
+    def most_taken(self) -> int:
+        """The most followers that fail together with the leader."""
+        return self.further + len(self.neighbours) * ("zone" in self.faults)
+
+    @property
+    def leader_faults(self) -> list[Fault]:
+        """The faults that are followed by a failover."""
+        return [fault for fault in self.faults if fault != SILENT_FOLLOWER]
+
+    @property
+    def layout(self) -> Layout:
+        return Layout(
+            zones=[link.zone for link in self.links] or [""] * self.followers,
+            leader_zone=leaders_zone(self.links)[0],
+            needs_majority=find(self.engine).needs_majority,
+        )
+
+    def keeps_writes(self, k: int) -> bool:
+        """Whether k guarantees that acknowledged writes survive every fault of this plan."""
+        return guarantees(self.layout, k).failures_without_loss > self.most_taken
+
+    def followers_left(self, fault: str) -> int:
+        """How many followers the leader has after a fault, until the failed nodes are restored."""
+        if fault == SILENT_FOLLOWER:
+            return self.followers - 1
+        return self.followers - 1 - self.further - len(self.neighbours) * (fault == "zone")
+
+    def forecast_ms(self, k: int) -> float | None:
+        """How long an acknowledged write is only in the leader's zone; None without such faults."""
+        if "zone" not in self.faults or self.further:
+            return None
+        is_ordered = (self.delay_model or find(self.engine).delay_models[0]) == "fifo"
+        spacing_ms = None if not is_ordered else MS_PER_S / self.rate_per_s
+        survivors = {*range(self.followers)} - {*self.neighbours}
+        links = self.links or same_links(self.followers, self.delay_ms)
+        return exposed_ms(links, k, survivors, spacing_ms)
+
+    @property
+    def expected_s(self) -> float:
+        election_s = find(self.engine).election_s
+        rounds_s = [
+            ROUND_S[one] + election_s * (one not in WITHOUT_ELECTION) for one in self.faults
+        ]
+        each = sum(rounds_s) / len(rounds_s)
+        return sum(START_S + kills * each for _, kills in self.clusters())
+
+    @property
+    def most_kills(self) -> int:
+        """How many faults a cluster gets.
+
+        Links and zones describe the first leader. If they differ between nodes, they no longer
+        apply after a failover, so each fault needs a new cluster.
+        """
+        is_uniform = len({*self.links}) <= 1 and len({*zones_of_nodes(self.links).values()}) <= 1
+        return MOST_KILLS if is_uniform or self.attached is not None else 1
+
+    def clusters(self) -> list[tuple[int, int]]:
+        """The k and the number of faults of each cluster, in order."""
+        most = self.most_kills
+        full, rest = divmod(self.kills, most)
+        return [(k, kills) for k in self.quorums for kills in [most] * full + [rest] * (rest > 0)]
+
+    def strikes(self, k: int, part: int, kills: int) -> list[Strike]:
+        """The faults of one cluster, the ``part``-th of the run."""
+        source = random.Random(f"{self.seed}/{part}/{k}")  # noqa: S311 - moments, no secrets
+
+        def struck(fault: Fault) -> Strike:
+            after_s = source.uniform(*QUIET_S)
+            zone = self.neighbours if fault == "zone" else ()
+            others = [one for one in range(self.followers) if one not in zone]
+            chosen = tuple(source.sample(others, self.further + self.lagging))
+            return Strike(fault, after_s, zone + chosen[: self.further], chosen[self.further :])
+
+        first = part % self.kills if self.most_kills == 1 else 0
+        return [struck(self.faults[(first + n) % len(self.faults)]) for n in range(kills)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChaosRequest:
+    """The options of ``chaos``; None is the default."""
+
+    cluster: ClusterRequest = ClusterRequest()  # noqa: RUF009 - it is frozen
+    kills: int | None = None
+    faults: str | None = None
+    further: int | None = None
+    lagging: int | None = None
+    is_aimed: bool | None = None
+    rule: str | None = None
+    rate_per_s: float | None = None
+    seed: int | None = None
+    allowed: str | None = None
+
+
+def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
+    engine = request.cluster.selected_engine
+    if not engine.promotes:
+        names = (name for name, other in all_engines().items() if other.promotes)
+        raise UsageError(
+            f"chaos cannot fail over {engine.name}. Use --engine with {series(names, 'or')}."
+        )
+    cluster, _ = request.cluster.with_one_size()
+    has_delays = max(engine.delay_ms or NO_DELAY_MS) > 0
+    spec = cluster.to_spec(default_delay_ms=None if has_delays else PARTITION_DELAY_MS)
+    if spec.place == "compose":
+        raise UsageError(
+            "chaos cannot inject faults into containers. Omit --in to run the nodes as local "
+            "processes."
+        )
+    if not spec.followers:
+        raise UsageError(
+            f"A failover requires a {engine.follower_noun} to promote. Set --followers to 1 or "
+            "more."
+        )
+    ack, followers, delay_ms = spec.ack, spec.followers, spec.delay_ms or NO_DELAY_MS
+    quorums = cluster.select_quorums(spec, default=slice(4))
+    plan = ChaosPlan(
+        engine=engine.name,
+        ack=ack,
+        followers=followers,
+        quorums=quorums,
+        kills=request.kills or DEFAULT_KILLS,
+        faults=_faults(request.faults, engine, ack, delay_ms),
+        further=request.further or 0,
+        lagging=_lagging(request, engine, followers, quorums, delay_ms),
+        is_aimed=bool(request.is_aimed),
+        rule=_rule(request.rule, engine),
+        delay_ms=delay_ms,
+        links=each_of(spec.custom_links, followers),
+        rate_per_s=request.rate_per_s or RATE_PER_S,
+        seed=fresh_seed if request.seed is None else request.seed,
+        settings=spec.assignments,
+        delay_model=spec.delay_model,
+    )
+    _check_survivors(plan, engine)
+    return plan
+
+
+def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
+    """Refuse faults after which no other node can lead."""
+    most = plan.followers - 1 - plan.lagging
+    if engine.agent_of:  # it refuses to promote a follower that may lack a write
+        most = min(engine.failures_without_force(plan.followers, k) for k in plan.quorums)
+    elif engine.promotes == (OWN_RULE,):  # a majority of all members has to be left to elect
+        most = plan.followers // 2 - 1
+        if most < 0:
+            raise UsageError(
+                f"{engine.name} needs a majority of its members to elect a new "
+                f"{engine.leader_noun}. Set --followers to 2 or more."
+            )
+    if plan.most_taken > most:
+        leader, follower = engine.leader_noun, engine.follower_noun
+        remedies = {
+            "lower --follower-failures": plan.further,
+            "lower --lagging": plan.lagging and not engine.agent_of,
+            f"put fewer {plural(follower)} in the {leader}'s zone": plan.most_taken > plan.further,
+            "raise --k" if engine.agent_of else f"add {plural(follower)}": True,
+        }
+        raise UsageError(
+            f"These faults take down {count(plan.most_taken, follower)} together with the "
+            f"{leader}, but a failover is possible only with at most {max(most, 0)} down. "
+            f"To fix this, {series((text for text, helps in remedies.items() if helps), 'or')}."
+        )
+
+
+def _lagging(
+    request: ChaosRequest,
+    engine: Engine,
+    followers: int,
+    quorums: Sequence[int],
+    delay_ms: tuple[float, float],
+) -> int:
+    wanted, most = request.lagging or 0, followers - quorums[-1] - (request.further or 0)
+    if wanted and wanted > most:
+        raise UsageError(
+            f"--lagging {wanted} is too high. At k={quorums[-1]}, at most "
+            f"{count(max(most, 0), engine.follower_noun)} can lag, because writes wait for the "
+            "others. Lower --lagging or --k."
+        )
+    if wanted and engine.delay_ms is None:
+        raise UsageError(
+            f"--lagging requires network partitions, which are not supported for {engine.name}. "
+            "Remove the option."
+        )
+    if wanted and "isolate" not in injectable(engine, "", has_relays=bool(max(delay_ms))):
+        raise UsageError(f"--lagging requires network partitions. {_NEEDS_DELAY}")
+    return wanted
+
+
+def _faults(
+    text: str | None, engine: Engine, ack: Ack, delay_ms: tuple[float, float]
+) -> tuple[Fault, ...]:
+    available = injectable(engine, ack, has_relays=bool(max(delay_ms)))
+    if text is None:
+        return tuple(fault for fault in DEFAULT_FAULTS if fault in available)
+    names = text.replace(" ", "").split(",")
+    if unavailable := [name for name in names if name not in available]:
+        name, remedy = unavailable[0], ""
+        if name in injectable(engine, "fsync", has_relays=bool(max(delay_ms))):
+            remedy = " It requires --ack fsync."
+        elif engine.delay_ms is not None and name in injectable(engine, ack, has_relays=True):
+            remedy = f" {_NEEDS_DELAY}"
+        raise UsageError(
+            f"The fault {name!r} is not available.{remedy} With the current options, --faults "
+            f"accepts {series(available)}."
+        )
+    return tuple(fault for name in names for fault in available if fault == name)
+
+
+def _rule(name: str | None, engine: Engine) -> str:
+    if name not in {None, *engine.promotes}:
+        raise UsageError(
+            f"{engine.name} does not support --rule {name}. Use {series(engine.promotes, 'or')}."
+        )
+    return name or engine.promotes[0]
+
+
+def check_place(request: ChaosRequest) -> None:
+    """Refuse what is impossible where the cluster runs."""
+    cluster = request.cluster
+    if cluster.attach_url is None:
+        if cluster.follower_urls or request.allowed is not None:
+            raise UsageError(
+                "--follower and --allow-faults apply only to an existing cluster. Pass its URL "
+                "with --attach, or remove these options."
+            )
+        return
+    engine = cluster.selected_engine
+    if not engine.attached_faults:
+        raise UsageError(
+            f"chaos cannot inject faults into an existing {engine.name} cluster. --attach works "
+            "only with the built-in store. To test a local cluster instead, replace --attach with "
+            f"--engine {engine.name}."
+        )
+    had = {"--ack": cluster.acks, "--delay": cluster.links}
+    if given := [name for name, value in had.items() if value is not None]:
+        raise UsageError(
+            f"{given[0]} cannot be used with --attach, because an existing cluster keeps its own "
+            f"settings. Remove {given[0]}."
+        )
+    if request.faults not in {None, "isolate"} or request.further:
+        option = "--follower-failures" if request.further else f"--faults {request.faults}"
+        raise UsageError(
+            f"{option} cannot be used with --attach, because chaos cannot kill or freeze the "
+            "processes of an existing cluster. It can only partition the leader (--faults isolate) "
+            "and followers (--lagging)."
+        )
+
+
+def make_attached_plan(
+    request: ChaosRequest,
+    attached: Attached,
+    quorum: Quorum,
+    facts: ClusterInfo,
+    *,
+    fresh_seed: int,
+) -> ChaosPlan:
+    """The plan for an existing cluster; its k is kept unless others are given."""
+    _check_allowed(request.allowed, attached.nodes)
+    described = ClusterRequest(
+        engine=request.cluster.selected_engine.name,
+        followers=quorum.followers,
+        quorums=request.cluster.quorums or str(quorum.k),
+        links=facts.links or (facts.delay_ms and same_links(1, facts.delay_ms)),
+    )
+    known = replace(request, cluster=described, faults="isolate")
+    # If only some nodes have a disk, an acknowledgment may come from memory.
+    ack: Ack = "fsync" if facts.ack == "fsync" else "memory"
+    return replace(make_plan(known, fresh_seed=fresh_seed), ack=ack, attached=attached)
+
+
+def _check_allowed(allowed: str | None, nodes: Sequence[str]) -> None:
+    named = [name.strip() for name in (allowed or "").split(",") if name.strip()]
+    if unknown := [name for name in named if name not in nodes]:
+        raise UsageError(
+            f"--allow-faults names {unknown[0]!r}, which is not in the cluster. Its nodes are "
+            f"{series(nodes)}."
+        )
+    if missing := [name for name in nodes if name not in named]:
+        raise UsageError(
+            f"--allow-faults does not include {series(missing)}. It must list every node, because "
+            "any node can become the leader and then be partitioned. To allow that, pass "
+            f"--allow-faults {shlex.quote(','.join(nodes))}."
+        )

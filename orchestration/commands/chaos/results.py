@@ -1,0 +1,616 @@
+"""The results of a chaos run: its records, ``summary.json``, and its sentences.
+
+docs/reference/run-files.md explains each field of the files.
+"""
+
+from __future__ import annotations
+
+import statistics
+from pathlib import Path  # noqa: TC003 - msgspec reads the annotations
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.links import zones_of_nodes
+from orchestration.analysis.stats import greatest_share
+from orchestration.commands.chaos.plan import ChaosPlan
+from orchestration.config.limits import format_quorums
+from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.engines.registry import find
+from orchestration.errors import UsageError
+from orchestration.histories.operation import Operation, unwritten
+from orchestration.histories.register import check_register
+from orchestration.histories.sessions import behind, lost_write
+from orchestration.load.contract.clients import WATCHED_SHARE
+from orchestration.runs.folder import RunStatus
+from orchestration.text import ABSENT, count, exact, fixed, plural, series
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from orchestration.engines.engine import Engine
+
+
+# --------------------------------------------------------------------------------------------------
+# The records of a run with faults: a line for each fault, and one for each cluster.
+
+ROUNDS_FILE = "rounds.jsonl"
+PARTS_FILE = "parts.jsonl"
+HISTORIES = "histories"
+# An aimed fault counts if it came within this time after the acknowledgment of a write.
+MOST_AIM_MS = 5.0
+# Writes are shown from 1 s before a fault to 5 s after it, in steps of 0.1 s. After a slow
+# failover they are shown for 3 s from when another node led.
+SHOWN_S = (-1.0, 5.0)
+SHOWN_AFTER_S = 3.0
+STEP_S = 0.1
+
+
+class Round(msgspec.Struct, kw_only=True):
+    """One fault and its effects. Times are in ns on the clock of the history."""
+
+    k: int
+    part: int
+    fault: str
+    node: str
+    began_ns: int
+    led_ns: int
+    whole_ns: int
+    checked: int
+    lost: list[str]
+    survived: int
+    vanished: int
+    in_flight: int = 0
+    recent: int = 0
+    outage_ms: float = 0.0
+    aim_ms: float | None = None
+    is_refused: bool = False
+    is_blocked: bool | None = None
+    """Whether writes did not resume until the failed nodes were restored; None in older runs."""
+    writes_per_s: float | None = None
+    lost_late: int = 0
+    """Of the lost writes, those that the old leader acknowledged after the promotion."""
+    is_interrupted: bool = False
+    """Whether the run stopped during this fault. Its losses count, but its times mean nothing."""
+
+    @property
+    def counts(self) -> bool:
+        """Whether the fault could cost a write: some were in flight, and some just acknowledged.
+
+        An aimed fault has to come within `MOST_AIM_MS` after an acknowledgment.
+        """
+        if self.is_interrupted:
+            return False
+        if self.aim_ms is not None:
+            return self.aim_ms <= MOST_AIM_MS
+        return bool(self.in_flight and self.recent)
+
+
+class Contradiction(msgspec.Struct, kw_only=True):
+    """A lost write or another contradiction, in words and as operations.
+
+    ``witness`` has the operations that contradict each other, ``operations`` also those near them.
+    """
+
+    sentence: str
+    witness: list[Operation]
+    operations: list[Operation]
+
+
+class Part(msgspec.Struct, kw_only=True):
+    """One cluster, from its start to its last check."""
+
+    part: int
+    k: int
+    seed: int
+    history: str
+    operations: int
+    acknowledged: int
+    lost_unseen: list[str]
+    model: str
+    verdict: str
+    reason: str
+    witness: list[Any]
+    reads: int
+    stale: int | None
+    replicas: str
+    unknown: int
+    timeline: dict[str, list[float | None]]
+    contradiction: Contradiction | None = None
+    data: str = ""
+    response_ms: dict[str, dict[str, list[float | None]]] = {}
+
+
+class ChaosManifest(msgspec.Struct, kw_only=True):
+    """The parts of ``manifest.json`` that the report uses."""
+
+    run: str
+    plan: ChaosPlan
+    ack: str = ""
+    engine_version: str = ""
+    command: list[str] = []
+    versions: dict[str, str] = {}
+    machine: dict[str, Any] = {}
+    started_at: str = ""
+    finished_at: str | None = None
+    status: RunStatus = "running"
+    message: str = ""
+    forecast_ms: dict[int, float] = {}
+    label: str = ""
+
+
+class ChaosRun(msgspec.Struct, kw_only=True):
+    manifest: ChaosManifest
+    rounds: list[Round]
+    parts: list[Part]
+
+
+def read(run_dir: Path) -> ChaosRun:
+    try:
+        manifest = msgspec.json.decode((run_dir / "manifest.json").read_bytes(), type=ChaosManifest)
+    except (OSError, msgspec.MsgspecError) as problem:
+        raise UsageError(
+            f"{run_dir} is not the folder of a chaos run, or its manifest.json cannot be read "
+            f"({problem}). To list your runs, use `quorumeter runs`."
+        ) from problem
+    return ChaosRun(
+        manifest=manifest,
+        rounds=[_completed(one, manifest.plan) for one in _lines(run_dir / ROUNDS_FILE, Round)],
+        parts=[_reworded(part) for part in _lines(run_dir / PARTS_FILE, Part)],
+    )
+
+
+def _completed(one: Round, plan: ChaosPlan) -> Round:
+    """Return a round with what versions up to 0.2.0 did not record, as it follows from the plan.
+
+    They counted no promotion at k=0 as forced, although each is. And they restored failed nodes at
+    once, which ended a downtime that would have lasted.
+    """
+    if one.is_blocked is not None:
+        return one
+    # The built-in store lowers k in a promotion, to the number of followers that remain.
+    is_short = plan.followers_left(one.fault) < one.k and not find(plan.engine).is_own
+    return replace(
+        one,
+        is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
+        is_blocked=is_short and find(plan.engine).fallback_s is None,
+    )
+
+
+def _reworded(part: Part) -> Part:
+    """Describe a cluster's violations from their operations, whichever version recorded them."""
+    witness, reason = msgspec.convert(part.witness, list[Operation]), part.reason
+    if len(witness) == 1:
+        reason = unwritten(witness[0])
+    elif witness and part.model == "session":
+        reason = behind(witness[-1], witness[0]).sentence
+    elif again := check_register(witness).witness:
+        reason = again.sentence
+    drawn = part.contradiction
+    if drawn is not None:
+        # The chart shows the same violation, or else a lost write.
+        text = reason if drawn.witness == witness else lost_write(*drawn.witness).sentence
+        drawn = replace(drawn, sentence=text)
+    return replace(part, reason=reason, contradiction=drawn)
+
+
+def append(path: Path, record: Round | Part) -> None:
+    with path.open("ab") as file:
+        file.write(msgspec.json.encode(record) + b"\n")
+
+
+def _lines(path: Path, kind: Any) -> list[Any]:
+    """The records of a file; a last line that was cut off is left out."""
+    try:
+        lines = path.read_bytes().split(b"\n")[:-1]
+    except OSError:
+        return []
+    return [msgspec.json.decode(line, type=kind) for line in lines]
+
+
+# --------------------------------------------------------------------------------------------------
+# The results of a run with faults, as records: ``summary.json``.
+
+SCHEMA = 1
+
+
+MS_PER_S = 1_000.0
+# After these faults the old leader goes on acknowledging at k=0, until clients find the new one.
+LEADS_ON = ("isolate", "long-isolate")
+
+
+class Outage(msgspec.Struct, frozen=True, kw_only=True):
+    """For how long no write was acknowledged after one kind of fault.
+
+    ``blocked`` counts the faults after which writes did not resume until the run restored the
+    failed nodes. If there are any, the times show only how soon it did that.
+    """
+
+    faults: int
+    median_ms: float
+    longest_ms: float
+    cycle_s: float
+    blocked: int = 0
+
+
+class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    k: int
+    verdict: str
+    why: list[str]
+    faults: int
+    idle: int
+    losing: int
+    losing_share_at_most: float | None
+    acknowledged: int
+    writes_per_s: float
+    lost: int
+    lost_in_a_fault: list[int]
+    outages: dict[str, Outage]
+    survived: int
+    vanished: int
+    unknown: int
+    model: str
+    history: str
+    reads: int
+    stale: int | None
+    followers_may_fail: int
+    further_losses: int
+    losses_without_force: int
+    lost_by_fault: dict[str, list[int]] = {}
+    refused: int = 0
+    forced: int = 0
+    forecast: float | None = None
+    lost_late: int = 0
+
+    @property
+    def unattributed(self) -> int:
+        """How many lost writes only the final check found, so that their fault is unknown."""
+        return self.lost - sum(self.lost_in_a_fault)
+
+    def is_split_brain(self, fault: str) -> bool:
+        """Whether the old leader kept acknowledging writes, so that clients saw no downtime."""
+        return self.k == 0 and fault in LEADS_ON
+
+    def outage_in_words(self, fault: str) -> str:
+        """Return the median write downtime for a table cell: "0.52 s", or "until repaired"."""
+        if fault not in self.outages:
+            return ABSENT
+        if self.is_split_brain(fault):
+            return "split brain"
+        if self.outages[fault].blocked:
+            return "until repaired"
+        return f"{fixed(self.outages[fault].median_ms / MS_PER_S, 2)} s"
+
+
+class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of a run; written as ``summary.json``."""
+
+    schema: int = SCHEMA
+    run: str
+    sentence: str
+    verdict: str
+    status: str
+    engine: str
+    version: str
+    ack: str
+    rule: str
+    is_aimed: bool = False
+    followers: int
+    delay_ms: tuple[float, float]
+    seed: int
+    most_taken: int = 0
+    is_loss_expected: bool = False
+    settings: tuple[str, ...] = ()
+    zones: dict[str, str] = {}
+    goods: list[QuorumOutcome]
+    command: list[str] = []
+
+
+# --------------------------------------------------------------------------------------------------
+# The results of a run with faults, computed for each write quorum.
+
+# The share of faults that have to hit writes; else the result is unknown.
+LEAST_SHARE = 0.5
+
+
+def summarise(run: ChaosRun) -> ChaosSummary:
+    manifest, plan = run.manifest, run.manifest.plan
+    engine = find(plan.engine)
+    goods = []
+    for k in plan.quorums:
+        rounds = [round_ for round_ in run.rounds if round_.k == k]
+        parts = [one for one in run.parts if one.k == k]
+        if parts:
+            exposed_ms = manifest.forecast_ms.get(k)
+            goods.append(_outcome_at(k, plan, rounds, parts, exposed_ms))
+    verdict = _worst(one.verdict for one in goods)
+    if len(goods) < len(plan.quorums) and verdict == "valid":
+        verdict = "unknown"
+    return ChaosSummary(
+        run=manifest.run,
+        sentence=sentence(goods, plan),
+        verdict=verdict,
+        status=manifest.status,
+        engine=plan.engine,
+        version=manifest.engine_version or engine.name,
+        ack=plan.ack,
+        rule=plan.rule,
+        is_aimed=plan.is_aimed,
+        followers=plan.followers,
+        delay_ms=plan.delay_ms,
+        seed=plan.seed,
+        most_taken=plan.most_taken,
+        is_loss_expected=_is_loss_expected(goods, plan),
+        settings=plan.settings,
+        zones=zones_of_nodes(plan.links or ()),
+        goods=goods,
+        command=manifest.command,
+    )
+
+
+def _is_loss_expected(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> bool:
+    """Whether data was lost only where k does not protect it, while the other k were valid."""
+    failed = [outcome for outcome in goods if outcome.verdict != "valid"]
+    return 0 < len(failed) < len(goods) and all(
+        outcome.lost and not plan.keeps_writes(outcome.k) for outcome in failed
+    )
+
+
+def _worst(verdicts: Iterable[str]) -> str:
+    found = set(verdicts)
+    return next((bad for bad in ("violated", "unknown") if bad in found), "valid")
+
+
+def _outcome_at(
+    k: int,
+    plan: ChaosPlan,
+    rounds: Sequence[Round],
+    parts: Sequence[Part],
+    exposed_ms: float | None,
+) -> QuorumOutcome:
+    # An interrupted fault can prove a loss, but cannot prove that there would have been none.
+    rounds = [round_ for round_ in rounds if round_.lost or not round_.is_interrupted]
+    counted = [round_ for round_ in rounds if round_.counts or round_.lost]
+    failovers = [round_ for round_ in counted if round_.fault != SILENT_FOLLOWER or round_.lost]
+    losing = [round_ for round_ in counted if round_.lost]
+    unseen = sum(len(part.lost_unseen) for part in parts)
+    why = violations(counted, parts)
+    verdict = "violated" if why else "valid"
+    if not why and (doubts := _doubts(rounds, counted, parts)):
+        why, verdict = doubts, "unknown"
+    stale = [part.stale for part in parts if part.stale is not None]
+    writes_per_s = statistics.median(
+        [round_.writes_per_s or round_.recent for round_ in rounds] or [0.0]
+    )
+    return QuorumOutcome(
+        k=k,
+        verdict=verdict,
+        why=why,
+        faults=len(failovers),
+        idle=len(rounds) - len(counted),
+        losing=len(losing),
+        losing_share_at_most=greatest_share(len(losing), len(failovers)) if failovers else None,
+        acknowledged=sum(part.acknowledged for part in parts),
+        writes_per_s=writes_per_s,
+        lost=unseen + sum(len(one.lost) for one in losing),
+        lost_in_a_fault=sorted(len(one.lost) for one in losing),
+        outages={
+            fault: _outage(counted, fault)
+            for fault in _kinds([round_ for round_ in counted if not round_.is_interrupted])
+        },
+        survived=sum(one.survived for one in rounds),
+        vanished=sum(one.vanished for one in rounds),
+        unknown=sum(part.unknown for part in parts),
+        model=parts[0].model,
+        history=_worst(part.verdict for part in parts),
+        reads=sum(part.reads for part in parts),
+        stale=sum(stale) if stale else None,
+        followers_may_fail=guarantees(plan.layout, k).failures_without_blocking,
+        further_losses=_further_failures(plan.followers, k),
+        losses_without_force=find(plan.engine).failures_without_force(plan.followers, k),
+        lost_by_fault={
+            fault: sorted(len(one.lost) for one in losing if one.fault == fault)
+            for fault in _kinds(losing)
+        },
+        lost_late=sum(one.lost_late for one in rounds),
+        refused=sum(one.is_refused for one in rounds),
+        forced=sum(one.is_refused for one in failovers),
+        forecast=exposed_ms and exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE,
+    )
+
+
+def violations(rounds: Sequence[Round], parts: Sequence[Part]) -> list[str]:
+    """Return a clause for each kind of violation in the clusters of one k."""
+    clauses = []
+    if losing := sum(bool(fault.lost) for fault in rounds):
+        clauses.append(f"{losing:,} of {count(len(rounds), 'fault')} caused data loss")
+    if unseen := sum(len(part.lost_unseen) for part in parts):
+        clauses.append(
+            f"the final check found {count(unseen, 'lost write')} that could not be attributed "
+            "to a fault"
+        )
+    # Only the first violation: the report's table has those of all clusters.
+    clauses += [part.reason for part in parts if part.verdict == "violated"][:1]
+    if any(part.replicas == "mismatch" for part in parts):
+        clauses.append("the replicas held different data at the end")
+    return clauses
+
+
+def _doubts(rounds: Sequence[Round], counted: Sequence[Round], parts: Sequence[Part]) -> list[str]:
+    clauses = []
+    if not rounds:
+        clauses.append("no fault was completed")
+    elif len(counted) < LEAST_SHARE * len(rounds):
+        is_aimed = any(fault.aim_ms is not None for fault in rounds)
+        clauses.append(
+            f"{'only ' * bool(counted)}{len(counted):,} of {count(len(rounds), 'fault')} occurred "
+            f"{counting_condition(is_aimed=is_aimed)}"
+        )
+    if any(part.verdict == "unknown" for part in parts):
+        clauses.append("the history of client operations could not be checked")
+    if any(part.replicas == "error" for part in parts):
+        clauses.append("the replicas could not be compared at the end")
+    return clauses
+
+
+def _kinds(rounds: Sequence[Round]) -> list[str]:
+    return list(dict.fromkeys(one.fault for one in rounds))
+
+
+def _outage(rounds: Sequence[Round], fault: str) -> Outage:
+    of_kind = [round_ for round_ in rounds if round_.fault == fault]
+    timed = [one for one in of_kind if not one.is_interrupted]
+    outages_ms = [one.outage_ms for one in timed]
+    return Outage(
+        faults=len(of_kind),
+        median_ms=round(statistics.median(outages_ms), 1),
+        longest_ms=round(max(outages_ms), 1),
+        cycle_s=round(statistics.median((one.whole_ns - one.began_ns) / 1e9 for one in timed), 2),
+        blocked=sum(bool(one.is_blocked) for one in timed),
+    )
+
+
+# --------------------------------------------------------------------------------------------------
+# The results of a run with faults, in sentences.
+
+TWO_DIGITS = 10
+# Templates for `in_own_words`.
+FAULT_NAMES = {
+    "crash": "crash",
+    "isolate": "network partition",
+    "pause": "process pause",
+    "wipe": "disk loss",
+    "full-disk": "full disk",
+    "zone": "zone failure",
+    "crash-server": "server crash",
+    "long-isolate": "long network partition",
+    "silent-follower": "unresponsive {follower}",
+}
+
+
+def in_own_words(template: str, engine: Engine) -> str:
+    """Fill in the engine's words for {leader}, {follower} and {followers}."""
+    follower = engine.follower_noun
+    return template.format(leader=engine.leader_noun, follower=follower, followers=plural(follower))
+
+
+def fault_name(fault: str, engine: Engine) -> str:
+    """Return "network partition" for "isolate"."""
+    return in_own_words(FAULT_NAMES[fault], engine) if fault in FAULT_NAMES else fault
+
+
+def counting_condition(*, is_aimed: bool) -> str:
+    """Return when a fault has to occur in order to be counted; see `Round.counts`."""
+    if is_aimed:
+        return f"within {exact(MOST_AIM_MS)} ms of an acknowledgment"
+    return "while writes were in flight"
+
+
+def sentence(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
+    """Return the headline: at which k failovers lost data, and at which they did not."""
+    engine = find(plan.engine)
+    losing = [outcome for outcome in goods if outcome.lost]
+    safe = [outcome for outcome in goods if not outcome.lost and outcome.faults]
+    sentences = []
+    if losing:
+        sentences.append(f"Failovers lost data at {series(map(_loss_at, losing))}.")
+    if safe:
+        sentences += _no_loss(safe, plan)
+    if sentences and plan.faults == ("zone",):
+        sentences.append(f"Each fault took down the {engine.leader_noun}'s whole zone.")
+    if sentences and plan.further:
+        others = count(
+            plan.further, f"{'additional ' * ('zone' in plan.faults)}{engine.follower_noun}"
+        )
+        sentences.append(f"Each time, {others} crashed together with the {engine.leader_noun}.")
+    if sentences:
+        return " ".join(sentences)
+    if silenced := [outcome for outcome in goods if SILENT_FOLLOWER in outcome.outages]:
+        effects = series(map(_silence_at, silenced))
+        return f"With an {fault_name(SILENT_FOLLOWER, engine)}, writes {effects}."
+    if not any(outcome.idle for outcome in goods):
+        return "The result is unknown, because no fault was completed."
+    condition = counting_condition(is_aimed=plan.is_aimed)
+    return f"The result is unknown, because no fault occurred {condition}."
+
+
+def _loss_at(outcome: QuorumOutcome) -> str:
+    if not outcome.losing:
+        return f"k={outcome.k} ({count(outcome.lost, 'write')} missing at the end)"
+    return f"k={outcome.k} ({failovers_with_loss(outcome)})"
+
+
+def _no_loss(safe: Sequence[QuorumOutcome], plan: ChaosPlan) -> list[str]:
+    numbers = {outcome.faults for outcome in safe}
+    failovers = "at least " * (len(numbers) > 1) + count(min(numbers), "failover")
+    bound = max(outcome.losing_share_at_most or 0.0 for outcome in safe)
+    quorums = series((f"k={outcome.k}" for outcome in safe), "or")
+    observed = f"No data was lost at {quorums} in {failovers}{' each' * (len(safe) > 1)}"
+    sentences = [f"{observed} (95% upper bound: {share(bound)} per failover)."]
+    if exposed := series(f"k={outcome.k}" for outcome in safe if not plan.keeps_writes(outcome.k)):
+        sentences.append(
+            f"Data loss is still possible at {exposed}, because these faults can take down every "
+            "copy of a write."
+        )
+    return sentences
+
+
+def _silence_at(outcome: QuorumOutcome) -> str:
+    if outcome.outages[SILENT_FOLLOWER].blocked:
+        return f"were blocked at k={outcome.k}"
+    return f"paused for {outcome.outage_in_words(SILENT_FOLLOWER)} at k={outcome.k}"
+
+
+def verdict_in_words(summary: ChaosSummary) -> str:
+    """Return the verdict, or a phrase if data was lost only where k does not protect it."""
+    if not summary.is_loss_expected:
+        return summary.verdict
+    losing = format_quorums(outcome.k for outcome in summary.goods if outcome.lost)
+    others = format_quorums(outcome.k for outcome in summary.goods if not outcome.lost)
+    return f"data loss at k={losing} (expected), none observed at k={others}"
+
+
+def share(value: float | None) -> str:
+    """Return a fraction as a percentage with two digits: 0.95%, 1.0% or 26%."""
+    if value is None:
+        return "unknown"
+    percent = 100 * value
+    return f"{percent:.{2 if percent < 1 else 1 if percent < TWO_DIGITS else 0}f}%"
+
+
+def failovers_with_loss(outcome: QuorumOutcome) -> str:
+    """Return "0 of 20". Writes that were lost in an unknown fault never pass for no loss."""
+    if not outcome.faults or (outcome.unattributed and not outcome.losing):
+        return "unknown"
+    is_lower_bound = outcome.unattributed and outcome.losing < outcome.faults
+    return f"{'at least ' if is_lower_bound else ''}{outcome.losing:,} of {outcome.faults:,}"
+
+
+def loss_bound(outcome: QuorumOutcome) -> float | None:
+    """Return the 95% upper bound on the probability that a failover loses data, if it is known."""
+    return None if outcome.unattributed else outcome.losing_share_at_most
+
+
+def losses_in_words(outcome: QuorumOutcome) -> str:
+    """Return the failovers with data loss and their upper bound: "0 of 20 (at most 14%)"."""
+    bound = loss_bound(outcome)
+    if bound is None or outcome.losing == outcome.faults:
+        return failovers_with_loss(outcome)
+    return f"{failovers_with_loss(outcome)} (at most {share(bound)})"
+
+
+def downtimes_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
+    """Return all downtimes for one table cell: "crash: 0.28 s; network partition: 3.11 s"."""
+    downtimes = (
+        f"{fault_name(fault, engine)}: {outcome.outage_in_words(fault)}"
+        for fault in outcome.outages
+    )
+    return "; ".join(downtimes) or ABSENT
+
+
+def _further_failures(followers: int, k: int) -> int:
+    """How many followers can fail together with the leader without data loss; 0 at k=0, too."""
+    return max(guarantees(Layout([""] * followers), k).failures_without_loss - 1, 0)

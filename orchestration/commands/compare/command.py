@@ -1,0 +1,160 @@
+"""Runs ``quorumeter compare``: compares two runs, and prints what changed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from orchestration.commands.compare.report import NAME, document
+from orchestration.commands.compare.results import (
+    CALIBRATION_FOLDER,
+    FILE_NAME,
+    FIRST_SCHEMA,
+    FREE_OF_CALIBRATION,
+    Comparison,
+    NoiseFloor,
+    noise_floor_of,
+    read_noise_floor,
+    settings_that_differ,
+)
+from orchestration.commands.compare.results import compare as compare_runs
+from orchestration.config.request import DEFAULT_OUT
+from orchestration.errors import ExitCode, UsageError
+from orchestration.report.markup import code, literal
+from orchestration.report.media import pages, print_document
+from orchestration.runner.run_types import kind_of
+from orchestration.runs.folder import to_json
+from orchestration.runs.records import Run, UnreadableRunError, read_run
+from orchestration.system.files import replace_file
+from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import count
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def compare(
+    base_dir: Path,
+    new_dir: Path,
+    *,
+    noise_path: Path | None,
+    margin_percent: float | None,
+    out: Path | None,
+    fails_on_regression: bool,
+    is_json: bool,
+) -> int:
+    base, new = read(base_dir), read(new_dir)
+    calibration, notes = _calibration(noise_path, (base_dir, new_dir), base, new)
+    comparison = compare_runs(base, new, calibration, margin_percent=margin_percent, notes=notes)
+    if out is not None:
+        write_comparison(comparison, base, new, out)
+        print_note(f"Markdown: {out / NAME}.md")
+        print_note(f"Report: {out / NAME}.html")
+    if is_json:
+        print_json(_to_json(comparison).decode())
+    else:
+        print_document(make_console(), document(comparison, base, new))
+    status = exit_code(comparison) if fails_on_regression else ExitCode.OK
+    if status is ExitCode.BREACHED:
+        tell(f"{new_dir} has a regression compared with {base_dir}. {comparison.sentence}")
+    elif status is ExitCode.UNKNOWN:
+        tell(
+            f"Cannot rule out a regression, because some results of {base_dir} could not be "
+            f"compared with {new_dir}. See the notes of the comparison for the reasons."
+        )
+    return status
+
+
+def exit_code(comparison: Comparison) -> ExitCode:
+    """Return 0 only if nothing got worse and every metric of BASE was compared."""
+    if comparison.has_regression:
+        return ExitCode.BREACHED
+    return ExitCode.UNKNOWN if comparison.has_unjudged_figures else ExitCode.OK
+
+
+def read(run_dir: Path) -> Run:
+    """The run in a folder; refuses kinds that cannot be compared."""
+    if why := kind_of(run_dir).why_incomparable:
+        raise UsageError(f"{run_dir} is {why}.")
+    try:
+        return read_run(run_dir)
+    except UnreadableRunError as problem:
+        raise UsageError(f"{problem}.") from problem
+
+
+def _calibration(
+    named: Path | None, folders: tuple[Path, Path], base: Run, new: Run
+) -> tuple[NoiseFloor | None, list[str]]:
+    """The noise floor of the machine of both runs, with notes for the reader."""
+    path = named or _find(folders)
+    if path is None:
+        return None, []
+    try:
+        floor = _measured_again(read_noise_floor(path), path)
+    except UnreadableRunError as problem:
+        if named is not None:
+            raise UsageError(f"{problem}.") from problem
+        return None, [f"The noise floor was not used. {literal(problem)}."]
+    if all(floor.is_of(run.manifest.machine) for run in (base, new)):
+        return floor, [_describe_floor(floor, path, new)]
+    reason = "it was not measured on the machine of both runs"
+    remedy = "Run `quorumeter calibrate` on that machine, and pass its result with `--noise`."
+    if named is not None:
+        raise UsageError(f"Cannot use the noise floor in {path}, because {reason}. {remedy}")
+    return None, [f"The noise floor in {code(path)} was not used, because {reason}. {remedy}"]
+
+
+def _measured_again(floor: NoiseFloor, path: Path) -> NoiseFloor:
+    """Return an old noise floor recomputed from its runs."""
+    if floor.schema != FIRST_SCHEMA:
+        return floor
+    try:
+        runs = [read_run(path.parent / CALIBRATION_FOLDER / name) for name in floor.runs]
+    except UnreadableRunError:
+        return floor
+    found = noise_floor_of(runs, floor.seed)
+    return msgspec.structs.replace(found, created_at=floor.created_at, machine=floor.machine)
+
+
+def _find(folders: tuple[Path, Path]) -> Path | None:
+    """The noise floor file: in the root of NEW, else of BASE, else in the default folder."""
+    roots = [root for folder in reversed(folders) for root in folder.resolve().parents[:2]]
+    paths = [root / FILE_NAME for root in (*roots, DEFAULT_OUT)]
+    return next((path for path in paths if path.is_file()), None)
+
+
+def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
+    runs = f"{count(len(floor.runs), 'run')} on {floor.created_at[:10]}"
+    sentences = [f"The noise floor comes from {code(path)}, measured in {runs}."]
+    if floor.schema == FIRST_SCHEMA:
+        sentences.append(
+            "It may be too high, because an earlier version computed it and its runs are missing."
+        )
+    names = ("the calibration", "NEW")
+    if differing := settings_that_differ(
+        floor.conditions, new.manifest.scenario, names, FREE_OF_CALIBRATION
+    ):
+        sentences.append(f"The calibration used different settings ({'; '.join(differing)}).")
+    return " ".join(sentences)
+
+
+# --------------------------------------------------------------------------------------------------
+# Writes a comparison: ``comparison.json``, ``.html``, ``.md``, and the charts as PNG and SVG.
+
+
+def _to_json(comparison: Comparison) -> bytes:
+    """Return the file's content. Programs for version 0.2.0 read each verdict as ``finding``."""
+    content = msgspec.to_builtins(comparison)
+    for cell in content["cells"]:
+        for metric in cell["figures"].values():
+            metric["finding"] = metric["verdict"]
+    return to_json(content)
+
+
+def write_comparison(comparison: Comparison, base: Run, new: Run, folder: Path) -> None:
+    files = pages(document(comparison, base, new)) | {f"{NAME}.json": _to_json(comparison)}
+    # The folder may be that of a run, whose own pages have to stay.
+    del files["summary.md"]
+    for name, content in files.items():
+        replace_file(folder / name.replace("report", NAME), content)

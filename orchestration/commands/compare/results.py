@@ -1,0 +1,601 @@
+"""What changed between two runs, and by how much identical runs differ.
+
+``quorumeter compare`` writes ``comparison.json``, and ``quorumeter calibrate`` the noise floors in
+``noise_floor.json``. docs/guides/comparing.md explains each field of both.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from orchestration.analysis.stats import (
+    ASSUMED_PERCENT,
+    STATISTICS,
+    TRIALS_NEEDED,
+    Calibrated,
+    calibrated,
+    change,
+    geometric_mean,
+    judge,
+    noise_floor,
+    percentiles_ns,
+)
+from orchestration.compat import renamed
+from orchestration.findings.validity import RATE, figure_of, refusal, worst_stamp
+from orchestration.findings.wording import differing, labels
+from orchestration.report.markup import literal
+from orchestration.report.settings import label_of, value_text
+from orchestration.runs.folder import timestamp
+from orchestration.runs.records import CellKey, Stamp, UnreadableRunError, response_histogram
+from orchestration.system.machine import machine
+from orchestration.text import count, exact, fixed, series
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+    from pathlib import Path
+
+    from orchestration.analysis.stats import Direction
+    from orchestration.runs.records import Run, TrialRow
+
+
+# Two each for latencies, shapes and rates; the others are for all figures.
+ChangeVerdict = Literal[
+    "slower",
+    "faster",
+    "wider",
+    "narrower",
+    "lower",
+    "higher",
+    "no change",
+    "within noise",
+    "unclear",
+    "unknown",
+]
+
+SCHEMA = 2
+TAIL, SPREAD = "p99_over_p50", "spread"  # the spread is (p90 - p10) / p50
+SHAPES = (TAIL, SPREAD)
+FIGURES = (*STATISTICS, *SHAPES, RATE)
+WORSE: tuple[ChangeVerdict, ...] = ("slower", "wider", "lower")
+BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
+
+
+class FigureChange(msgspec.Struct, frozen=True, kw_only=True):
+    """One metric of a configuration in two runs."""
+
+    base: float | None = None
+    new: float | None = None
+    change_percent: tuple[float, float, float] | None = None
+    floor_percent: float | None = None
+    floor_source: str | None = None
+    verdict: ChangeVerdict = "unknown"
+    reason: str = ""
+
+
+class CellComparison(CellKey, frozen=True, kw_only=True):
+    """A configuration of both runs; `trials` and `stamps` are those of BASE, then of NEW."""
+
+    trials: tuple[int, int]
+    stamps: tuple[Stamp, Stamp]
+    figures: dict[str, FigureChange]
+
+    @property
+    def key(self) -> CellKey:
+        return CellKey(self.scenario, self.ack, self.rate, self.users, self.k)
+
+
+class Comparison(msgspec.Struct, frozen=True, kw_only=True):
+    """What changed from BASE to NEW; written as ``comparison.json``."""
+
+    schema: int = SCHEMA
+    base: str
+    new: str
+    base_label: str = ""
+    new_label: str = ""
+    sentence: str
+    margin_percent: float | None = None
+    differences: list[str]
+    notes: list[str]
+    cells: list[CellComparison]
+    only_in_base: list[CellKey]
+    only_in_new: list[CellKey]
+
+    def figures(self) -> Iterator[tuple[CellComparison, str, FigureChange]]:
+        for cell in self.cells:
+            for name, figure in cell.figures.items():
+                yield cell, name, figure
+
+    @property
+    def has_regression(self) -> bool:
+        return any(figure.verdict in WORSE for _, _, figure in self.figures())
+
+    @property
+    def has_unjudged_figures(self) -> bool:
+        """Whether it is unknown if NEW is worse, so that a CI gate must not pass.
+
+        For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
+        """
+        if self.only_in_base or any(cell.stamps[0] != "ok" for cell in self.cells):
+            return True
+        figures = [figure for _, _, figure in self.figures()]
+        return all(figure.verdict == "unknown" for figure in figures) or any(
+            figure.base is not None and figure.verdict == "unknown" for figure in figures
+        )
+
+
+# --------------------------------------------------------------------------------------------------
+# Compares two runs, metric by metric, in each configuration that both have.
+
+
+def compare(
+    base: Run,
+    new: Run,
+    calibration: NoiseFloor | None = None,
+    *,
+    margin_percent: float | None = None,
+    notes: Sequence[str] = (),
+) -> Comparison:
+    """Return the changes between two runs in each configuration.
+
+    Args:
+        calibration: The machine's noise floor, if it was measured.
+        margin_percent: The largest change that the user would ignore.
+        notes: Further sentences for the reader.
+    """
+    old_cells, new_cells = trials_by_cell(base), trials_by_cell(new)
+    cells = [
+        _compare_cell(key, old_cells[key], new_cells[key], calibration, margin_percent)
+        for key in sorted(old_cells.keys() & new_cells.keys(), key=_order)
+    ]
+    found = Comparison(
+        base=base.manifest.run,
+        new=new.manifest.run,
+        base_label=base.manifest.label,
+        new_label=new.manifest.label,
+        sentence="{}. {}".format(*headline(cells, margin_percent)).rstrip(),
+        margin_percent=margin_percent,
+        differences=differences(base, new),
+        notes=[],
+        cells=cells,
+        only_in_base=sorted(old_cells.keys() - new_cells.keys(), key=_order),
+        only_in_new=sorted(new_cells.keys() - old_cells.keys(), key=_order),
+    )
+    notes = [*notes, *_notes_on_machines(base, new), *_notes_on_noise(found, calibration)]
+    return replace(found, notes=notes)
+
+
+def _compare_cell(
+    key: CellKey,
+    base: Sequence[TrialRow],
+    new: Sequence[TrialRow],
+    calibration: NoiseFloor | None,
+    margin_percent: float | None,
+) -> CellComparison:
+    figures = {}
+    for name in FIGURES:
+        if not (has_figure(base, name) and has_figure(new, name)):
+            continue
+        restarts = calibration.of(key.k, key.ack, name) if calibration else None
+        figures[name] = _compare_figure(
+            name, values_of(base, name), values_of(new, name), restarts, margin_percent
+        )
+    return CellComparison(
+        **asdict(key),
+        trials=(len(base), len(new)),
+        stamps=(worst_stamp(base), worst_stamp(new)),
+        figures=figures,
+    )
+
+
+def _compare_figure(
+    name: str,
+    base: FigureValues,
+    new: FigureValues,
+    restarts: Calibrated | None,
+    margin_percent: float | None,
+) -> FigureChange:
+    runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
+    reasons = [f"{run} {values.reason}" for run, values in runs.items() if values.reason]
+    if reasons:
+        return FigureChange(base=base.mean, new=new.mean, reason=", and ".join(reasons))
+    trials = len(base.values), len(new.values)
+    found = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
+    floor = noise_floor(base.values, new.values, restarts)
+    # Without a calibration a restart may change a figure by more than the margin.
+    margin_percent = margin_percent if restarts else None
+    return FigureChange(
+        base=base.mean,
+        new=new.mean,
+        change_percent=(found.low, found.estimate, found.high),
+        floor_percent=floor.percent,
+        floor_source=floor.source,
+        verdict=_verdict(name, judge(found, floor.percent, margin_percent)),
+    )
+
+
+def _verdict(name: str, outcome: Direction) -> ChangeVerdict:
+    if name == RATE:
+        return outcome
+    words: dict[Direction, ChangeVerdict] = {"higher": "slower", "lower": "faster"}
+    if name in SHAPES:
+        words = {"higher": "wider", "lower": "narrower"}
+    return words.get(outcome, outcome)
+
+
+def _notes_on_machines(base: Run, new: Run) -> list[str]:
+    if base.manifest == new.manifest:
+        return ["BASE and NEW are the same run."]
+    if all(run.manifest.machine.get("machine_id") for run in (base, new)):
+        return []
+    note = (
+        "BASE and NEW may have run on different machines. This cannot be checked, because at least "
+        "one machine had no ID in /etc/machine-id."
+    )
+    return [note]
+
+
+def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> list[str]:
+    notes = []
+    acks = {cell.ack for cell in comparison.cells}
+    if calibration and (lacking := sorted(ack for ack in acks if not calibration.is_for(ack))):
+        notes.append(
+            f"There is no noise floor for {series(lacking)} acknowledgments, because the "
+            f"calibration measured only {series(sorted(calibration.conditions['acks']))}."
+        )
+    if comparison.margin_percent is not None and calibration is None:
+        notes.append(
+            "`--margin` has no effect without a calibration, so no metric is reported as unchanged."
+        )
+    if any(figure.floor_source == "assumed" for _, _, figure in comparison.figures()):
+        notes.append(
+            f"Identical runs are assumed to differ by up to {exact(ASSUMED_PERCENT)}%, so smaller "
+            "changes cannot be detected. Run `quorumeter calibrate` to measure the actual noise of "
+            "this machine."
+        )
+    return notes
+
+
+def _order(key: CellKey) -> tuple[str | float, ...]:
+    return key.scenario, key.ack, key.rate or 0.0, key.users or 0, key.k
+
+
+# --------------------------------------------------------------------------------------------------
+# A metric of a configuration in one run: a value for each trial, or the reason why it is not valid.
+
+# A shape is valid only if these percentiles are.
+PERCENTILES_OF: Mapping[str, tuple[str, ...]] = {TAIL: ("p50", "p99"), SPREAD: ("p50",)}
+# Ten samples must lie beyond a percentile: p99 needs 1,000, p90 100. With fewer it is too low, and
+# scatters so much that a change of the shape does not show.
+SHAPE_SAMPLES: Mapping[str, int] = {TAIL: 1_000, SPREAD: 100}
+# Shapes scatter more than their percentiles: with three trials a run, no change would show.
+SHAPE_TRIALS = 4
+
+
+@dataclass(frozen=True, slots=True)
+class FigureValues:
+    values: list[float]
+    reason: str = ""
+
+    @property
+    def mean(self) -> float | None:
+        """The geometric mean over trials; None if it is not valid."""
+        return geometric_mean(self.values) if self.values else None
+
+
+def trials_by_cell(run: Run) -> dict[CellKey, list[TrialRow]]:
+    """Return the trials of each cell, by block; each key names its acknowledgments."""
+    cells: dict[CellKey, list[TrialRow]] = {}
+    for row in sorted(run.rows, key=lambda row: row.block):
+        cells.setdefault(row.key.or_ack(run.manifest.ack), []).append(row)
+    return cells
+
+
+def has_figure(trials: Sequence[TrialRow], name: str) -> bool:
+    """Whether a figure is compared: shapes need several trials and enough samples."""
+    fewest = min(row.headline_ok for row in trials)
+    return name not in SHAPES or (len(trials) >= SHAPE_TRIALS and fewest >= SHAPE_SAMPLES[name])
+
+
+def values_of(trials: Sequence[TrialRow], name: str) -> FigureValues:
+    """Return the values of a figure in the trials of a cell, or why it is not valid."""
+    for part in PERCENTILES_OF.get(name, (name,)):
+        if found := refusal(trials, part):
+            why = found.why(trials)
+            if found.because == "stamp":
+                return FigureValues([], f"has the status {found.stamp} ({why})")
+            return FigureValues([], f"has no valid {figure_name(part)} ({why})")
+    values = [value for row in trials if (value := _value_of(row, name))]
+    if len(values) < len(trials):
+        return FigureValues([], f"has no valid {figure_name(name)} (one trial did not record it)")
+    if len(values) < TRIALS_NEEDED:
+        reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
+        return FigureValues(values, reason)
+    return FigureValues(values)
+
+
+def _value_of(row: TrialRow, name: str) -> float | None:
+    if name == TAIL:
+        return (row.response_ms.p99 or 0.0) / (row.response_ms.p50 or 1.0)
+    if name != SPREAD:
+        return figure_of(row, name)
+    part = row.operations.get(row.operation)
+    if part is None or "response" not in part.histograms:
+        return None  # runs of early versions have no histograms
+    p10, p50, p90 = percentiles_ns(response_histogram(part), (10.0, 50.0, 90.0))
+    return (p90 - p10) / p50
+
+
+# --------------------------------------------------------------------------------------------------
+# The noise floor of a machine: how much the runs of one scenario scatter.
+
+FILE_NAME = "noise_floor.json"
+# Has the runs of the calibration.
+CALIBRATION_FOLDER = "calibration"
+FLOOR_SCHEMA = 3
+FIRST_SCHEMA = 1
+REMEDY = "Run quorumeter calibrate again"
+# A noise floor is valid as long as these are the same; kernel and Python may be newer.
+HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
+
+
+# By k, then by figure: {3: {"p99": 0.04}}.
+ByFigure: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
+
+
+class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
+    schema: int = FLOOR_SCHEMA
+    created_at: str
+    machine: dict[str, Any]
+    seed: int
+    runs: list[str]
+    conditions: dict[str, Any]
+    deviation: ByFigure
+
+    def of(self, k: int, ack: str, statistic: str) -> Calibrated | None:
+        """Return how much runs scatter at k; if k was not measured, the most of all k.
+
+        None if the calibration lacks the statistic, or acknowledged in another way.
+        """
+        by_k = self.deviation.values() if k not in self.deviation else [self.deviation[k]]
+        deviation = max((by[statistic] for by in by_k if statistic in by), default=None)
+        if deviation is None or not self.is_for(ack):
+            return None
+        return Calibrated(deviation, len(self.runs), self.conditions["trials"])
+
+    def is_for(self, ack: str) -> bool:
+        """Whether nodes acknowledged this way (memory, fsync) in the calibration."""
+        return ack in self.conditions["acks"]
+
+    def is_of(self, machine: Mapping[str, Any]) -> bool:
+        """Whether the floor was measured on this hardware, as far as both are known."""
+        known = [part for part in HARDWARE if part in self.machine and part in machine]
+        return all(self.machine[part] == machine[part] for part in known)
+
+
+class _Conditions(msgspec.Struct):
+    """The conditions that `NoiseFloor` uses; a file without them is refused."""
+
+    trials: Annotated[int, msgspec.Meta(ge=1)]
+    acks: list[str]
+
+
+def read_noise_floor(path: Path) -> NoiseFloor:
+    """Return the noise floor in a file; `schema` is the file's, also if that is the first."""
+    try:
+        known = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        schema = known.get("schema")
+        if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
+            raise UnreadableRunError(
+                f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "
+                f"requires schema {FLOOR_SCHEMA}. {REMEDY}"
+            )
+        if schema == FIRST_SCHEMA:
+            known |= _from_first_schema(known)
+        found = msgspec.convert(known, NoiseFloor, str_keys=True)
+        msgspec.convert(found.conditions, _Conditions)
+    except OSError as error:
+        raise UnreadableRunError(
+            f"Cannot read {path}: {error.strerror}. Run quorumeter calibrate to create the file"
+        ) from error
+    except msgspec.MsgspecError as error:
+        raise UnreadableRunError(
+            f"Cannot read {path}: it is not a noise floor file ({error}). {REMEDY}"
+        ) from error
+    return found
+
+
+def _from_first_schema(known: Mapping[str, Any]) -> dict[str, Any]:
+    """Return conditions and deviation of a file that says by how many % runs differed at most.
+
+    Two runs that differ by d have a standard deviation of d / √2. With more runs it is smaller.
+    """
+    percent = msgspec.convert(known.get("percent"), ByFigure, str_keys=True)
+    settings = msgspec.convert(known.get("conditions"), dict[str, Any])
+    return {
+        "conditions": renamed.manifest({"scenario": settings})["scenario"],
+        "deviation": {
+            k: {name: math.log1p(apart / 100) / math.sqrt(2) for name, apart in by.items()}
+            for k, by in percent.items()
+        },
+    }
+
+
+def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:
+    """Return the noise floor from at least 2 runs of one scenario."""
+    by_run = [trials_by_cell(run) for run in runs]
+    deviation: dict[int, dict[str, float]] = {}
+    for key in by_run[0]:
+        trials = [cells[key] for cells in by_run]
+        names = [name for name in FIGURES if all(has_figure(each, name) for each in trials)]
+        values = {name: [values_of(each, name).values for each in trials] for name in names}
+        known = {name: calibrated(per_run) for name, per_run in values.items() if all(per_run)}
+        if known:
+            deviation[key.k] = {name: found.deviation for name, found in known.items()}
+    return NoiseFloor(
+        created_at=timestamp(datetime.now(UTC)),
+        machine=machine(),
+        seed=seed,
+        runs=[run.manifest.run for run in runs],
+        conditions=runs[0].manifest.scenario,
+        deviation=deviation,
+    )
+
+
+# --------------------------------------------------------------------------------------------------
+# Settings and conditions that differ between two runs, and should not.
+
+# Settings that may differ: names, seeds, and those that only add or remove trials and cells.
+FREE_SETTINGS = frozenset({"name", "seed", "trials", "quorums", "acks", "thresholds"})
+# Settings that may differ from a calibration's: a noise floor depends on trials, k and ack.
+FREE_OF_CALIBRATION = FREE_SETTINGS - {"trials", "quorums", "acks"}
+# Read from the trials, since the settings of a run on an attached cluster lack some.
+TRIAL_FACTS = (
+    "engine",
+    "followers",
+    "operation",
+    "delay_ms",
+    "links",
+    "delay_model",
+    "warmup_s",
+    "duration_s",
+)
+MACHINE_PARTS = (*HARDWARE, "kernel", "python")
+GENERATOR_PACKAGES = ("locust", "hdrhistogram")
+# A difference in these explains a change less often than any other, so it is listed last.
+MINOR_SETTINGS = ("duration_s", "warmup_s")
+
+
+def differences(base: Run, new: Run) -> list[str]:
+    """Return the settings that differ: "link delay: 0 to 20 ms in BASE, 0 to 22 ms in NEW"."""
+    return settings_that_differ(_conditions(base), _conditions(new), ("BASE", "NEW"))
+
+
+def settings_that_differ(
+    first: Mapping[str, Any],
+    second: Mapping[str, Any],
+    names: tuple[str, str],
+    free: Collection[str] = FREE_SETTINGS,
+) -> list[str]:
+    """Return a phrase for each setting that both have and that differs, except for `free` ones."""
+    keys = sorted(differing(first, second, free), key=lambda key: key in MINOR_SETTINGS)
+    return [
+        f"{label_of(key)}: {literal(value_text(key, first[key]))} in {names[0]}, "
+        f"{literal(value_text(key, second[key]))} in {names[1]}"
+        for key in keys
+    ]
+
+
+def _conditions(run: Run) -> dict[str, Any]:
+    manifest = run.manifest
+    found: dict[str, Any] = dict(manifest.scenario)
+    if run.rows:
+        found |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
+    found |= _known(manifest.machine, MACHINE_PARTS)
+    found |= _known(manifest.versions, GENERATOR_PACKAGES)
+    return found | {"ack": " and ".join(sorted({row.ack or manifest.ack for row in run.rows}))}
+
+
+def _known(values: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
+    return {name: values[name] for name in names if name in values}
+
+
+# --------------------------------------------------------------------------------------------------
+# A comparison in words.
+
+# From here on, percentages have no decimals.
+LARGE_PERCENT = 100.0
+UNCHANGED: tuple[ChangeVerdict, ...] = ("no change", "within noise")
+
+
+def percent(value: float, *, sign: bool = True) -> str:
+    """Return "+9.1%", or "+120%"."""
+    decimals = 1 if round(abs(value), 1) < LARGE_PERCENT else 0
+    return f"{fixed(value, decimals, sign=sign)}%"
+
+
+def figure_name(name: str) -> str:
+    return {RATE: "throughput", TAIL: "p99/p50"}.get(name, name)
+
+
+def headline(cells: Sequence[CellComparison], margin_percent: float | None) -> tuple[str, str]:
+    """Return the main finding without a period, as for a chart's title, and further sentences."""
+    figures = [figure for cell in cells for figure in cell.figures.values()]
+    known = [figure for figure in figures if figure.verdict != "unknown"]
+    if not cells:
+        return "BASE and NEW have no configuration in common", "Nothing was compared."
+    if not known:
+        return "No metric of NEW can be compared with BASE", "Whether anything changed is unknown."
+    compared = f"{count(len(known), 'metric')} {'was' if len(known) == 1 else 'were'} compared"
+    worse, better = (_number(figures, verdicts) for verdicts in (WORSE, BETTER))
+    if worse or better:
+        finding, details = _largest(cells, WORSE if worse else BETTER)
+        totals = f"{compared}: {worse or 'none'} got worse, and {better or 'none'} improved."
+        return finding, " ".join(filter(None, [details, totals]))
+    if margin_percent is not None and _number(known, ("no change",)) == len(known):
+        return f"Nothing changed by more than {exact(margin_percent)}%", f"{compared}."
+    if unclear := _number(figures, ("unclear",)):
+        return "No change is confirmed", (
+            f"{compared}. The result is unclear for {unclear} of them, where the difference is "
+            "statistically significant but smaller than the noise floor."
+        )
+    return "No change was detected", f"{compared}, and every difference is within the noise."
+
+
+def _largest(cells: Sequence[CellComparison], verdicts: Sequence[ChangeVerdict]) -> tuple[str, str]:
+    """Describe the largest change with one of these verdicts, in the form of `headline`.
+
+    Latencies come first, then shapes, then throughput.
+    """
+    changes = [
+        (name in STATISTICS, name in SHAPES, abs(figure.change_percent[1]), name, label, cell)
+        for cell, label in zip(cells, labels(cells), strict=True)
+        for name, figure in cell.figures.items()
+        if figure.verdict in verdicts and figure.change_percent is not None
+    ]
+    *_, name, label, cell = max(changes, key=lambda candidate: candidate[:3])
+    name = _subject(cell, name, verdicts)
+    is_worse = verdicts is WORSE
+    if name in SHAPES:
+        return f"Latency varies {'more' if is_worse else 'less'} in NEW at {label}", _shape(
+            cell, name
+        )
+    low, estimate, high = cell.figures[name].change_percent or (0.0, 0.0, 0.0)
+    interval = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
+    metric = "Throughput" if name == RATE else f"The {name} latency"
+    size = f"{percent(abs(estimate), sign=False)} {'higher' if estimate > 0 else 'lower'}"
+    return f"{metric} at {label} is {size} in NEW (95% CI: {interval})", ""
+
+
+def _subject(cell: CellComparison, name: str, verdicts: Sequence[ChangeVerdict]) -> str:
+    """Return the figure to name: p99/p50 if a latency changed without the median.
+
+    A store whose p99 alone doubled is not slower as a whole: its response times vary more.
+    """
+    tail = cell.figures.get(TAIL)
+    has_moved = cell.figures["p50"].verdict in WORSE + BETTER
+    is_tail = tail is not None and tail.verdict in verdicts
+    return TAIL if name in STATISTICS and is_tail and not has_moved else name
+
+
+def _shape(cell: CellComparison, name: str) -> str:
+    """Return how a shape changed, and the median if that is known to be the same."""
+    figure = cell.figures[name]
+    base, new = figure.base or 0.0, figure.new or 0.0
+    low, _, high = figure.change_percent or (0.0, 0.0, 0.0)
+    values = (base, new, *(base * (1 + end / 100) for end in (low, high)))
+    from_, to, least, most = (fixed(value, 2) for value in values)
+    moved = "rose" if new > base else "fell"
+    subject = "The ratio of p99 to p50" if name == TAIL else "The spread"
+    sentence = f"{subject} {moved} from {from_} to {to} (95% CI: {least} to {most})."
+    is_median_same = cell.figures["p50"].verdict in UNCHANGED
+    return sentence + " The median stayed within the noise." * is_median_same
+
+
+def _number(figures: Sequence[FigureChange], verdicts: Sequence[ChangeVerdict]) -> int:
+    return sum(figure.verdict in verdicts for figure in figures)

@@ -1,0 +1,510 @@
+"""Runs ``quorumeter compare-engines``: sweeps engines one by one, and compares the runs.
+
+The added latency of a k is its paired difference from the smallest k of the same engine. Between
+engines only total latency can be compared, and that includes the client library: a library that
+needs 0.3 ms of CPU time per request adds that to each. docs/reference/run-files.md explains
+``engines.json``.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from itertools import chain, pairwise
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from orchestration.analysis.links import same_links
+from orchestration.commands.sweep.command import sweep_all
+from orchestration.config.limits import format_duration
+from orchestration.config.scenario import expected_duration_s
+from orchestration.engines.base.programs import availability
+from orchestration.engines.registry import all_engines, find, known
+from orchestration.engines.spec import NO_DELAY_MS
+from orchestration.errors import ExitCode, UsageError
+from orchestration.findings import wording
+from orchestration.findings.cells import Cell, cells_of
+from orchestration.findings.notes import merge_notes
+from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.wording import ack_meaning, load, with_interval
+from orchestration.report import charts as report_charts
+from orchestration.report.charts import BLUE, INK, PALE
+from orchestration.report.document import Chart, Column, Document, Table, Terms, words
+from orchestration.report.markup import literal
+from orchestration.runner.index import INDEX
+from orchestration.runner.progress import announcement
+from orchestration.runner.session import OutputOptions, print_plan, report_page, resolve, worst
+from orchestration.runs.records import read_run
+from orchestration.system.interrupt import SignalGuard
+from orchestration.system.terminal import print_note, tell
+from orchestration.text import count, fixed, latency_decimals, series
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+    from pathlib import Path
+
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from orchestration.config.request import SweepRequest
+    from orchestration.findings.cells import Difference
+    from orchestration.runs.records import Run
+
+
+FOLDER = "engines"
+DEFAULT_FOLLOWERS = 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EnginesOptions:
+    """Which engines to sweep, and how.
+
+    If ``engines`` is None, these are all that can start here. Options that an engine does not have
+    are left out for it.
+    """
+
+    request: SweepRequest
+    engines: tuple[str, ...] | None
+    seed: int
+    out: Path
+
+    def sweeps(self) -> dict[str, SweepRequest]:
+        """The sweep of each engine; refuses named engines that cannot start here."""
+        found = {}
+        for name in all_engines() if self.engines is None else self.engines:
+            engine = find(name)
+            why = availability(engine).why_not
+            if why and self.engines is not None:
+                raise UsageError(f"Cannot start {name} on this machine. {why}")
+            if not why:
+                found[engine.name] = self.sweep_of(engine.name)
+        return found
+
+    def sweep_of(self, name: str) -> SweepRequest:
+        """The sweep adapted to the engine: by sizes if k cannot be chosen."""
+        engine, cluster = find(name), self.request.cluster
+        followers = DEFAULT_FOLLOWERS if cluster.followers is None else cluster.followers
+        cluster = replace(cluster, engine=engine.name, followers=followers)
+        if engine.axis == "size":
+            largest = min(followers + 1, engine.largest_size or followers + 1)
+            sizes = ",".join(str(size) for size in range(1, largest + 1, 2))
+            cluster = replace(cluster, followers=None, quorums=None, sizes=sizes)
+        elif cluster.quorums is None:
+            cluster = replace(cluster, quorums=f"0-{engine.quorums(followers)[-1]}")
+        # A link for each follower does not fit clusters of several sizes.
+        if engine.delay_ms is None or (engine.axis == "size" and len(cluster.links or ()) > 1):
+            cluster = replace(cluster, links=None, delay_model=None)
+        else:
+            cluster = replace(cluster, links=cluster.links or same_links(1, NO_DELAY_MS))
+        return replace(self.request, cluster=cluster, out=self.out / FOLDER, seed=self.seed)
+
+
+def dry_run(order: EnginesOptions, *, is_json: bool) -> int:
+    """Print what would be swept and for how long; start nothing."""
+    sweeps = order.sweeps().items()
+    scenarios = {name: resolve(request, fresh_seed=0) for name, request in sweeps}
+    for sentence in dict.fromkeys(chain(*map(foreseen, scenarios.values()))):
+        tell(sentence)
+    times_s = {name: expected_duration_s(scenario) for name, scenario in scenarios.items()}
+    total_s = sum(times_s.values())
+    found = {
+        "engines": {name: round(time_s, 1) for name, time_s in times_s.items()},
+        "seed": order.seed,
+        "expected_duration_s": round(total_s, 1),
+    }
+    parts = series(f"{format_duration(time_s)} for {name}" for name, time_s in times_s.items())
+    text = f"The comparison will take about {format_duration(total_s)}: {parts}."
+    return print_plan(found, text, is_json=is_json)
+
+
+def run(order: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
+    """Sweep the engines, then compare the results, also after a stop."""
+    sweeps = order.sweeps()
+    if not is_quiet:
+        scenarios = [resolve(request, fresh_seed=0) for request in sweeps.values()]
+        print_note(
+            announcement(count(len(sweeps), "engine"), sum(map(expected_duration_s, scenarios)))
+        )
+    lines = [f"Engine {at} of {len(sweeps)}: {name}" for at, name in enumerate(sweeps, 1)]
+    requests = dict(zip(lines, sweeps.values(), strict=True))
+    with SignalGuard(watch_parent=True) as guard:
+        folders, code = sweep_all(requests, guard, ends_at=("interrupted",), is_quiet=is_quiet)
+        with guard.held():
+            return worst([code, compare(folders, order.out, is_quiet=is_quiet, is_json=is_json)])
+
+
+def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool) -> int:
+    runs = [run for folder in folders if (run := read_run(folder)).rows]
+    if not runs:
+        tell("There is nothing to compare, because none of the runs completed a trial.")
+        return ExitCode.UNKNOWN
+    comparison = compare_engines(runs)
+    output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
+    page = document(comparison, _footnote(runs))
+    report_page(out / FOLDER, "engines.json", comparison, page, output)
+    return ExitCode.OK
+
+
+def _footnote(runs: Sequence[Run]) -> str:
+    """The conditions of the first run; the others differ in their engine."""
+    first = runs[0]
+    load = f"{wording.load(first.rows[0])}, {wording.trials(first.rows)}"
+    delays = wording.delays(first.rows[0])
+    machine = wording.machine_line(first.manifest.machine)
+    return f"Measured with {delays}. {load}.\n{machine}"
+
+
+# --------------------------------------------------------------------------------------------------
+# Runs of several engines compared, in numbers.
+
+US_PER_MS = 1_000.0
+SCHEMA = 1
+
+
+class Measured(msgspec.Struct, frozen=True, kw_only=True):
+    """One k of one engine."""
+
+    engine: str
+    version: str
+    followers: int
+    meaning: str
+    waits_for: str
+    cell: Cell
+    client_ms: float | None
+
+
+class Step(msgspec.Struct, frozen=True, kw_only=True):
+    """Two neighbors in the list of engines, sorted by median latency."""
+
+    quicker: str
+    slower: str
+    is_resolved: bool
+
+
+class EngineComparison(msgspec.Struct, frozen=True, kw_only=True):
+    """All engines; written as ``engines.json``."""
+
+    schema: int = SCHEMA
+    runs: list[str]
+    loads: list[str]
+    measured: list[Measured]
+    orders: dict[int, list[Step]]
+    promises: dict[str, str]
+
+
+def compare_engines(runs: Sequence[Run]) -> EngineComparison:
+    measured: list[Measured] = []
+    for run in runs:
+        taken = {result.engine for result in measured}
+        measured += [_named_apart(result, taken) for result in _measured(run)]
+    ks = sorted({result.cell.k for result in measured})
+    engines = {run.manifest.engine: known(run.manifest.engine) for run in runs}
+    return EngineComparison(
+        runs=[run.manifest.run for run in runs],
+        loads=list(dict.fromkeys(load(run.rows[0]) for run in runs if run.rows)),
+        measured=measured,
+        orders={k: _order([result for result in measured if result.cell.k == k]) for k in ks},
+        promises={
+            name: engine.promise for name, engine in engines.items() if engine and engine.promise
+        },
+    )
+
+
+def _named_apart(result: Measured, taken: Collection[str]) -> Measured:
+    """Number the engine if an earlier run has its name: "valkey (2)"."""
+    names = [result.engine, *(f"{result.engine} ({number})" for number in range(2, len(taken) + 3))]
+    return msgspec.structs.replace(result, engine=next(name for name in names if name not in taken))
+
+
+def _measured(run: Run) -> list[Measured]:
+    manifest = run.manifest
+    engine = known(manifest.engine)
+    cells = cells_of(run.rows, manifest.ack)
+    has_several = len({cell.ack for cell in cells}) > 1
+    name = engine.name if engine else manifest.engine  # "local" is the built-in store
+    found = []
+    for cell in cells:
+        rows = [row for row in run.rows if cell.has(row)]
+        times = [row.machine.generator_cpu_us for row in rows]
+        known_times = [time for time in times if time is not None]
+        found.append(
+            Measured(
+                engine=f"{name}, {cell.ack}" if has_several else name,
+                version=manifest.engine_version or str(manifest.versions.get("quorumeter", "")),
+                followers=rows[0].followers,
+                meaning=ack_meaning(cell.ack, manifest.engine),
+                waits_for=engine.who_counts(cell.k, rows[0].engine_settings)
+                if engine
+                else "not known",
+                cell=cell,
+                client_ms=sum(known_times) / len(known_times) / US_PER_MS if known_times else None,
+            )
+        )
+    return found
+
+
+def _order(measured: Sequence[Measured]) -> list[Step]:
+    shown = [result for result in measured if result.cell.response_ms.p50 is not None]
+    shown.sort(key=lambda result: result.cell.response_ms.p50 or 0.0)
+    return [
+        Step(quicker=result.engine, slower=other.engine, is_resolved=is_resolved(result, other))
+        for result, other in pairwise(shown)
+    ]
+
+
+def is_resolved(quicker: Measured, slower: Measured) -> bool:
+    """Whether one engine's p50 is known to be lower than another's.
+
+    Their intervals must lie apart by more than the difference between their clients.
+    """
+    below = quicker.cell.response_ms.ci95.get("p50")
+    above = slower.cell.response_ms.ci95.get("p50")
+    if not below or not above or quicker.client_ms is None or slower.client_ms is None:
+        return False
+    return above[0] - below[1] > abs(slower.client_ms - quicker.client_ms)
+
+
+# --------------------------------------------------------------------------------------------------
+# A comparison of engines in sentences.
+
+# With more engines than this, the first sentence gives only the range.
+NAMED_IN_HEADING = 2
+NOT_RESOLVED = "\N{ALMOST EQUAL TO}"
+
+
+def sentence(comparison: EngineComparison) -> str:
+    """Return the latency that each engine adds from its smallest k to the next."""
+    first_steps: dict[str, Difference] = {}
+    steps = set()
+    for result in comparison.measured:
+        if result.cell.cost_ms is not None and result.engine not in first_steps:
+            first_steps[result.engine] = result.cell.cost_ms
+            steps.add((result.cell.cost_ms.against, result.cell.k))
+    significant, others = [], []
+    for engine, difference in first_steps.items():
+        added = difference.estimate("p50")
+        if added and added.interval and not added.interval[0] <= 0.0 <= added.interval[1]:
+            significant.append((added.value, engine))
+        else:
+            others.append(engine)
+    if not significant:
+        return "None of these engines shows a statistically significant added latency."
+    decimals = _decimals(comparison.measured)
+    significant.sort()
+    amounts = series(f"{fixed(added, decimals)} ms on {name}" for added, name in significant)
+    if len(significant) > NAMED_IN_HEADING:
+        ends = dict.fromkeys(fixed(significant[end][0], decimals) for end in (0, -1))
+        amounts = f"{' to '.join(ends)} ms. The increase is {amounts}"
+    step = "Raising k from its smallest measured value to the next"
+    if len(steps) == 1:
+        step = "Raising k from {} to {}".format(*steps.pop())
+    rest = f" On {series(others)}, the difference is not statistically significant."
+    return f"{step} increases median latency by {amounts}.{rest * bool(others)}"
+
+
+def _decimals(measured: Sequence[Measured]) -> int:
+    """Return the decimals of all latencies on the page."""
+    return latency_decimals(result.cell.response_ms.p50 for result in measured)
+
+
+def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals: int) -> str:
+    """Return engines from fastest to slowest: "valkey 0.4 < kv 0.9 ≈ postgres 1.1"."""
+    texts = {
+        result.engine: f"{result.engine} {fixed(result.cell.response_ms.p50, decimals)}"
+        for result in measured
+    }
+    parts = [texts[steps[0].quicker]]
+    for step in steps:
+        parts += ["<" if step.is_resolved else NOT_RESOLVED, texts[step.slower]]
+    return " ".join(parts)
+
+
+# --------------------------------------------------------------------------------------------------
+# The page of a comparison of engines.
+
+CHART = "engines"
+CAPTION = (
+    "Latencies are in ms. The value after ± is the margin of the 95% confidence interval. The "
+    "added p50 is relative to the smallest k of the same engine. Client CPU is the CPU time that "
+    "the load generator spent per request. It is part of every latency and depends on the "
+    "engine's client library. The engine kv is the built-in store."
+)
+ORDER_CAPTION = (
+    f"Engines are sorted from fastest to slowest. The sign {NOT_RESOLVED} means that noise or the "
+    "client libraries could explain the difference."
+)
+
+
+def document(comparison: EngineComparison, footnote: str = "") -> Document:
+    measured = comparison.measured
+    guarantees = {find(name).name: text for name, text in comparison.promises.items()}
+    return Document(
+        name="engines",
+        index_url=f"../{INDEX}",
+        sentence=sentence(comparison),
+        warnings=[
+            f"These runs are not comparable, because their loads differ: {series(loads)}."
+            for loads in [comparison.loads]
+            if len(loads) > 1
+        ],
+        blocks=[
+            Chart(
+                name=CHART,
+                shows="Median latency by write quorum, in one panel per engine",
+                brief="median latency by write quorum and engine",
+                draw=lambda: draw_engines(comparison, footnote),
+                is_empty=not measured,
+            ),
+            Table(
+                columns=_columns(comparison),
+                caption=lambda _: CAPTION,
+                look="main",
+                is_grouped=True,
+            ),
+            Table(
+                heading="Engines ranked by latency",
+                columns=_orders(comparison),
+                caption=lambda _: ORDER_CAPTION,
+                look="words",
+            ),
+            Table(
+                heading="What an acknowledgment means",
+                columns=_meanings(comparison),
+                look="words",
+            ),
+            Table(
+                heading="Missing or doubtful results",
+                columns=_missing(measured),
+                look="words",
+            ),
+            Terms(heading="Documented guarantees", terms=guarantees),
+        ],
+        footnote=footnote,
+    )
+
+
+def _missing(measured: Sequence[Measured]) -> list[Column]:
+    """Return each note once, with the configurations that it applies to."""
+    notes = merge_notes((note, result) for result in measured for note in result.cell.remarks)
+    configurations = []
+    for affected in notes.values():
+        by_engine: dict[str, list[str]] = {}
+        for result in affected:
+            by_engine.setdefault(result.engine, []).append(str(result.cell.k))
+        configurations.append(
+            "; ".join(f"{name} k={', '.join(ks)}" for name, ks in by_engine.items())
+        )
+    return [words("configuration", configurations), words("reason", [*notes])]
+
+
+def _columns(comparison: EngineComparison) -> list[Column]:
+    measured = comparison.measured
+    decimals = _decimals(measured)
+    cells = [result.cell for result in measured]
+    added = [cell.cost_ms.estimate("p50") if cell.cost_ms else None for cell in cells]
+    status = words("status", [cell.stamp for cell in cells], rank=2)
+    return [
+        words("engine", [result.engine for result in measured], is_key=True),
+        Column("k", [f"{result.cell.k} of {result.followers}" for result in measured]),
+        Column("added p50", [with_interval(value, decimals, sign=True) for value in added]),
+        *(
+            Column(name, [with_interval(c.response_ms.estimate(name), decimals) for c in cells])
+            for name in ("p50", "p99")
+        ),
+        Column("client CPU", [fixed(result.client_ms, 2) for result in measured], rank=1),
+        *[status] * any(cell.stamp != "ok" for cell in cells),
+    ]
+
+
+def _orders(comparison: EngineComparison) -> list[Column]:
+    measured = comparison.measured
+    rankings = {
+        k: order_in_words(
+            steps, [each for each in measured if each.cell.k == k], _decimals(measured)
+        )
+        for k, steps in comparison.orders.items()
+        if steps
+    }
+    return [
+        Column("k", [str(k) for k in rankings]),
+        words("median latency in ms", [*rankings.values()]),
+    ]
+
+
+def _meanings(comparison: EngineComparison) -> list[Column]:
+    at_largest_k = {result.engine: result for result in comparison.measured}.values()
+    return [
+        words("engine", [result.engine for result in at_largest_k]),
+        words("version", [literal(result.version) for result in at_largest_k]),
+        words("meaning", [result.meaning for result in at_largest_k]),
+        words("the largest k waits for", [result.waits_for for result in at_largest_k]),
+    ]
+
+
+# --------------------------------------------------------------------------------------------------
+# Small multiples: the median latency by k, in one panel per engine, on one scale.
+
+PANELS_IN_ROW = 4
+BAR_WIDTH = 0.62
+# More ticks than this have no room for "k=" in a narrow panel.
+FEW_KS = 4
+
+
+def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
+    with report_charts.style():
+        figure = report_charts.new_figure(
+            "Median latency by write quorum and engine",
+            "The blue part of a bar is the latency added over the engine's smallest k. Vertical "
+            "lines are 95% confidence intervals.",
+            footnote,
+        )
+        groups: dict[str, list[Measured]] = {}
+        for result in comparison.measured:
+            groups.setdefault(result.engine, []).append(result)
+        in_row = min(PANELS_IN_ROW, len(groups))
+        rows = -(-len(groups) // in_row)
+        grid = figure.add_gridspec(
+            rows, in_row, left=0.07, right=0.98, top=0.81, bottom=0.2, hspace=0.5, wspace=0.12
+        )
+        ks = sorted({result.cell.k for result in comparison.measured})
+        tops = [result.cell.response_ms.p50 or 0.0 for result in comparison.measured]
+        for index, (name, measured) in enumerate(groups.items()):
+            axes = figure.add_subplot(grid[index // in_row, index % in_row])
+            axes.set_title(name, size=12, loc="left")
+            axes.set_ylim(0, 1.2 * max(tops, default=1.0) or 1.0)
+            _draw_panel(axes, measured, ks, _decimals(comparison.measured))
+            if index % in_row:
+                axes.tick_params(left=False, labelleft=False)
+                axes.spines["left"].set_visible(False)
+            else:
+                axes.set_ylabel("latency (ms)")
+    return figure
+
+
+def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int], decimals: int) -> None:
+    base = measured[0].cell.response_ms.p50
+    for cell in (result.cell for result in measured):
+        value = cell.response_ms.p50
+        if value is None:
+            # There is only room for the reason in the table.
+            report_charts.mark_missing(axes, cell.k, "no valid result", size=9)
+            continue
+        least = value if base is None else min(value, base)
+        axes.bar([cell.k], [least], BAR_WIDTH, color=PALE)
+        axes.bar([cell.k], [value - least], BAR_WIDTH, bottom=[least], color=BLUE)
+        interval = cell.response_ms.ci95.get("p50")
+        if interval:
+            axes.plot([cell.k] * 2, interval, color=INK, lw=1.5, solid_capstyle="butt")
+        top = interval[1] if interval and interval[1] < axes.get_ylim()[1] else value
+        axes.annotate(
+            fixed(value, decimals),
+            (cell.k, top),
+            xytext=(0, 3),
+            textcoords="offset points",
+            ha="center",
+            size=9,
+            # Hides lines behind the number.
+            bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
+        )
+    axes.set_xlim(ks[0] - 0.6, ks[-1] + 0.6)
+    axes.set_xticks(ks, [f"k={k}" if len(ks) <= FEW_KS else str(k) for k in ks], size=10)

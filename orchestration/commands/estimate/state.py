@@ -1,0 +1,160 @@
+"""The replication in force on a PostgreSQL primary, and what it survives right now; pure."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.engines.postgres.cluster import listed_names, quorum_of
+from orchestration.engines.postgres.runbook import literal
+from orchestration.text import count
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+# PostgreSQL accepts all of these for a role or database, and stores them as they were typed.
+WITHOUT_WAIT = ("off", "local", "false", "no", "0")
+
+
+class StandbyState(msgspec.Struct, frozen=True, kw_only=True):
+    """A connected standby.
+
+    Attributes:
+        sync_state: As in ``pg_stat_replication``; "async" if commits never wait for it.
+        apply_delay_s: How long it holds WAL before it applies it; None unless that is seconds.
+    """
+
+    name: str
+    sync_state: str
+    apply_delay_s: float | None = None
+
+
+class State(msgspec.Struct, frozen=True, kw_only=True):
+    """The primary's settings, and its standbys.
+
+    Attributes:
+        synchronous_commit: Its value for a new session of this user in this database.
+        overrides: Other values of it, such as "off for role app".
+        override_levels: The values alone, such as "off".
+        other_receivers: The names of WAL receivers that are not standbys, such as pg_receivewal.
+        blocked_commits: How many commits were waiting for standbys and did not finish.
+    """
+
+    synchronous_standby_names: str
+    synchronous_commit: str
+    overrides: list[str] = []
+    override_levels: list[str] = []
+    standbys: list[StandbyState]
+    other_receivers: list[StandbyState] = []
+    blocked_commits: int = 0
+
+    @property
+    def k(self) -> int:
+        return quorum_of(self.synchronous_standby_names)
+
+    @property
+    def is_by_priority(self) -> bool:
+        is_any = re.match(r"\s*ANY\s+\d", self.synchronous_standby_names, re.IGNORECASE)
+        return bool(self.k) and not is_any
+
+    @property
+    def missing(self) -> list[str]:
+        """The listed standbys that are not connected; PostgreSQL ignores case in these names."""
+        connected = {receiver.name.lower() for receiver in (*self.standbys, *self.other_receivers)}
+        listed = listed_names(self.synchronous_standby_names)
+        return [name for name in listed if name != "*" and name.lower() not in connected]
+
+    @property
+    def candidates(self) -> int:
+        """How many connected receivers can acknowledge a commit."""
+        return _synchronous(self.standbys) + _synchronous(self.other_receivers)
+
+    @property
+    def levels_wait(self) -> set[bool]:
+        """Whether commits wait for standbys, for each ``synchronous_commit`` that is configured."""
+        levels = (self.synchronous_commit, *self.override_levels)
+        return {level.lower() not in WITHOUT_WAIT for level in levels}
+
+    @property
+    def waits(self) -> bool:
+        return self.k > 0 and any(self.levels_wait)
+
+    @property
+    def is_blocked(self) -> bool:
+        return self.blocked_commits > 0 or (self.waits and self.candidates < self.k)
+
+
+def _synchronous(receivers: list[StandbyState]) -> int:
+    return sum(receiver.sync_state != "async" for receiver in receivers)
+
+
+def describe(state: State) -> list[str]:
+    """Return a line on the settings, one on the standbys, and one on what the cluster survives."""
+    standbys = ", ".join(f"{standby.name} ({standby.sync_state})" for standby in state.standbys)
+    return [
+        (
+            "Current settings: synchronous_standby_names = "
+            f"{literal(state.synchronous_standby_names)}, synchronous_commit = "
+            f"{state.synchronous_commit}."
+        ),
+        f"Connected standbys: {standbys or 'none'}.",
+        " ".join(_survival(state)),
+    ]
+
+
+def _survival(state: State) -> Iterator[str]:
+    if state.is_blocked:
+        yield "Commits are blocked."
+        if state.blocked_commits:
+            yield f"Sessions waiting for a standby: {state.blocked_commits}."
+        if state.candidates < state.k:
+            yield (
+                f"Each commit requires {count(state.k, 'synchronous standby')}, but "
+                f"{state.candidates} {'is' if state.candidates == 1 else 'are'} connected."
+            )
+        return
+    if not state.waits:
+        yield "Commits wait for no standby, so a failover can lose acknowledged commits."
+        return
+    guaranteed = guarantees(Layout([""] * state.candidates), state.k)
+    # A receiver that cannot be promoted may have given one of the acknowledgments.
+    copies = guaranteed.failures_without_loss - _synchronous(state.other_receivers)
+    if copies > 0:
+        yield (
+            f"Each new commit is on at least {count(copies, 'standby')}. It survives the failure "
+            "of the primary if a standby that has it is promoted."
+        )
+    else:
+        yield "A WAL receiver other than a standby can acknowledge commits, which risks data loss."
+    if not all(state.levels_wait):
+        yield "Commits with synchronous_commit off or local wait for no standby, and can be lost."
+    if spare := guaranteed.failures_without_blocking:
+        yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
+    else:
+        yield "Commits will block if one more synchronous standby fails."
+
+
+def warnings(state: State) -> list[str]:
+    found = [
+        (
+            f"{name} is listed in synchronous_standby_names, but is not connected. Ignore this if "
+            "it is the primary's own name."
+        )
+        for name in state.missing
+    ]
+    found += [
+        f"{standby.name} applies WAL at least {standby.apply_delay_s:.0f} s late, and may be a "
+        "delayed standby. It is slow to promote, and with remote_apply commits wait for the delay."
+        for standby in state.standbys
+        if standby.apply_delay_s
+    ]
+    if not any(state.levels_wait):
+        found.append(
+            f"With synchronous_commit = {state.synchronous_commit}, no value of k takes effect."
+        )
+    if state.overrides:
+        found.append(f"synchronous_commit is {', '.join(state.overrides)}.")
+    return found

@@ -1,0 +1,511 @@
+"""The highest rate that each k sustains: ``saturation.json``, and its results in words.
+
+docs/reference/run-files.md explains the fields. A latency is the median over the trials at a rate:
+if their p99s are 45, 48 and 61 ms, it is 48 ms.
+"""
+
+from __future__ import annotations
+
+from statistics import median
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestration.analysis import search
+from orchestration.analysis.search import Attempt, Finding
+from orchestration.analysis.stats import FIGURES
+from orchestration.config.thresholds import OPERATIONS
+from orchestration.findings import wording
+from orchestration.findings.cells import RunVerdict, cells_of
+from orchestration.findings.validity import judge_answers, refusal
+from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
+from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, series
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from orchestration.config.goal import Goal
+    from orchestration.config.thresholds import Threshold
+    from orchestration.findings.cells import Cell
+    from orchestration.runs.records import Manifest, TrialRow
+
+
+SCHEMA = 1
+Found = Literal["sustained", "at-least", "none", "unknown"]
+Bound = Literal["exact", "at-least", "at-most"]
+
+
+class Point(msgspec.Struct, frozen=True, kw_only=True):
+    """One rate that was tried at one k, and what its trials measured."""
+
+    rate: float
+    achieved_rate: float | None
+    answer: str | None
+    trials: int
+    stamp: str
+    reason: str
+    errors: dict[str, int]
+    store_cpu_us: float | None = None
+    busy: float | None = None
+    response_ms: TrialLatency
+
+
+class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
+    k: int
+    found: Found
+    rate: float | None
+    point: Point | None
+    share: float | None
+    share_is: Bound | None
+    next_rate: float | None
+    next_because: str
+    ended_by: str = ""
+    confirmed: tuple[int, int]
+    trials: int
+    reason: str
+    points: list[Point]
+
+    @property
+    def next_point(self) -> Point | None:
+        """The lowest rate that did not meet the SLO."""
+        return next((point for point in self.points if point.rate == self.next_rate), None)
+
+
+class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of a search; written as ``saturation.json``.
+
+    Reports show the `headline`. The `sentence` has the form that released programs split at "; ".
+    """
+
+    schema: int = SCHEMA
+    run: str
+    engine: str
+    followers: int
+    seed: int | None
+    ack: str
+    workload: str
+    operation: str
+    verdict: RunVerdict
+    status: str
+    objective: str
+    quantity: str
+    limit_ms: float
+    precision: float
+    trials_done: int
+    missing: str | None
+    sentence: str
+    headline: str
+    results: list[QuorumResult]
+
+
+# --------------------------------------------------------------------------------------------------
+# Computes the result of each k.
+
+
+def summarise(search_run: SearchRun) -> SaturationSummary:
+    run, goal, stored = search_run
+    manifest = run.manifest
+    cells = cells_of(search_run.counted.rows, manifest.ack)
+    results = _with_shares(
+        [stored.get(trace.k) or _result(trace, cells, search_run) for trace in search_run.traces]
+    )
+    unknown = series(f"k={result.k}" for result in results if result.found == "unknown")
+    summary = SaturationSummary(
+        run=manifest.run,
+        engine=manifest.engine,
+        followers=manifest.followers,
+        seed=manifest.seed,
+        ack=manifest.ack,
+        workload=str(manifest.scenario.get("workload", "")),
+        operation=run.rows[0].operation if run.rows else WRITE,
+        verdict=_verdict(run.rows, results),
+        status=manifest.status,
+        objective=goal.objective,
+        quantity=goal.threshold.quantity,
+        limit_ms=goal.threshold.limit,
+        precision=goal.search.precision,
+        trials_done=len(run.rows),
+        missing=wording.missing(run, f"without a result for {unknown}" if unknown else ""),
+        sentence="",
+        headline="",
+        results=results,
+    )
+    return replace(summary, sentence=_sentence(summary), headline=_headline(summary, manifest))
+
+
+def _result(trace: Trace, cells: Sequence[Cell], search_run: SearchRun) -> QuorumResult:
+    goal, finding = search_run.goal, trace.finding
+    points = _points(trace, cells, goal)
+    above = None if finding.above is None else points[finding.above]
+    here = None if finding.rung is None else points[finding.rung]
+    return QuorumResult(
+        k=trace.k,
+        found=finding.kind if trace.is_known else "unknown",  # type: ignore[arg-type] # is a Found
+        rate=here.rate if here else None,
+        point=here,
+        share=None,
+        share_is=None,
+        next_rate=above.rate if above else None,
+        next_because=": ".join(why_not_met(above, goal.threshold)) if above else "",
+        ended_by=ended_by(above, search_run.run.manifest) if above else "",
+        confirmed=finding.votes,
+        trials=len(trace.rows),
+        reason="" if trace.is_known else why_unknown(trace),
+        points=sorted(points.values(), key=lambda point: point.rate),
+    )
+
+
+def _points(trace: Trace, cells: Sequence[Cell], goal: Goal) -> Mapping[int, Point]:
+    answers = search.answers_of(goal.search, trace.attempts)
+    by_rate = {cell.rate: cell for cell in cells if cell.k == trace.k}
+    return {
+        rung: _point(by_rate[goal.search.rate_per_s(rung)], trace.counted, answer)
+        for rung, answer in answers.items()
+    }
+
+
+def _point(cell: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
+    trials = [row for row in rows if cell.has(row)]
+    # CPU contention invalidates no latency here: it may be the limit that the search looks for.
+    valid = [replace(row, stamp="ok") if row.stamp == "machine-bound" else row for row in trials]
+    medians = {
+        name: median(getattr(row.response_ms, name) for row in trials)
+        for name in FIGURES
+        if refusal(valid, name) is None
+    }
+    return Point(
+        rate=cell.rate or 0.0,
+        achieved_rate=cell.achieved_rate,
+        answer=answer,
+        trials=cell.trials,
+        stamp=cell.stamp,
+        reason=cell.reason,
+        errors=cell.errors,
+        store_cpu_us=_median(row.machine.store_cpu_us for row in trials),
+        busy=_median(row.machine.busy for row in trials),
+        response_ms=TrialLatency(**medians),
+    )
+
+
+def _median(values: Iterable[float | None]) -> float | None:
+    known = [value for value in values if value is not None]
+    return median(known) if known else None
+
+
+def _with_shares(results: Sequence[QuorumResult]) -> list[QuorumResult]:
+    """Add each ``share``: 0.7 if a k sustains 700/s and the smallest k 1,000/s."""
+    base, *others = results
+    bounds: dict[tuple[Found, Found], Bound] = {
+        ("sustained", "sustained"): "exact",
+        ("at-least", "sustained"): "at-least",
+        ("sustained", "at-least"): "at-most",
+    }
+    return [
+        base,
+        *(
+            replace(other, share=other.rate / base.rate, share_is=bounds[other.found, base.found])
+            if (other.found, base.found) in bounds and other.rate and base.rate
+            else other
+            for other in others
+        ),
+    ]
+
+
+def _verdict(rows: Sequence[TrialRow], results: Sequence[QuorumResult]) -> RunVerdict:
+    if any(row.parity.status == "mismatch" for row in rows):
+        return "violated"
+    return "valid" if any(result.found != "unknown" for result in results) else "unknown"
+
+
+# --------------------------------------------------------------------------------------------------
+# Replays the search of each k from ``trials.jsonl``, so a report needs only the run's files.
+
+
+class Trace(NamedTuple):
+    """The replayed search of one k: its trials, the purpose and answer of each, and the result."""
+
+    k: int
+    rows: Sequence[TrialRow]
+    attempts: Sequence[Attempt]
+    finding: Finding
+
+    @property
+    def is_known(self) -> bool:
+        return self.finding.kind in {"sustained", "at-least", "none"}
+
+    @property
+    def counted(self) -> list[TrialRow]:
+        """The trials that figures are computed from.
+
+        At the sustained rate these are the valid confirming trials: the one that led the search
+        there may have been lucky.
+        """
+        confirming = self.finding.votes[1]
+        return [
+            row
+            for row, attempt in zip(self.rows, self.attempts, strict=False)
+            if attempt.rung != self.finding.rung
+            or not confirming
+            or (attempt.purpose == "confirm" and attempt.answer != "void")
+        ]
+
+
+class SearchRun(NamedTuple):
+    """A run that searched for the highest rate of each k.
+
+    Attributes:
+        stored: results by k from a run of the first version. They are reported unchanged, since
+            that version had other rules for when a trial meets the objective and a search ends.
+    """
+
+    run: Run
+    goal: Goal
+    stored: Mapping[int, QuorumResult] = {}
+
+    @property
+    def traces(self) -> list[Trace]:
+        return [replay(k, self.run.rows, self.goal) for k in sorted(self.goal.quorums)]
+
+    @property
+    def counted(self) -> Run:
+        rows = [row for each in self.traces for row in each.counted]
+        return Run(self.run.manifest, rows, self.run.lost_line)
+
+
+def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
+    """Replay the search of one k.
+
+    Args:
+        rows: the trials of every k, in order of time.
+
+    Raises:
+        UnreadableRunError: a trial is missing, or its rate is not one that the search tries.
+    """
+    mine = [row for row in rows if row.k == k]
+    tried = [
+        (_rung_of(row, number, goal), judge_answers(row, goal.threshold))
+        for number, row in enumerate(mine)
+    ]
+    attempts = search.follow(goal.search, tried)
+    step = search.next_step(goal.search, attempts)
+    finding = step if isinstance(step, Finding) else search.known(goal.search, attempts)
+    return Trace(k, mine, attempts, finding)
+
+
+def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
+    """Return the rung of a trial's rate; ``number`` counts the trials of its k from 0."""
+    if row.block != number:
+        raise UnreadableRunError(
+            f"Trial {number + 1} of k={row.k} is missing from trials.jsonl, so the search cannot "
+            "be replayed. Run `quorumeter saturate` again"
+        )
+    rung = None if row.rate is None else goal.search.rung_of(row.rate)
+    if rung is None:
+        rate = "no rate" if row.rate is None else f"a rate of {exact(row.rate)}/s"
+        raise UnreadableRunError(
+            f"Trial {number + 1} of k={row.k} has {rate}, so it cannot belong to this search. "
+            "Either trials.jsonl or manifest.json was edited. Run `quorumeter saturate` again"
+        )
+    return rung
+
+
+# --------------------------------------------------------------------------------------------------
+# The results in words.
+
+# The cores count as busy from this share of their time on: processes then wait for a free core.
+BUSY = 0.9
+MARKS = {"at-least": "≥ ", "at-most": "≤ "}
+SHARES = {"exact": "", "at-least": "at least ", "at-most": "at most "}
+ANSWERS: Mapping[str, str] = {
+    "met": "SLO met",
+    "missed": "SLO missed",
+    "generator-bound": "limited by the load generator",
+    "void": "inconclusive",
+}
+
+
+def of_operation(workload: str, operation: str) -> str:
+    """Return " of writes" for a mixed workload; empty if all requests are writes."""
+    if workload in {"", "writes"}:
+        return ""
+    return f" of {OPERATIONS[operation].many.removeprefix('acknowledged ')}"
+
+
+def objective_of(objective: str, quantity: str, of: str) -> str:
+    """Return the objective with its operation: "p99 of writes < 50ms"."""
+    return objective.replace(quantity, f"{quantity}{of}", 1)
+
+
+def _subject(summary: SaturationSummary) -> QuorumResult | None:
+    """Return the result of the majority quorum, or else that of the largest k that has one."""
+    known = [result for result in summary.results if result.found != "unknown"]
+    majority = [result for result in known if result.k == _majority(summary)]
+    return next(iter(majority or reversed(known)), None)
+
+
+def _majority(summary: SaturationSummary) -> int:
+    return (summary.followers + 1) // 2
+
+
+def title(summary: SaturationSummary) -> str:
+    """Return the main finding without a period."""
+    of = of_operation(summary.workload, summary.operation)
+    objective = objective_of(summary.objective, summary.quantity, of)
+    noun = "writes" if summary.workload == "writes" else "requests"
+    result = _subject(summary)
+    if result is None:
+        return f"The highest rate that meets {objective} is unknown"
+    is_majority = result.k == _majority(summary) and len(summary.results) > 1
+    quorum = f"k={result.k}{' (the majority quorum)' * is_majority}"
+    if result.found == "none":
+        lowest = f"{rate_in_words(result.next_rate)} {noun}/s"
+        return f"{quorum} does not meet {objective}, even at {lowest}"
+    rate = f"{'at least ' * (result.found == 'at-least')}{rate_in_words(result.rate)} {noun}/s"
+    return f"{quorum} sustains {rate} with {objective}"
+
+
+def _headline(summary: SaturationSummary, manifest: Manifest) -> str:
+    result, sentences = _subject(summary), [title(summary)]
+    if result is None:
+        return f"{sentences[0]}."
+    if result.share is not None:
+        share = f"{SHARES[result.share_is or 'exact']}{result.share:.0%}"
+        sentences.append(f"That is {share} of the throughput at k={summary.results[0].k}")
+    met, trials = result.confirmed
+    if trials:
+        sentences.append(f"The SLO was met in {met} of {count(trials, 'confirmation trial')}")
+    if result.found != "none":
+        limit = why_no_more(result)
+        sentences += [limit[0].upper() + limit[1:], *_cpu_usage(result, manifest)]
+    majority = _majority(summary)
+    if result.k != majority and any(other.k == majority for other in summary.results):
+        sentences.append(f"There is no result for the majority quorum, k={majority}")
+    return " ".join(f"{sentence}." for sentence in sentences)
+
+
+def _cpu_usage(result: QuorumResult, manifest: Manifest) -> list[str]:
+    """Return a sentence on the local machine's use at the rate that missed the SLO, if known."""
+    point = result.next_point
+    if point is None or point.answer != "missed" or wording.is_attached(manifest):
+        return []
+    request = "write" if manifest.scenario.get("workload") == "writes" else "request"
+    facts = []
+    if point.store_cpu_us is not None:
+        facts.append(f"the store used {point.store_cpu_us:,.0f} µs of CPU time per {request}")
+    if point.busy is not None:
+        cores = manifest.machine.get("cores")
+        size = f" ({count(cores, 'core')})" if cores else ""
+        facts.append(f"CPU utilization of this machine{size} was {point.busy:.0%}")
+    return [f"At that rate, {', and '.join(facts)}"] if facts else []
+
+
+def why_no_more(result: QuorumResult) -> str:
+    """Return a clause on what ended the search: "the store missed the SLO at 912/s"."""
+    if not result.next_rate:
+        return "no higher rate was tested"
+    rate = f"{rate_in_words(result.next_rate)}/s"
+    if result.found in {"sustained", "none"}:
+        return f"the store missed the SLO at {rate}"
+    if result.next_point and result.next_point.answer == "generator-bound":
+        return f"the load generator could not keep up at {rate}"
+    return f"the trials at {rate} were inconclusive"
+
+
+def _sentence(summary: SaturationSummary) -> str:
+    """Return the field ``sentence``, whose second clause keeps the wording of released versions."""
+    result = _subject(summary)
+    if result is None or result.found == "none":
+        return f"{title(summary)}."
+    rate = f"{rate_in_words(result.next_rate)}/s"
+    if not result.next_rate:
+        limit = "no more was tried"
+    elif result.found == "sustained":
+        limit = f"{rate} was missed by {result.ended_by}"
+    elif result.ended_by:
+        limit = f"{result.ended_by} could offer no more"
+    else:
+        limit = f"trials at {rate} were inconclusive"
+    return f"{title(summary)}; {limit}."
+
+
+def votes_in_words(result: QuorumResult) -> str:
+    """Return how many confirming trials met the objective: "2 of 3", or a dash."""
+    met, trials = result.confirmed
+    return f"{met} of {trials}" if trials else ABSENT
+
+
+def ended_by(point: Point, manifest: Manifest) -> str:
+    """Return the field ``ended_by``, whose values are those of released versions."""
+    if point.answer == "generator-bound":
+        return "the load generator"
+    if point.answer != "missed":
+        return ""
+    if wording.is_attached(manifest):
+        return "the store"
+    request = "write" if manifest.scenario.get("workload") == "writes" else "request"
+    used = [
+        "" if point.store_cpu_us is None else f"{point.store_cpu_us:,.0f} CPU-µs a {request}",
+        "" if point.busy is None else _cores_in_use(point.busy, manifest.machine.get("cores")),
+    ]
+    details = ", ".join(filter(None, used))
+    return "the store on this machine" + (f" ({details})" if details else "")
+
+
+def _cores_in_use(busy: float, cores: int | None) -> str:
+    """Return "both cores busy" or "60% of 8 cores busy"."""
+    if busy < BUSY or not cores:
+        return f"{busy:.0%} of {count(cores, 'core') if cores else 'all cores'} busy"
+    return {1: "its core busy", 2: "both cores busy"}.get(cores, f"all {cores} cores busy")
+
+
+def rate_in_words(value: float | None) -> str:
+    """Return a rate with at least three digits: 28.7, 838 or 1,838."""
+    return ABSENT if value is None else fixed(value, decimals_for([value]))
+
+
+def sustained_in_words(found: Found, rate_per_s: float | None) -> str:
+    """Return 1,838, ≥ 1,838, none, or a dash."""
+    if found in {"none", "unknown"}:
+        return "none" if found == "none" else ABSENT
+    return f"{MARKS.get(found, '')}{rate_in_words(rate_per_s)}"
+
+
+def share_in_words(result: QuorumResult) -> str:
+    """Return the share of the smallest k's rate: 71%, ≤ 71%, or a dash."""
+    if result.share is None:
+        return ABSENT
+    return f"{MARKS.get(result.share_is or '', '')}{result.share:.0%}"
+
+
+def why_not_met(point: Point, objective: Threshold) -> list[str]:
+    """Return why a rate missed the SLO: a short text such as "p99 61.2 ms", then any details."""
+    latency_ms = getattr(point.response_ms, objective.quantity)
+    if latency_ms is not None and not objective.is_met_by(latency_ms):
+        return [f"{objective.quantity} {ms(latency_ms)}"]
+    if point.answer == "missed" and point.stamp in {"ok", "machine-bound", "generator-bound"}:
+        # The median over all trials meets it, or a distorted trial leaves no valid median.
+        return ["most trials missed the SLO"]
+    return [point.stamp, *filter(None, [point.reason])]
+
+
+def why_unknown(trace: Trace) -> str:
+    if not trace.rows:
+        return "its search was not started"
+    if trace.finding.kind == "unfinished":
+        return "its search did not finish"
+    if trace.finding.kind == "unsettled":
+        return f"its {count(len(trace.attempts), 'trial')} contradicted each other"
+    answered = zip(trace.rows, trace.attempts, strict=False)
+    unmet = [row for row, attempt in answered if attempt.answer != "met"]
+    reasons = (row.reason for row in reversed(unmet) if row.reason)
+    return next(reasons, "its trials had too few samples")
+
+
+def footnote(run: Run) -> str:
+    lengths = sorted({row.duration_s for row in run.rows}) or [0.0]
+    length = " to ".join(
+        exact(round(length_s, 1)) for length_s in dict.fromkeys((lengths[0], lengths[-1]))
+    )
+    how = f"{count(len(run.rows), 'trial')} of {length} s (open loop)"
+    return wording.footnote(run, how)

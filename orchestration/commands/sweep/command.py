@@ -1,0 +1,290 @@
+"""Runs ``quorumeter sweep``: a whole sweep, or the missing trials of one that was stopped."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from rich import box
+from rich.table import Table
+
+from orchestration.compat import manifests, renamed
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.limits import format_duration
+from orchestration.config.request import SweepRequest
+from orchestration.config.scenario import (
+    BURN_IN,
+    REPORT_S,
+    Scenario,
+    expected_duration_s,
+    expected_loading_s,
+    plan,
+    records_bytes,
+    records_of,
+)
+from orchestration.config.workers import Address
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError
+from orchestration.findings import wording
+from orchestration.findings.threshold_results import foreseen
+from orchestration.runner.measuring import Session, expected_measuring_s, in_plan_order
+from orchestration.runner.progress import announcement
+from orchestration.runner.run_types import kind_of
+from orchestration.runner.session import (
+    OutputOptions,
+    begin,
+    check_machine,
+    check_same_environment,
+    in_gib,
+    resolve,
+    run_session,
+    worst,
+)
+from orchestration.runs.folder import SCHEMA, RunFolder, timestamp
+from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
+from orchestration.system.files import replace_file
+from orchestration.system.interrupt import Interrupted, SignalGuard
+from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.text import count, exact
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+    from pathlib import Path
+
+    from orchestration.config.scenario import PlannedTrial
+    from orchestration.runs.records import Run
+
+
+# A sweep that takes longer warns of it even with --quiet.
+LONG_S = 3_600.0
+
+
+def sweep(request: SweepRequest, output: OutputOptions, *, fresh_seed: int) -> int:
+    """Run a sweep; the exit code is its verdict's, unless it was stopped."""
+    with SignalGuard(watch_parent=True) as guard:
+        session = start(request, fresh_seed=fresh_seed)
+        return run_session(session, in_plan_order, guard, output)
+
+
+def start(request: SweepRequest, *, fresh_seed: int) -> Session:
+    scenario = resolve(request, fresh_seed=fresh_seed)
+    for sentence in foreseen(scenario):
+        tell(sentence)
+    if (expected_s := expected_duration_s(scenario)) > LONG_S:
+        tell(
+            f"This sweep is long: it will take about {format_duration(expected_s)}. If you did not "
+            "intend that, check --duration and --warmup. A time without a unit is in seconds."
+        )
+    return _announced(begin(request, scenario, planned_trials=len(plan(scenario))))
+
+
+def _announced(session: Session) -> Session:
+    """Return the session with the sentence that says how long its missing trials will take."""
+    scenario = session.scenario
+    trials = count(len(plan(scenario)) - len(session.done), "trial")
+    expected_s = scenario.start_s + expected_measuring_s(scenario, session.done) + REPORT_S
+    return replace(session, announcement=announcement(trials, expected_s))
+
+
+def sweep_all(
+    requests: Mapping[str, SweepRequest],
+    guard: SignalGuard,
+    *,
+    ends_at: Collection[str],
+    is_quiet: bool,
+) -> tuple[list[Path], int]:
+    """Run sweeps one after the other; return their folders, and the worst exit code.
+
+    Args:
+        requests: by the line that announces each on stderr.
+        ends_at: the statuses after which no further sweep begins, such as ``interrupted``.
+    """
+    output = OutputOptions(is_quiet=is_quiet, prints_report=False)
+    folders: list[Path] = []
+    codes: list[int] = []
+    try:
+        for line, request in requests.items():
+            if not is_quiet:
+                print_note(line)
+            session = start(request, fresh_seed=0)
+            folders.append(session.run.path)
+            codes.append(run_session(session, in_plan_order, guard, output))
+            if read_run(folders[-1]).manifest.status in ends_at:
+                break
+    except Interrupted as stop:
+        codes.append(stop.exit_code)
+    return [folder for folder in folders if (folder / "manifest.json").exists()], worst(codes)
+
+
+def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
+    """Print the plan of a sweep and how long it will take; start nothing."""
+    scenario = resolve(request, fresh_seed=fresh_seed)
+    check_machine(scenario)
+    if is_json:
+        found = {
+            "scenario": scenario.as_dict(),
+            "clusters": msgspec.to_builtins(scenario.clusters()),
+            "records_bytes": records_bytes(scenario),
+            "expected_loading_s": round(expected_loading_s(scenario), 1),
+            "trials": [
+                {"block": trial.block, "k": trial.k, "ack": trial.ack} for trial in plan(scenario)
+            ],
+            "expected_duration_s": round(expected_duration_s(scenario), 1),
+            "undecidable": foreseen(scenario),
+        }
+        found = renamed.with_old_names(found, renamed.PLAN_SINCE)
+        print_json(f"{json.dumps(found, indent=2)}\n")
+    else:
+        _print_plan(scenario)
+    return 0
+
+
+def _print_plan(scenario: Scenario) -> None:
+    stdout = make_console()
+    load = (
+        f"{exact(scenario.rate_per_s)} requests/s (open loop)"
+        if scenario.rate_per_s is not None
+        else f"{count(scenario.users or 1, 'client')} (closed loop)"
+    )
+    followers = count(scenario.cluster.followers, scenario.engine.follower_noun)
+    stdout.print(
+        f"Plan for {scenario.name} on {scenario.engine.display_name}: {followers}, "
+        f"{wording.delays(scenario.cluster)}, {load}, seed {scenario.seed}.",
+        soft_wrap=True,
+        markup=False,
+    )
+    table = Table("block", "order of k", box=box.SIMPLE_HEAD)
+    for block in range(scenario.trials):
+        trials = [trial for trial in plan(scenario) if trial.block == block]
+        if len(scenario.acks) == 1:
+            order = " ".join(str(trial.k) for trial in trials)
+        else:
+            order = ", ".join(f"{trial.k} {trial.ack}" for trial in trials)
+        table.add_row(str(block + 1), order)
+    stdout.print(table)
+    if records_bytes(scenario):
+        stdout.print(
+            f"Before the first trial, the run loads {count(records_of(scenario)[0], 'record')}. "
+            f"That takes about {format_duration(expected_loading_s(scenario))}, and "
+            f"{in_gib(records_bytes(scenario))} of memory across all nodes.",
+            soft_wrap=True,
+        )
+    stdout.print(announcement(count(len(plan(scenario)), "trial"), expected_duration_s(scenario)))
+    for sentence in foreseen(scenario):
+        stdout.print(sentence, soft_wrap=True, markup=False)
+
+
+# --------------------------------------------------------------------------------------------------
+# Resumes a run that was stopped.
+
+
+def resume(run_dir: Path, output: OutputOptions) -> int:
+    """Measure the missing trials of a run; the exit code is that of `sweep`."""
+    session = _announced(open_run(run_dir))
+    with SignalGuard(watch_parent=True) as guard:
+        return run_session(session, in_plan_order, guard, output)
+
+
+def open_run(path: Path) -> Session:
+    """Return a session for the missing trials of the run in a folder.
+
+    Removes the last line of ``trials.jsonl`` if it was cut off, or if its trial was spoilt by what
+    ended the run. That trial is measured again.
+    """
+    folder = path.resolve()
+    if obstacle := kind_of(folder).why_unresumable:
+        raise UsageError(f"{path} is {obstacle}.")
+    try:
+        found = read_run(folder)
+        manifest = read_manifest(folder)
+        scenario = Scenario.from_dict(manifest["scenario"], _cluster_of(manifest))
+        request = request_of(manifest)
+        _check_same(path, manifest)
+    except (UnreadableRunError, msgspec.ValidationError, LookupError, TypeError, ValueError) as why:
+        raise UsageError(f"{path} cannot be resumed: {why}") from why
+    run = RunFolder(path=folder, root=folder.parents[1])
+    if run.node_data.exists() and not run.owns_node_data:
+        raise UsageError(
+            f"The run cannot be resumed because it needs {run.node_data} for the nodes' data, and "
+            "quorumeter did not create that folder. Move the folder elsewhere."
+        )
+    cores = check_machine(scenario, forks=request.worker_options is None)
+    rows = found.rows[:-1] if _is_last_spoilt(found) else found.rows
+    _keep_lines(run.rows, len(rows))
+    _keep_lines(run.set_aside, len(found.set_aside))
+    # If a run has one kind of cluster, its rows may not name the kind.
+    only = scenario.acks[0]
+    planned: dict[tuple[int, int, str], PlannedTrial]
+    planned = {(trial.block, trial.k, trial.ack): trial for trial in plan(scenario)}
+    measured = {(row.block, row.k, row.kind or only) for row in rows}
+    done = tuple(trial for place, trial in planned.items() if place in measured)
+    repeated = tuple(
+        planned[row.block, row.k, row.kind]
+        for row in found.set_aside
+        if row.attempt != BURN_IN and (row.block, row.k, row.kind) in planned
+    )
+    resumed = [*manifest.get("resumed_at", []), timestamp(datetime.now(UTC))]
+    manifest |= {"schema": SCHEMA, "resumed_at": resumed}
+    manifest |= {"status": "running", "finished_at": None, "message": ""}
+    return Session(request, scenario, run, manifest, cores, done, repeated)
+
+
+def _is_last_spoilt(run: Run) -> bool:
+    """Whether the last trial was spoilt by what ended the run.
+
+    Not if replicas differed after it: that is a result.
+    """
+    has_broken_off = run.manifest.status in {"failed", "running"}
+    last = run.rows[-1] if run.rows else None
+    return (
+        has_broken_off
+        and last is not None
+        and last.stamp == "invalid"
+        and last.parity.status != "mismatch"
+    )
+
+
+def _keep_lines(path: Path, count: int) -> None:
+    """Keep the first ``count`` lines of a file that are not empty."""
+    if not path.exists():
+        return
+    lines = [line for line in path.read_bytes().splitlines() if line.strip()][:count]
+    content = b"".join(line + b"\n" for line in lines)
+    if content != path.read_bytes():
+        replace_file(path, content)
+
+
+def _check_same(path: Path, manifest: dict[str, Any]) -> None:
+    """Refuse a run of another machine, or of other versions of the software."""
+    if "machine_id" not in manifest["machine"]:  # which all but the first version have noted
+        raise UsageError(
+            f"{path} cannot be resumed. It was measured by the first version of quorumeter, whose "
+            "load generator added more latency, so old and new trials cannot be combined. Use "
+            "quorumeter report to see its trials, or begin a new sweep."
+        )
+    check_same_environment(path, {**manifest["machine"], **manifest["versions"]})
+
+
+def _cluster_of(manifest: dict[str, Any]) -> ClusterSpec:
+    """Return `Scenario.cluster`: the largest cluster, with the first acknowledgment level."""
+    if "clusters" not in manifest:
+        return manifests.cluster_of_scenario(manifest["scenario"], manifest.get("attach", {}))
+    clusters = msgspec.convert(manifest["clusters"], list[ClusterSpec])
+    return max(clusters, key=lambda spec: spec.followers)
+
+
+def request_of(manifest: dict[str, Any]) -> SweepRequest:
+    """Return the options that say which processes generate the load."""
+    if not (workers := manifest.get("workers")):
+        return SweepRequest()
+    count, address = manifest["scenario"]["processes"], workers["address"]
+    if address is None:
+        return SweepRequest(workers=count)
+    return SweepRequest(
+        cluster=ClusterRequest(attach_url=manifest.get("attach", {}).get("leader_url")),
+        expected_workers=count,
+        master_bind=Address(*address),
+    )

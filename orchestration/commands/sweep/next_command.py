@@ -1,0 +1,206 @@
+"""The command that repeats a sweep with a load that this machine can measure."""
+
+from __future__ import annotations
+
+import math
+import os
+import shlex
+from statistics import fmean
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from orchestration.analysis.links import same_links
+from orchestration.config import limits
+from orchestration.config.limits import format_quorums
+from orchestration.engines.kv import KV
+from orchestration.engines.registry import ENGINES
+from orchestration.findings import wording
+from orchestration.load.contract.passwords import has_password
+from orchestration.runs.reasons import Code
+from orchestration.text import exact
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Sequence
+
+    from orchestration.findings.cells import Cell
+    from orchestration.runs.records import Run
+
+# The fraction of the machine's highest rate that leaves cores idle. It is low, because a single
+# request needs more CPU time than one of many.
+QUIET_SHARE: Final = 0.1
+LEAST_RATE: Final = 30.0  # three MongoDB members keep two cores busy at 100/s
+# A trial's p99 needs this many writes.
+WRITES: Final = 1_000
+LEAST_S: Final = 3
+# Below this use of a core, the load generator was delayed by something other than its own work.
+IDLE_GENERATOR_SHARE: Final = 0.5
+WORKER_OPTIONS: Final = ("--workers", "--expect-workers")
+# The values of these options may look like options.
+FREE_TEXT_OPTIONS: Final = frozenset({"--label", "--out", "--scenario", "--password-file"})
+
+
+class Suggestion(NamedTuple):
+    """A sentence on what to change, and the command; None if it cannot be reproduced exactly."""
+
+    advice: str
+    command: str | None
+
+
+def suggest(run: Run, cells: Sequence[Cell]) -> Suggestion:
+    """Return how to measure what the load generator or a busy machine has hidden."""
+    change, options, dropped = _change(run, cells)
+    words = _own_words(run, cells)
+    if words is None:
+        given = shlex.join(word for option in options.items() for word in option)
+        return Suggestion(f"Repeat the sweep {change}{f' ({given})' if given else ''}.", None)
+    kept = _without(words, {*options, *dropped})
+    added = [word for option in options.items() for word in option]
+    return Suggestion(f"Repeat the sweep {change}:", shlex.join([*kept, *added]))
+
+
+def _change(run: Run, cells: Sequence[Cell]) -> tuple[str, dict[str, str], set[str]]:
+    """Return the change in words, the options to set, and the options to remove."""
+    first, rejected = run.rows[0], [row for row in run.rows if row.stamp != "ok"]
+    is_seed = run.manifest.scenario.get("workload") == "seed"
+    if first.users and rejected and all(row.stamp == "generator-bound" for row in rejected):
+        processes = min(2 * first.processes, first.users, _cores(run) or 1, limits.PROCESSES.high)
+        has_workers = any(_values(run.manifest.command, name) for name in WORKER_OPTIONS)
+        if processes > first.processes and not (has_workers or is_seed or os.name == "nt"):
+            return "with more load processes", {"--processes": str(int(processes))}, set()
+    is_only_lag = all(
+        row.cause.code == Code.LAG_SHARE and (row.generator_cpu_share or 0) < IDLE_GENERATOR_SHARE
+        for row in rejected
+    )
+    if first.rate is None:
+        rate = _quiet_rate(run, cells)
+        change = "at a low, fixed request rate instead of a fixed number of clients"
+    else:
+        # A lower rate does not reduce the lag of a load generator that is mostly idle.
+        rate = first.rate if rejected and is_only_lag else _quiet_rate(run, cells)
+        change = "at a lower rate" if rate < first.rate else "while the machine is otherwise idle"
+    if rate == first.rate:
+        return change, {}, set()
+    duration_s = max(LEAST_S, math.ceil(WRITES / rate))
+    return change, {"--rate": _number(rate), "--duration": str(duration_s)}, {"--users"}
+
+
+def _own_words(run: Run, cells: Sequence[Cell]) -> list[str] | None:
+    """Return a command that repeats the run, or None if there is none that can be shown."""
+    command = run.manifest.command
+    if any(has_password(word) for word in (*command, run.manifest.leader_url)):
+        return None
+    # The seed workload takes its settings from the environment, and has no fixed rate.
+    if command[1:2] == ["sweep"] and run.manifest.scenario.get("workload") != "seed":
+        return ["quorumeter", *command[1:]]
+    # compare-engines does not pass a list of delays on to engines that vary their size.
+    is_list = any("," in value for value in _values(command, "--delay")[-1:])
+    has_delay = _values(command, "--delay") and not (is_list and _has_plain_range(run))
+    names = ("--delay", "--leader-zone", "--password-file") if has_delay else ("--password-file",)
+    given = [(name, value) for name in names for value in _values(command, name)[-1:]]
+    first = run.rows[0]
+    if not has_delay:
+        if not _has_plain_range(run):
+            return None
+        engine = ENGINES.get(run.manifest.engine, KV)
+        if engine.delay_ms and first.delay_ms and (first.delay_ms[1] or engine.is_own):
+            given.append(("--delay", ":".join(map(_number, first.delay_ms))))
+    options = [*_cluster(run, cells), *given, *_load(run)]
+    return ["quorumeter", "sweep", *(word for option in options for word in option)]
+
+
+def _has_plain_range(run: Run) -> bool:
+    """Whether the links are one uniform range without zones, which ``--delay A:B`` describes."""
+    first = run.rows[0]
+    uniform = same_links(1, first.delay_ms) if first.delay_ms else ()
+    return {*first.links} <= {*uniform}
+
+
+def _cluster(run: Run, cells: Sequence[Cell]) -> Iterator[tuple[str, ...]]:
+    """Yield the options for a cluster like the run's, if another command started the sweep."""
+    manifest, kind = run.manifest, run.manifest.engine
+    engine, is_attached = ENGINES.get(kind, KV), wording.is_attached(manifest)
+    is_started = kind in {"local", engine.name} and not is_attached
+    if is_attached:
+        yield "--attach", manifest.leader_url
+        yield from (("--follower", url) for url in manifest.attach.get("reached_urls", ()))
+        yield from (("--replica", name) for name in manifest.attach.get("replica_names", ()))
+    elif kind != "local":
+        yield "--engine", kind
+    if is_started and engine.axis == "k":
+        yield "--followers", str(manifest.followers)
+    if engine.axis == "size":
+        yield "--size", ",".join(str(2 * k + 1) for k in sorted({cell.k for cell in cells}))
+    else:
+        yield "--k", format_quorums(cell.k for cell in cells)
+    if run.rows[0].delay_model != engine.delay_models[0] and engine.is_own and not is_attached:
+        yield "--delay-model", run.rows[0].delay_model
+    acks = list(dict.fromkeys(cell.ack for cell in cells))
+    if is_started and acks != [next(iter(engine.acks))]:
+        yield "--ack", ",".join(acks)
+    for setting in manifest.scenario.get("settings") or ():
+        yield "--set", setting
+    if manifest.scenario.get("is_pinned"):
+        yield ("--pin",)
+
+
+def _load(run: Run) -> Iterator[tuple[str, str]]:
+    """Yield the options for a load like the run's."""
+    first, scenario = run.rows[0], run.manifest.scenario
+    if scenario.get("workload") not in {None, "writes", "seed"}:
+        yield "--workload", scenario["workload"]
+    if scenario.get("record_count"):
+        yield "--record-count", str(scenario["record_count"])
+    if first.rate is not None:
+        yield "--rate", _number(first.rate)
+    elif first.users is not None:
+        yield "--users", str(first.users)
+    if first.duration_s:
+        yield "--duration", _number(first.duration_s)
+
+
+def _options(words: Sequence[str], names: Collection[str]) -> Iterator[tuple[range, str]]:
+    """Yield the positions and the value of each use of these options, with or without "="."""
+    position = 0
+    while position < len(words):
+        name, has_value, value = words[position].partition("=")
+        takes_next = not has_value and (name in names or name in FREE_TEXT_OPTIONS)
+        end = position + 1 + takes_next
+        if name in names and end <= len(words):
+            yield range(position, end), value if has_value else words[end - 1]
+        position = end
+
+
+def _values(words: Sequence[str], name: str) -> list[str]:
+    return [value for _, value in _options(words, {name})]
+
+
+def _without(words: Sequence[str], names: Collection[str]) -> list[str]:
+    dropped = {position for positions, _ in _options(words, names) for position in positions}
+    return [word for position, word in enumerate(words) if position not in dropped]
+
+
+def _number(value: float) -> str:
+    return exact(value).replace(",", "")
+
+
+def _cores(run: Run) -> float | None:
+    available = [run.manifest.machine.get(name) for name in ("cores", "cpu_quota")]
+    return min(filter(None, available), default=None)
+
+
+def _quiet_rate(run: Run, cells: Sequence[Cell]) -> float:
+    """Return a tenth of the rate that would use all cores, but at most the run's own rate.
+
+    Without a record of CPU time, it is a tenth of the highest achieved rate.
+    """
+    highest = max((cell.achieved_rate or 0.0 for cell in cells), default=0.0)
+    used_us = [
+        row.machine.store_cpu_us + row.machine.generator_cpu_us
+        for row in run.rows
+        if row.machine.store_cpu_us and row.machine.generator_cpu_us
+    ]
+    if (cores := _cores(run)) and used_us:
+        highest = cores * 1e6 / fmean(used_us)
+    # A store that fell behind may be limited by its disk or its links rather than by the CPU.
+    behind = [cell.achieved_rate for cell in cells if cell.stamp == "saturated"]
+    quiet = min([QUIET_SHARE * highest, *(rate / 2 for rate in behind if rate)])
+    return min([max(LEAST_RATE, quiet // 10 * 10), *(cell.rate for cell in cells if cell.rate)])

@@ -1,0 +1,188 @@
+"""The results of a sweep: ``summary.json`` and the exit code.
+
+docs/reference/run-files.md explains each field of the file.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestration.commands.sweep.headline import headline, same_except_k
+from orchestration.commands.sweep.next_command import Suggestion, suggest
+from orchestration.commands.sweep.protection import protection
+from orchestration.errors import OF_VERDICT, ExitCode
+from orchestration.findings import wording
+from orchestration.findings.cells import Cell, RunVerdict, cells_of
+from orchestration.findings.threshold_results import (
+    RunResult,
+    ThresholdResult,
+    evaluate_all,
+    finding,
+    result_of,
+)
+from orchestration.findings.threshold_results import exit_code as of_thresholds
+from orchestration.findings.wording import listed
+from orchestration.runs.reasons import merge_reasons
+from orchestration.text import count, series
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from orchestration.runs.records import Run, TrialRow
+
+
+SCHEMA = 2
+
+
+class Summary(msgspec.Struct, frozen=True, kw_only=True):
+    """The results of a sweep; written as ``summary.json``.
+
+    Attributes:
+        sentence: the whole conclusion: the headline, the guarantees and the next command.
+        headline: the measured result.
+        guarantees: paragraphs on the durability and availability at ``main_k``.
+        advice: the sentence that introduces ``next_command``, or replaces it.
+    """
+
+    schema: int = SCHEMA
+    run: str
+    engine: str
+    followers: int
+    seed: int | None
+    ack: str
+    verdict: RunVerdict
+    result: RunResult | None
+    status: str
+    planned_trials: int | None
+    trials_done: int
+    missing: str | None
+    title: str
+    sentence: str
+    headline: str
+    main_k: int | None
+    guarantees: list[str]
+    advice: str
+    next_command: str | None
+    cells: list[Cell]
+    thresholds: list[ThresholdResult]
+
+
+def summarise(run: Run) -> Summary:
+    manifest, rows = run.manifest, run.rows
+    cells = cells_of(rows, manifest.ack)
+    outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], cells, rows)
+    result = headline(run, cells)
+    advice, command = suggest(run, cells) if result.was_busy else Suggestion("", None)
+    guarantees = _guarantees(run, result.about) if result.about else []
+    return Summary(
+        run=manifest.run,
+        engine=manifest.engine,
+        followers=manifest.followers,
+        seed=manifest.seed,
+        ack=manifest.ack,
+        verdict=_verdict(cells, has_thresholds=bool(outcomes)),
+        result=result_of(outcomes),
+        status=manifest.status,
+        planned_trials=manifest.planned_trials,
+        trials_done=len(rows),
+        missing=wording.missing(run, _behind(rows)),
+        title=result.title,
+        sentence=" ".join(filter(None, [result.text, *guarantees, advice, command])),
+        headline=result.text,
+        main_k=result.about.k if result.about else None,
+        guarantees=guarantees,
+        advice=advice,
+        next_command=command,
+        cells=[replace(cell, cost_ms=None, disk_cost_ms=None) for cell in cells]
+        if result.has_no_costs
+        else cells,
+        thresholds=outcomes,
+    )
+
+
+def _guarantees(run: Run, cell: Cell) -> list[str]:
+    # A run in which replicas differ has refuted what its write quorum should guarantee.
+    if any(row.parity.status == "mismatch" for row in run.rows):
+        return []
+    trial = next(row for row in run.rows if cell.has(row))
+    durability, availability, warnings = protection(
+        trial, cell.ack, wording.engine_of(run.manifest)
+    )
+    return [durability, availability, *warnings]
+
+
+def _verdict(cells: Sequence[Cell], *, has_thresholds: bool) -> RunVerdict:
+    if any(cell.parity == "mismatch" for cell in cells):
+        return "violated"
+    # Thresholds ask about single values of k, which need no baseline.
+    if not any(cell.is_quotable for cell in cells) or (
+        lacks_baseline(cells) and not has_thresholds
+    ):
+        return "unknown"
+    return "valid"
+
+
+def lacks_baseline(cells: Sequence[Cell]) -> bool:
+    """Whether no added latency is known because the smallest k has no valid latency."""
+    baselines = [same_except_k(cells, cell)[0] for cell in cells]
+    has_costs = any(cell.cost_ms and cell.cost_ms.mean is not None for cell in cells)
+    return not has_costs and not any(baseline.is_quotable for baseline in baselines)
+
+
+def _behind(rows: Sequence[TrialRow]) -> str:
+    """Return which values of k have fewer trials than others, as a clause."""
+    trials = Counter(row.k for row in rows)
+    behind = [f"k={k}" for k in sorted(trials) if trials[k] < max(trials.values())]
+    verb = "has" if len(behind) == 1 else "have"
+    return f"so {series(behind)} {verb} fewer trials than the others" if behind else ""
+
+
+# --------------------------------------------------------------------------------------------------
+# The exit code of a sweep that was not stopped, and the reason if it is not 0.
+
+
+def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
+    """Return the exit code for the results.
+
+    A violation comes before a breached threshold, and that before unknown results. With
+    ``is_strict``, a configuration that is not ok counts as unknown.
+    """
+    objectives = of_thresholds(summary.thresholds)
+    if summary.verdict != "violated" and objectives is ExitCode.BREACHED:
+        return ExitCode.BREACHED
+    if is_strict and any(cell.stamp != "ok" for cell in summary.cells):
+        objectives = ExitCode.UNKNOWN
+    return OF_VERDICT[summary.verdict] or objectives
+
+
+def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, str]:
+    code = exit_code(summary, is_strict=is_strict)
+    return code, why_not_good(summary) if code is not ExitCode.OK else ""
+
+
+def why_not_good(summary: Summary) -> str:
+    """Return the most serious reason why the exit code of a run is not 0."""
+    keys = [cell.key for cell in summary.cells]
+    if differing := [cell.key for cell in summary.cells if cell.parity == "mismatch"]:
+        return f"The replica check found different data at {listed(differing, among=keys)}."
+    for status in ("breached", "unknown", "unclear"):
+        if outcomes := [outcome for outcome in summary.thresholds if outcome.status == status]:
+            joint = ", measured " if status == "breached" else ": "
+            texts = "; ".join(f"{outcome.text}{joint}{finding(outcome)}" for outcome in outcomes)
+            return f"{count(len(outcomes), 'threshold')} {status}: {texts}."
+    reasons = merge_reasons(
+        (note.reason, cell.key)
+        for cell in summary.cells
+        for note in cell.remarks
+        if "mean" in note.missing
+    )
+    sentences = [
+        f"There is no valid latency at {listed(named, among=keys)}, because "
+        f"{reason.describe(summary.engine)}."
+        for reason, named in reasons
+    ]
+    return " ".join(sentences) or summary.headline

@@ -1,0 +1,261 @@
+"""The tables of a sweep's report, and the notes below them."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from orchestration.analysis.links import each_of, nearest_first
+from orchestration.commands.sweep.headline import page_decimals
+from orchestration.config.thresholds import OPERATIONS
+from orchestration.engines.registry import engine_or_default
+from orchestration.findings import wording
+from orchestration.findings.notes import merge_notes
+from orchestration.findings.wording import labels, listed, with_ends, with_interval
+from orchestration.report import sections
+from orchestration.report.document import Column, Table, words
+from orchestration.report.markup import literal
+from orchestration.runs.reasons import Code
+from orchestration.text import ABSENT, exact, fixed, latency_decimals, plural, series
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from orchestration.analysis.stats import Estimate
+    from orchestration.findings.cells import Cell, Difference
+    from orchestration.runs.records import Run, TrialRow
+
+# On a narrow terminal, the mean keeps its interval longest.
+SPARES_INTERVAL_AT: Final = {"p95": 1, "p99": 1, "p50": 1, "mean": 3}
+# If the p99 is this many times the uncorrected p99, the cluster stalled.
+STALL_RATIO: Final = 2.0
+# These notes describe the method and no problem, so only the diagnostics have them.
+METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
+ZONES: Final = (
+    " The k-th acknowledgment (ack) completes the quorum. If zones are equally far away, it can "
+    "come from any of them."
+)
+MARGIN: Final = "The value after ± is the margin of the 95% confidence interval."
+
+
+def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
+    """Return the latency at each k. A diagnostic column appears only if it shows a problem."""
+    decimals = page_decimals(cells)
+    zones = [zone_waited_for(_trial_of(run, cell)) for cell in cells]
+    columns = _key_columns(cells)
+    if any(cell.stamp != "ok" for cell in cells):
+        columns.append(words("status", [cell.stamp for cell in cells], tones=sections.STAMP_TONES))
+    for name in sections.RESPONSE:
+        estimates = [cell.response_ms.estimate(name) for cell in cells]
+        if name == "mean" or any(estimates):
+            columns.append(_estimates(name, estimates, decimals, SPARES_INTERVAL_AT[name]))
+    if baselines := {cell.cost_ms.against for cell in cells if cell.cost_ms}:
+        costs = [cell.cost_ms.estimate("mean") if cell.cost_ms else None for cell in cells]
+        heading = f"added vs k={min(baselines)}" if len(baselines) == 1 else "added"
+        columns.append(_estimates(heading, costs, decimals, spares_at=2, sign=True))
+    names = [f"zone {literal(zone)}" if zone else ABSENT for zone in zones]
+    zone_column = words("k-th ack from", names, rank=2)
+    columns += [zone_column] * any(zones)
+    if any(cell.users or cell.stamp == "saturated" for cell in cells):
+        columns.append(Column("requests/s", [fixed(cell.achieved_rate, 0) for cell in cells]))
+    if any(cell.parity not in {"match", "none"} for cell in cells):
+        checks: list[str] = [cell.parity for cell in cells]
+        columns.append(words("replica check", checks, tones=sections.PARITY_TONES))
+    if any(cell.errors or cell.dropped for cell in cells):
+        columns.append(words("errors", [sections.errors(cell) for cell in cells], rank=1))
+    return Table(
+        columns=columns,
+        caption=lambda shown: _caption(cells, shown) + ZONES * (zone_column in shown),
+        look="main",
+    )
+
+
+def zone_waited_for(trial: TrialRow) -> str:
+    """Return the zone of the follower that usually completes the quorum: "b", "b or c", or ""."""
+    links = engine_or_default(trial.engine).counting_links(
+        each_of(trial.links, trial.followers), trial.k, trial.engine_settings
+    )
+    if not 0 < trial.k <= len(links):
+        return ""
+    last_ms = links[nearest_first(links)[trial.k - 1]].median_ms
+    equally_far = (link.zone for link in links if math.isclose(link.median_ms, last_ms))
+    return series(filter(None, dict.fromkeys(equally_far)), "or")
+
+
+def _trial_of(run: Run, cell: Cell) -> TrialRow:
+    return next(row for row in run.rows if cell.has(row))
+
+
+def _key_columns(cells: Sequence[Cell]) -> list[Column]:
+    settings = [
+        words("ack", [cell.ack for cell in cells]),
+        Column("offered/s", [exact(cell.rate or 0) for cell in cells]),
+    ]
+    varied = [column for column in settings if len({*column.texts}) > 1]
+    return [*varied, Column("k", [str(cell.k) for cell in cells], is_key=True)]
+
+
+def _estimates(
+    heading: str,
+    estimates: Sequence[Estimate | None],
+    decimals: int,
+    spares_at: int,
+    *,
+    sign: bool = False,
+) -> Column:
+    return Column(
+        heading,
+        [with_interval(estimate, decimals, sign=sign) for estimate in estimates],
+        rank=1 if heading == "p95" else 0,
+        short=[fixed(value.value if value else None, decimals, sign=sign) for value in estimates],
+        spares_at=spares_at,
+    )
+
+
+def _caption(cells: Sequence[Cell], shown: Sequence[Column]) -> str:
+    operations = series(dict.fromkeys(OPERATIONS[cell.operation].many for cell in cells))
+    sentences = [f"Latency of {operations} in ms at each write quorum k, averaged over trials."]
+    if any(cell.cost_ms for cell in cells):
+        sentences.append("The added latency is the difference between the means.")
+    # A narrow terminal replaces a column with its short form, which has no interval.
+    if any(column.short not in (None, column.texts) for column in shown):
+        sentences.append(MARGIN)
+        estimates = (cell.response_ms.estimate(n) for cell in cells for n in sections.RESPONSE)
+        if any(value and value.interval and not value.interval[0] for value in estimates):
+            sentences.append("An interval that is cut off at 0 is shown in parentheses.")
+    return " ".join(sentences)
+
+
+def cell_notes(run: Run, cells: Sequence[Cell]) -> list[str]:
+    """Return each problem once, with its remedy and the configurations that have it."""
+    notes = merge_notes(
+        (note, cell.key)
+        for cell in cells
+        for note in cell.remarks
+        if note.reason.code not in METHOD_NOTES
+    )
+    baselines = {replace(cell.key, k=cell.cost_ms.against) for cell in cells if cell.cost_ms}
+    if invalid := baselines - {cell.key for cell in cells if cell.is_quotable}:
+        text = (
+            "the added latencies are still valid, because the error of this baseline is at most "
+            "20% of each."
+        )
+        notes[text] = [*invalid]
+    if stalled := [cell.key for cell in cells if _has_stalled(cell)]:
+        text = (
+            "the cluster stalled. Clients that wait for each response would measure less than half "
+            "of this p99 (coordinated omission). Look for peaks in the report's chart of latency "
+            "over time."
+        )
+        notes[text] = stalled
+    keys = [cell.key for cell in cells]
+    lines = [f"{listed(named, among=keys)}: {literal(text)}" for text, named in notes.items()]
+    if any(cell.k for cell in cells) and all(cell.parity == "none" for cell in cells):
+        followers = plural(wording.engine_of(run.manifest).follower_noun)
+        lines.append(f"No replica check was run. Name the {followers} with --follower to run it.")
+    return lines
+
+
+def _has_stalled(cell: Cell) -> bool:
+    corrected, uncorrected = cell.response_ms.p99, cell.uncorrected_ms.p99
+    return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
+
+
+def added_latency_table(cells: Sequence[Cell]) -> Table:
+    """Return a row for each comparison of two configurations."""
+    rows: list[tuple[str, str, Difference]] = []
+    for label, cell in zip(labels([cell.key for cell in cells]), cells, strict=True):
+        if cell.cost_ms:
+            rows.append((label, f"k={cell.cost_ms.against}", cell.cost_ms))
+        if cell.disk_cost_ms:
+            rows.append((label, "memory", cell.disk_cost_ms))
+    decimals = page_decimals(cells)
+    columns = [
+        words("configuration", [label for label, _, _ in rows]),
+        words("baseline", [baseline for _, baseline, _ in rows]),
+        *(
+            Column(name, [with_ends(added.estimate(name), decimals) for _, _, added in rows])
+            for name in sections.RESPONSE
+        ),
+        Column("blocks", [str(added.blocks) for _, _, added in rows]),
+    ]
+    caption = (
+        "Added latency in ms, with its 95% confidence interval in parentheses. Each trial is "
+        "compared with the baseline trial of the same block, and the differences are averaged. All "
+        "values of k share the same baseline trials, so noise in those trials affects every row. "
+        "About one in 20 such intervals does not contain the true value."
+    )
+    return Table(
+        heading="Added latency", columns=columns, caption=lambda _: caption, is_detail=True
+    )
+
+
+def operations_table(cells: Sequence[Cell]) -> Table:
+    """Return a row for each further operation of each configuration."""
+    rows = [
+        (label, name, operation)
+        for label, cell in zip(labels([cell.key for cell in cells]), cells, strict=True)
+        for name, operation in cell.operations.items()
+    ]
+    latencies = [operation.response_ms for _, _, operation in rows]
+    decimals = latency_decimals(latency.mean for latency in latencies)
+    columns = [
+        words("configuration", [label for label, _, _ in rows]),
+        words("operation", [name.replace("_", "-") for _, name, _ in rows]),
+        *(
+            Column(name, [with_interval(value.estimate(name), decimals) for value in latencies])
+            for name in ("mean", "p50", "p99")
+        ),
+        Column("succeeded", [f"{operation.ok:,}" for _, _, operation in rows]),
+        words("errors", [sections.counted(operation.errors) for _, _, operation in rows]),
+    ]
+    return Table(
+        heading="Other operations",
+        columns=columns,
+        caption=lambda _: f"Latency in ms, averaged over trials. {MARGIN}",
+        brief="latency in ms",
+    )
+
+
+def diagnostics_table(cells: Sequence[Cell]) -> Table:
+    """Return the checks of the measurement, which only a page shows if all is well."""
+    decimals = page_decimals(cells)
+    latencies = {
+        "predicted mean (ms)": [cell.theory_ms.mean for cell in cells],
+        "overhead (ms)": [cell.residual_ms.mean for cell in cells],
+        "uncorrected p99 (ms)": [cell.uncorrected_ms.p99 for cell in cells],
+    }
+    columns = [
+        *_key_columns(cells),
+        words("status", [cell.stamp for cell in cells], tones=sections.STAMP_TONES),
+        *(
+            Column(heading, [fixed(value, decimals) for value in values])
+            for heading, values in latencies.items()
+            if any(value is not None for value in values)
+        ),
+        Column("requests/s", [fixed(cell.achieved_rate, 1) for cell in cells]),
+        Column("samples", [f"{cell.headline_ok:,}" for cell in cells]),
+        words("replica check", [cell.parity for cell in cells], tones=sections.PARITY_TONES),
+        words("errors", [sections.errors(cell) for cell in cells]),
+    ]
+    sentences = ["The section on the method explains these columns."]
+    if any(cell.uncorrected_ms.p99 is not None for cell in cells):
+        sentences.append(
+            "The uncorrected p99 omits requests, so it is missing where too few of them remain."
+        )
+    keys = [cell.key for cell in cells]
+    notes = merge_notes(
+        (note, cell.key)
+        for cell in cells
+        for note in cell.remarks
+        if note.reason.code in METHOD_NOTES
+    )
+    sentences += [f"{listed(named, among=keys)}: {text}" for text, named in notes.items()]
+    return Table(
+        heading="Diagnostics",
+        columns=columns,
+        caption=lambda _: " ".join(sentences),
+        folded="Show the predicted latency, the overhead and the checks",
+    )

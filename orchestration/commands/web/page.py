@@ -1,0 +1,338 @@
+"""Builds the live page's state from polls of the cluster and from the load's results; pure."""
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+from orchestration.analysis.stats import NS_PER_MS, SAMPLES_NEEDED
+from orchestration.analysis.wait import MS_PER_S, choose_wait
+from orchestration.commands.web import wording
+from orchestration.commands.web.losses import Ledger, Loss
+from orchestration.commands.web.suggestion import Sweep
+from orchestration.commands.web.view import Card, Failover, State, View
+from orchestration.engines.engine import Engine
+from orchestration.load.contract.live import Offered, Second
+from orchestration.load.contract.plan import NS_PER_S
+from orchestration.load.contract.results import LatencyCounts
+from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, ms
+
+GENTLE_RATE = "50"
+RATES = ["0", "10", GENTLE_RATE, "200", "1000"]
+SHOWN_S = 120
+MOST_ROWS = 40
+MOST_MARKS = 200
+# The page reports overload after this many seconds with a p50 above twice what the link delays
+# explain, plus this margin.
+OVERLOAD_S, OVERLOAD_MARGIN_MS = 3, 20.0
+
+
+class Rank(IntEnum):
+    """Which marks of the charts get a label first."""
+
+    OBSERVED = 0
+    REQUESTED = 1
+    LOSS = 2
+
+
+class Configuration(NamedTuple):
+    """The conditions of one row of the results."""
+
+    k: int
+    delays: str
+    load: str
+    faults: str
+
+
+@dataclass(slots=True)
+class Row:
+    """The results of one configuration.
+
+    Attributes:
+        lost: a lower bound; None if no failover was checked for this configuration.
+        is_at_risk: whether a forced promotion may have lost writes that were not counted.
+    """
+
+    acknowledged: LatencyCounts = field(default_factory=LatencyCounts)
+    latencies_ms: tuple[float | None, ...] = (None, None, None)
+    seconds: int = 0
+    unknown: int = 0
+    refused: int = 0
+    lost: int | None = None
+    is_at_risk: bool = False
+
+    def add(self, second: Second) -> None:
+        self.acknowledged.add_all(LatencyCounts(second.acknowledged))
+        self.seconds += 1
+        self.unknown += second.unknown
+        self.refused += second.refused
+        total = self.acknowledged.total
+        p50, p99, longest = _percentiles_ms(self.acknowledged, (50, 99, 100))
+        self.latencies_ms = (
+            p50 if total >= SAMPLES_NEEDED["p50"] else None,
+            p99 if total >= SAMPLES_NEEDED["p99"] else None,
+            longest,
+        )
+
+    @property
+    def has_loss(self) -> bool:
+        return bool(self.lost) or self.is_at_risk
+
+    @property
+    def lost_text(self) -> str:
+        if self.lost:
+            return f"\N{GREATER-THAN OR EQUAL TO} {self.lost:,}"
+        return "possible" if self.is_at_risk else fixed(self.lost, 0)
+
+
+def _percentiles_ms(times: LatencyCounts, percents: tuple[int, ...]) -> list[float | None]:
+    """Return None without a write, since 0 would look like the best result."""
+    return [round(ns / NS_PER_MS, 2) if ns else None for ns in times.percentiles_ns(percents)]
+
+
+def predicted_ms(view: View, rate_per_s: float) -> float | None:
+    """Return the median quorum wait for the links of the reachable followers, if it has a model."""
+    links = [card.link for card in view.reachable if card.link]
+    if not 0 < view.k <= len(links):
+        return None
+    spacing_ms = MS_PER_S / rate_per_s if rate_per_s else None
+    model = choose_wait(links, view.k, view.delay_model, spacing_ms=spacing_ms)
+    return None if isinstance(model, str) else round(model.percentiles_ms([50])[0], 2) or None
+
+
+def _delays_text(delays: str) -> str:
+    """Describe delays briefly; the button shows those of each link."""
+    if "," in delays:
+        return "link delay per follower"
+    if delays in {"", "0:0"}:
+        return delays and "no link delay"
+    return "link delay " + delays.replace(":", "\N{EN DASH}") + " ms"
+
+
+class Board:
+    """Collects everything that the page shows. Times are in seconds since the start."""
+
+    def __init__(self, engine: Engine, sweep: Sweep) -> None:
+        self._engine, self._sweep = engine, sweep
+        self.view, self.offered = View(), Offered()
+        self._leader_name = ""  # of the last known leader
+        self._facts: dict[str, tuple[str, Rank]] = {}
+        self._changed_s = 0.0
+        self._previous: tuple[float, Second] | None = None
+        self._seconds: deque[list[float | None]] = deque(maxlen=SHOWN_S)
+        self._marks: deque[tuple[float, str, Rank]] = deque(maxlen=MOST_MARKS)
+        self._rows: dict[Configuration, Row] = {}
+        self._measured = Offered(float(GENTLE_RATE))
+        self._slow_seconds = 0
+        self._ledger: Ledger[Configuration] = Ledger()
+        self._failovers: list[tuple[float, wording.Tone, str]] = []
+        self._loss_marks: list[tuple[float, str, int]] = []
+        self._losses: list[Loss] = []
+
+    @property
+    def choices(self) -> dict[str, list[str]]:
+        return self.view.choices | {"load": RATES}
+
+    @property
+    def _configuration(self) -> Configuration:
+        view, offered, leader = self.view, self.offered, self._engine.leader_noun
+        load = f"{exact(offered.rate_per_s)} writes/s" if offered.rate_per_s else "load off"
+        faults = [
+            f"{self._title(card)}{f' ({leader})' * self._is_promoted(card)} {card.state}"
+            for card in view.cards
+            if card.state != State.UP
+        ]
+        return Configuration(
+            view.k,
+            view.delays,
+            count(offered.users, "client") if offered.users else load,
+            ", ".join(faults + [f"no {leader}"] * (not view.leader)),
+        )
+
+    def _title(self, card: Card) -> str:
+        return wording.title_of(card, self._leader_name, self._engine)
+
+    def _is_promoted(self, card: Card) -> bool:
+        return card.name == self._leader_name != "leader"
+
+    def see(self, view: View, offered: Offered, at_s: float) -> None:
+        """Record a poll, and mark what a click, a command or a failure has changed."""
+        if self._engine.quorum_is_of == "client" and offered.write_quorum is not None:
+            view.k = offered.write_quorum
+        before, self.view, self.offered = self._configuration, view, offered
+        if view.leader:
+            self._leader_name = view.leader.name
+        now = self._configuration
+        self._ledger.record(now, view, at_s)
+        settings = {"--k": f"k={now.k}", "--delay": _delays_text(now.delays), "--rate": now.load}
+        facts = {option: (text, Rank.REQUESTED) for option, text in settings.items()}
+        facts |= {card.name: self._fact_of(card) for card in view.cards}
+        changed = [subject for subject, fact in facts.items() if fact != self._facts.get(subject)]
+        if changed or before != now:
+            self._changed_s, self._slow_seconds = at_s, 0
+        for subject in changed if self._seconds else ():
+            text, rank = facts[subject]
+            # The end of a fault matters as much as the fault did.
+            rank = min(rank, self._facts.get(subject, (text, rank))[1])
+            self._marks.append((round(at_s, 1), self._label(subject, text), rank))
+        self._facts = facts
+
+    def _fact_of(self, card: Card) -> tuple[str, Rank]:
+        if card.state in {State.UP, State.JOINING}:
+            return f"is {self._engine.leader_noun}" if card.leads else State.UP, Rank.REQUESTED
+        return card.state, Rank.OBSERVED if card.state == State.UNREACHABLE else Rank.REQUESTED
+
+    def _label(self, subject: str, text: str) -> str:
+        card = next((card for card in self.view.cards if card.name == subject), None)
+        return f"{self._title(card)} {text}" if card else text
+
+    def unsettle(self, at_s: float) -> None:
+        """Note that a click is being carried out, so that the configuration is uncertain."""
+        self._changed_s = at_s
+
+    def add(self, second: Second, at_s: float) -> None:
+        times = LatencyCounts(second.acknowledged)
+        p50, p99 = _percentiles_ms(times, (50, 99))
+        predicted = predicted_ms(self.view, self.offered.rate_per_s) if times.total else None
+        outcomes = times.total, second.unknown, second.refused, second.waiting
+        self._seconds.append([round(at_s, 1), p50, p99, predicted, *outcomes])
+        self._slow_seconds = self._slow_seconds + 1 if self._is_too_slow(p50, predicted) else 0
+        # A second counts only if all its writes began after the last change of configuration.
+        # Polls see a change late, so each second is counted when the next one ends.
+        previous, self._previous = self._previous, (at_s - 1 - second.longest_ns / NS_PER_S, second)
+        if previous and previous[0] >= self._changed_s:
+            self._row(self._configuration).add(previous[1])
+            self._measured = self.offered
+
+    def _is_too_slow(self, p50_ms: float | None, predicted_ms: float | None) -> bool:
+        """Whether the link delays cannot explain a second's latency."""
+        view = self.view
+        if p50_ms is None or view.longest_delay_ms is None or len(view.reachable) < view.k:
+            return False
+        expected_ms = predicted_ms or (view.longest_delay_ms if view.k else 0)
+        return p50_ms > 2 * expected_ms + OVERLOAD_MARGIN_MS
+
+    def _row(self, configuration: Configuration) -> Row:
+        """Return a row, and make it the newest. A row with data loss is never dropped."""
+        row = self._rows[configuration] = self._rows.pop(configuration, Row())
+        droppable = [key for key, other in self._rows.items() if not other.has_loss]
+        if len(droppable) > MOST_ROWS:
+            del self._rows[droppable[0]]
+        return row
+
+    def add_failover(self, failover: Failover, at_s: float) -> None:
+        losses = self._ledger.losses(failover)
+        lost = sum(loss.writes for _, loss in losses)
+        for configuration, loss in reversed(losses):
+            row = self._row(configuration)
+            row.lost = (row.lost or 0) + loss.writes
+            self._losses.append(loss)
+        if not lost and (last := self._ledger.configuration_before(failover)):
+            if failover.is_forced:
+                self._row(last).is_at_risk = True
+            elif failover.kept is not None:
+                row = self._row(last)
+                row.lost = row.lost or 0
+        self._failovers.append((at_s, *wording.failover_text(failover, lost, self._engine)))
+        if failover.is_forced:
+            effect = f"{lost:,} lost" if lost else "possible loss"
+            name = wording.name_of(failover.leader, self._engine)
+            self._loss_marks.append((round(at_s, 1), f"{name} promoted, {effect}", lost))
+
+    def state(self, at_s: float) -> dict[str, Any]:
+        """Return everything that ``cluster.js`` draws."""
+        view, offered = self.view, self.offered
+        headline, notes = wording.status_of(view, self._engine)
+        if not (offered.rate_per_s or offered.users):
+            notes["Load"] = "The load is off. Choose a rate to send writes."
+        elif self._slow_seconds >= OVERLOAD_S and "--attach" not in self._sweep.options:
+            notes["Overload"] = (
+                "Latency is far higher than the link delays explain. This machine is probably "
+                "overloaded, so choose a lower rate."
+            )
+        from_s = max(at_s - SHOWN_S, 0)
+        suggestion = self._sweep.suggest(view, {key.k for key in self._rows}, self._measured)
+        load = count(offered.users, "client") if offered.users else f"{offered.rate_per_s:.12g}"
+        return {
+            "headline": headline,
+            "notes": notes,
+            "choices": self.choices,
+            "chosen": {"k": str(view.k), "delays": view.delays, "load": load},
+            "failovers": [
+                {"tone": tone, "text": f"At {fixed(when_s, 0)} s: {text}"}
+                for when_s, tone, text in reversed(self._failovers)
+            ],
+            "cards": [self._card_state(card) for card in view.cards],
+            "waits": self._waits(),
+            "range": [from_s, max(at_s, SHOWN_S / 4)],
+            "seconds": [*self._seconds],
+            "marks": self._marks_since(from_s),
+            "losses": [[loss.from_s, loss.to_s] for loss in self._losses],
+            **self._results(),
+            **suggestion._asdict(),
+        }
+
+    def _card_state(self, card: Card) -> dict[str, Any]:
+        role = str(card.state)
+        if card.state == State.UP and self.view.leader:
+            role = self._engine.leader_noun if card.leads else self._engine.follower_noun
+        facts = [f"zone {card.zone}"] if card.zone else []
+        facts += [
+            "" if card.lag is None else wording.lag_text(card.lag, self._engine),
+            "" if card.share is None else f"in {card.share:.0%} of quorums",
+        ]
+        names = "name", "state", "leads", "lag", "actions"
+        shown = {"title": self._title(card), "role": role, "facts": facts}
+        return {name: getattr(card, name) for name in names} | shown
+
+    def _waits(self) -> list[dict[str, Any]]:
+        waits = []
+        for k, (wait_ms, zone) in enumerate(self.view.waits):
+            text = "too few writes" if wait_ms is None else ms(wait_ms) + (zone and f", {zone}")
+            if is_blocked := k > len(self.view.reachable):
+                text = "no quorum"
+            waits.append({"ms": 0 if is_blocked else wait_ms, "text": text, "blocked": is_blocked})
+        return waits
+
+    def _marks_since(self, from_s: float) -> list[tuple[float, str, Rank]]:
+        """Return the marks in time order. Losses that have scrolled out stay at the left edge."""
+        marks = [mark for mark in self._marks if mark[0] >= from_s]
+        marks += [(at_s, text, Rank.LOSS) for at_s, text, _ in self._loss_marks if at_s >= from_s]
+        if earlier := [lost for at_s, _, lost in self._loss_marks if at_s < from_s]:
+            effect = f"{sum(earlier):,} lost" if any(earlier) else "possible loss"
+            marks.append((from_s, f"earlier: {effect}", Rank.LOSS))
+        return sorted(marks, key=lambda mark: mark[0])
+
+    def _results(self) -> dict[str, Any]:
+        """Return the table, newest row first, and the conditions that all its rows share."""
+        shared = _shared(_delays_text(key.delays) for key in self._rows)
+        shared += _shared(key.load for key in self._rows)
+        columns = zip(*(row.latencies_ms for row in self._rows.values()), strict=True)
+        decimals = [latency_decimals(column) for column in columns]
+        rows = []
+        for key, row in reversed(self._rows.items()):
+            conditions = f"k={key.k}", key.faults, _delays_text(key.delays), key.load
+            p50, p99, longest = map(fixed, row.latencies_ms, decimals)
+            counts = {
+                "acknowledged": row.acknowledged.total,
+                "unknown": row.unknown,
+                "refused": row.refused,
+            }
+            rows.append(
+                {
+                    "name": ", ".join(text for text in conditions if text and text not in shared),
+                    "has_loss": row.has_loss,
+                    "lost": row.lost_text,
+                    "p50": p50,
+                    "p99": p99,
+                    "max": longest,
+                }
+                | {name: f"{total:,}" if row.seconds else ABSENT for name, total in counts.items()}
+            )
+        return {"rows": rows, "shared": ", ".join(shared)}
+
+
+def _shared(texts: Iterable[str]) -> list[str]:
+    distinct = {*texts}
+    return [*distinct] if len(distinct) == 1 and all(distinct) else []

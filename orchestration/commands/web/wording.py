@@ -1,0 +1,167 @@
+"""The sentences of the live page, in each engine's own terms."""
+
+import re
+from typing import Literal, NamedTuple
+
+from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.commands.web.view import Card, Failover, State, View
+from orchestration.engines.engine import OWN_RULE, Engine
+from orchestration.engines.kv.refusals import Risk
+from orchestration.text import count, plural
+
+Tone = Literal["safe", "lost", "at-risk", "unchecked"]
+LAG_UNITS = {"postgres": "byte", "valkey": "byte", "redis": "byte", "mariadb": "transaction"}
+RISKS = {
+    Risk.ONLY_ON_LEADER: (
+        "The leader is unreachable, and with k=0 it may have acknowledged writes that no follower "
+        "received. Bring the leader back"
+    ),
+    Risk.TOO_FEW_FOLLOWERS: (
+        "Too few followers are reachable to guarantee that one of them has every acknowledged "
+        "write. Bring more nodes back"
+    ),
+    Risk.NO_MAJORITY: "A majority of the voting nodes is required. Bring more nodes back",
+}
+
+
+class Status(NamedTuple):
+    """What the cluster's state means for writes. Each note is a label and its sentences."""
+
+    headline: str
+    notes: dict[str, str]
+
+
+def status_of(view: View, engine: Engine) -> Status:
+    leader, follower = engine.leader_noun, engine.follower_noun
+    k, followers, reachable = view.k, len(view.cards) - 1, len(view.reachable)
+    if view.leader is None:
+        return Status(
+            f"There is no {leader}, so writes fail.", {"Next step": _how_to_fail_over(view, engine)}
+        )
+    if view.leader.state == State.PARTITIONED:
+        effect = "so writes fail" if k else "but still accepts writes"
+        risk = f"The writes that it acknowledges now will be lost if a {follower} is promoted."
+        notes = {} if k else {"Durability": risk}
+        return Status(
+            f"The {leader} is partitioned, {effect}.",
+            notes | {"Next step": _how_to_fail_over(view, engine)},
+        )
+    restore = f"Bring {plural(follower)} back."
+    if reachable < k:
+        effect = "no write is acknowledged" if engine.is_own else engine.manual.too_few
+        # The built-in store can lower k only if at least half of the followers are reachable.
+        if "k" in view.choices and (not engine.is_own or 2 * reachable >= followers):
+            restore = f"Lower k to {reachable}, or bring {plural(follower)} back."
+        verb = "is" if reachable <= 1 else "are"
+        return Status(
+            f"Writes need {count(k, follower)}, but {reachable or 'none'} {verb} reachable.",
+            {"Availability": f"Without a quorum, {effect}.", "Next step": restore},
+        )
+    zones = [card.zone for card in view.cards if not card.leads]
+    guaranteed = guarantees(
+        Layout(zones, view.leader.zone, needs_majority=engine.needs_majority), k
+    )
+    spare = guaranteed.failures_without_blocking - (followers - reachable)
+    if spare < 0:
+        return Status("Writes stop without a majority of the nodes.", {"Next step": restore})
+    if k == 0:
+        risk = f"If the {leader} fails, acknowledged writes can be lost."
+        return Status(f"Writes do not wait for any {follower}.", {"Durability": risk})
+    durability = [_durability(guaranteed.failures_without_loss, engine)]
+    if zone := guaranteed.leader_zone:
+        verb = "also survives" if zone.keeps_writes else "can be lost in"
+        durability.append(f"It {verb} a failure of the {leader}'s whole zone, {zone.zone}.")
+    another = f"more {follower}" if reachable < followers else follower
+    if spare > 1:
+        availability = [f"Writes keep their quorum if up to {count(spare, another)} fail."]
+    else:
+        availability = [
+            f"Writes {'keep' if spare else 'lose'} their quorum if one {another} fails."
+        ]
+    needed = followers - guaranteed.failures_without_loss + 1
+    if "quorum" in engine.promotes and reachable < needed:
+        availability.append(
+            f"If the {leader} fails, a safe promotion requires {needed} reachable "
+            f"{plural(follower)}."
+        )
+    return Status(
+        f"Each write waits for {k} of {count(followers, follower)}.",
+        {"Durability": " ".join(durability), "Availability": " ".join(availability)},
+    )
+
+
+def _durability(failures: int, engine: Engine) -> str:
+    leader, follower = engine.leader_noun, engine.follower_noun
+    others = f" plus {count(failures - 1, follower)}" if failures > 1 else ""
+    conditions = []
+    if not engine.keeps_acknowledged:
+        conditions.append(f"a {follower} that has the write is promoted")
+    if engine.fallback_s is not None:
+        conditions.append(f"the {leader} has not stopped waiting for {plural(follower)}")
+    provided = f", provided that {' and '.join(conditions)}" if conditions else ""
+    return f"A write acknowledged now survives the failure of the {leader}{others}{provided}."
+
+
+def _how_to_fail_over(view: View, engine: Engine) -> str:
+    actions = {action for card in view.cards for action in card.actions}
+    if "lead" in actions:
+        return "Click Promote on a follower, or bring the leader back."
+    if "replace" in actions:
+        return f"Click Fail over on the killed {engine.leader_noun}."
+    return engine.manual.next_leader
+
+
+def refusal_text(name: str, risk: Risk) -> str:
+    return (
+        f"Cannot promote {name} safely. {RISKS[risk]}, or click Force promotion and accept the "
+        "risk of data loss."
+    )
+
+
+def name_of(node_id: str, engine: Engine) -> str:
+    """Return a node's name in the engine's terms: "standby2" for "follower2"."""
+    if node_id == "leader":
+        return engine.leader_noun
+    return re.sub(r"^follower(?=\d+$)", engine.follower_noun, node_id)
+
+
+def title_of(card: Card, leader_name: str, engine: Engine) -> str:
+    """The first leader keeps the ID "leader" after another node has been promoted."""
+    is_replaced = card.name == "leader" and leader_name not in {"", card.name}
+    return f"{'old ' * is_replaced}{name_of(card.name, engine)}"
+
+
+def lag_text(lag: int, engine: Engine) -> str:
+    return f"lag: {count(lag, LAG_UNITS.get(engine.agent_of or engine.name, 'entry'))}"
+
+
+def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, str]:
+    """Say what a failover did to acknowledged writes; ``lost`` is a lower bound."""
+    name = name_of(failover.leader, engine)
+    name = f"The original {name}" if failover.leader == "leader" else name
+    event = f"{name} was promoted{' (forced)' * failover.is_forced}."
+    tone: Tone
+    if lost:
+        verb = "was" if lost == 1 else "were"
+        tone, effect = "lost", f"At least {count(lost, 'acknowledged write')} {verb} lost."
+    elif failover.is_forced:
+        tone, effect = "at-risk", "Acknowledged writes may have been lost."
+    elif failover.kept is None:
+        tone, effect = "unchecked", "To check for data loss, run quorumeter chaos."
+    else:
+        tone, effect = "safe", "No acknowledged write was lost."
+    if failover.lowered_k is not None:
+        effect += f" The quorum was lowered to k={failover.lowered_k} until more followers return."
+    return tone, f"{event} {effect}"
+
+
+def template_values(engine: Engine) -> dict[str, object]:
+    """Return what ``cluster.html.j2`` needs for its fixed text."""
+    return {
+        "name": "the built-in store" if engine.is_own else engine.title,
+        "leader": engine.leader_noun,
+        "follower": engine.follower_noun,
+        "followers": plural(engine.follower_noun),
+        "is_built_in": engine.is_own,
+        "is_elected": OWN_RULE in engine.promotes,
+    }

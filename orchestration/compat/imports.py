@@ -1,0 +1,72 @@
+"""Makes the modules that released versions documented importable under their old names."""
+
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Final
+
+MOVED: Final = {
+    "orchestration.engines.cluster": "orchestration.compat.cluster",
+    "orchestration.engines.servers": "orchestration.compat.servers",
+    "orchestration.engines.servers.attached": "orchestration.compat.servers",
+    "orchestration.engines.servers.local": "orchestration.compat.servers",
+    "orchestration.histories.formats": "orchestration.histories",
+    "orchestration.histories.losses": "orchestration.histories.sessions",
+    "orchestration.load.contract.renamed": "orchestration.compat.renamed",
+    "orchestration.experiments": "orchestration.commands",
+    "orchestration.spec": "orchestration.config",
+}
+"""From old to new. A package's entry also applies to the modules in it."""
+
+
+def current_name(name: str) -> str | None:
+    """Return where a module is now; None if it has not moved."""
+    for old in sorted(MOVED, key=len, reverse=True):
+        if name == old or name.startswith(f"{old}."):
+            return MOVED[old] + name.removeprefix(old)
+    return None
+
+
+class _MovedModules:
+    """A finder and loader that binds an old name to the module that has replaced it."""
+
+    def find_spec(
+        self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if not name.startswith("orchestration.") or current_name(name) is None:
+            return None
+        return ModuleSpec(name, self)  # type: ignore[arg-type] # importlib.abc is slow to import
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return
+
+    def exec_module(self, module: ModuleType) -> None:
+        # The import system returns whatever is in sys.modules afterward.
+        sys.modules[module.__name__] = import_module(current_name(module.__name__) or "")
+
+
+def install() -> None:
+    # First, or else a module of a moved package would be found by its path and loaded twice.
+    sys.meta_path.insert(0, _MovedModules())
+
+
+_ENGINES = "orchestration.engines"
+_OF_REGISTRY: Final = {
+    **dict.fromkeys(("Manual", "Program", "OWN_RULE"), f"{_ENGINES}.engine"),
+    **dict.fromkeys(("Ack", "DelayModel", "Place", "DELAY_MODELS"), f"{_ENGINES}.spec"),
+    **{
+        name: f"{_ENGINES}.{name.lower()}"
+        for name in ("KV", "VALKEY", "POSTGRES", "ETCD", "NATS", "MARIADB", "MYSQL", "MONGODB")
+    },
+    "REDIS": f"{_ENGINES}.valkey",
+    "PATRONI": f"{_ENGINES}.patroni",
+}
+
+
+def former_registry_name(name: str) -> object:
+    """The registry's ``__getattr__``: it once defined all engines, and the types of their data."""
+    if name not in _OF_REGISTRY:
+        raise AttributeError(f"module '{_ENGINES}.registry' has no attribute {name!r}")
+    return getattr(import_module(_OF_REGISTRY[name]), name)

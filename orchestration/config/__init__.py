@@ -1,0 +1,1 @@
+"""What the user asked for: options, variables and scenario files, as validated values."""

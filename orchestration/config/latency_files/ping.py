@@ -1,0 +1,182 @@
+"""Parses the output of ping (Linux, macOS, Windows; any language), fping, psping and hping."""
+
+import re
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
+
+from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
+from orchestration.text import count, exact, series
+
+LOCAL_UNITS: Final = ("мс", "毫秒", "ミリ秒")
+_NUMBER: Final = r"\d+(?:[.,]\d+)?"
+# Windows in Spanish cuts "tiempo<1ms" off after the m.
+_UNIT: Final = rf"(?:ms|{'|'.join(LOCAL_UNITS)}|m\b)"
+# "time=0.31 ms", "Zeit=2ms", "temps=1,2 ms", "time<1ms".
+_PING_TIME: Final = re.compile(rf"([=<])\s*({_NUMBER})\s*{_UNIT}", re.IGNORECASE)
+# From fping -c, as in "db2 : [0], 64 bytes, 2.04 ms (2.04 avg, 0% loss)"
+_FPING_TIME: Final = re.compile(rf"(\S+) +: \[\d+\], \d+ bytes, ({_NUMBER}) ms")
+# "db2 : 2.05 - 2.15", from fping -C; a dash is a lost packet.
+_FPING_LIST: Final = re.compile(rf"(\S+) +:((?: +(?:{_NUMBER}|-))+)")
+# As in "Connecting to 10.0.0.2:5432: from 10.0.0.1:50101: 2.17ms" or "Reply from db2: 0.52ms".
+_PSPING_TIME: Final = re.compile(rf"(?:Connecting to|Reply from) .*: ({_NUMBER})ms")
+_PSPING_WARM_UP: Final = re.compile(r"\(warmup (\d+)\)")
+_ADDRESS: Final = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b")
+_SEQUENCE: Final = re.compile(r"(?:seq[= ]|icmp_req=|: \[)(\d+)")
+# Packets sent and received, in the summaries of Unix ping, of fping, and of Windows.
+_COUNTS: Final = re.compile(
+    r"^(\d+) [^\d,]+, (\d+) [^\d,]+,.*%"
+    r"|%loss = (\d+)/(\d+)/"
+    r"|^[^=]+= (\d+)[^\d=]+= (\d+)[^\d=]+= \d+ ?(?:\(|$)"
+)
+_UNIX_EXTREMES: Final = re.compile(rf"min/avg/max\S* = ({_NUMBER})/{_NUMBER}/({_NUMBER})")
+# A summary has other digits than the replies: Linux prints 12.3 there, and 12.345 here.
+_ROUNDING: Final = 0.05
+_WINDOWS_SUMMARY_TIMES: Final = 3
+
+
+def read_ping_output(lines: Sequence[str]) -> Samples | None:
+    """Return the times of the replies; None if the lines are not the output of a ping tool."""
+    log = _Log()
+    for line in lines:
+        log.add(line.strip())
+    if not log.samples.times_ms and not log.sent:
+        log.add_fping_lists(lines)
+    if not log.samples.times_ms and not log.sent:
+        return None
+    return log.checked()
+
+
+class _Log:
+    """Collects the replies and the summaries of a log, which may hold several runs of the tool."""
+
+    def __init__(self) -> None:
+        self.samples = Samples("ping output")
+        self.sent = self.received = 0
+        self._extremes_ms: list[float] = []
+        self._hosts: dict[str, None] = {}
+        self._sequence_numbers: list[int] = []
+        self._duplicates = self._warm_ups = self._warm_ups_left = 0
+        self._since_reply: list[str] = []
+        self._between_replies: list[str] = []
+
+    def add(self, line: str) -> None:
+        times = _PING_TIME.findall(line)
+        if "DUP!" in line or "duplicate for [" in line:
+            self._duplicates += 1
+        elif len(times) == 1:
+            ((sign, number),) = times
+            self.samples.below_resolution += sign == "<"
+            self._add_reply(line, _number(number) / (2 if sign == "<" else 1))
+        elif len(times) == _WINDOWS_SUMMARY_TIMES:  # minimum, maximum, average
+            self._extremes_ms += [_number(number) for _, number in times[:2]]
+        elif reply := _FPING_TIME.search(line):
+            self.samples.source = "fping output"
+            self._add_reply(line, _number(reply[2]), host=reply[1])
+        elif self._warm_ups_left and line.startswith(("Connecting to", "Reply from", "Request")):
+            self._warm_ups_left -= 1
+            self._warm_ups += 1
+        elif reply := _PSPING_TIME.fullmatch(line):
+            self.samples.source = "psping output"
+            self._add_reply(line, _number(reply[1]))
+        elif line:
+            self._add_other(line)
+
+    def _add_reply(self, line: str, time_ms: float, host: str = "") -> None:
+        if self.samples.times_ms:
+            self._between_replies += self._since_reply
+        self._since_reply = []
+        self.samples.times_ms.append(time_ms)
+        if not host and (address := _ADDRESS.search(line)):
+            host = address[0]
+        self._hosts[host] = None
+        if sequence := _SEQUENCE.search(line):
+            self._sequence_numbers.append(int(sequence[1]))
+
+    def _add_other(self, line: str) -> None:
+        self._since_reply.append(line)
+        if warm_up := _PSPING_WARM_UP.search(line):
+            self._warm_ups_left = int(warm_up[1])
+        if counts := _COUNTS.search(line):
+            sent, received = (int(number) for number in counts.groups() if number)
+            self.sent += sent
+            self.received += received
+        if extremes := _UNIX_EXTREMES.search(line):
+            self._extremes_ms += map(_number, extremes.groups())
+
+    def add_fping_lists(self, lines: Sequence[str]) -> None:
+        for listed in filter(None, (_FPING_LIST.fullmatch(line.strip()) for line in lines)):
+            words = listed[2].split()
+            self.samples.source = "fping output"
+            self.samples.times_ms += [_number(word) for word in words if word != "-"]
+            self._hosts[listed[1]] = None
+            self.sent += len(words)
+            self.received += len(words) - words.count("-")
+
+    def checked(self) -> Samples:
+        samples = self.samples
+        if not samples.times_ms and self.received:
+            raise UnreadableError(
+                "has a summary, but no reply with a time. Run ping without -q, and check that the "
+                "host is reachable."
+            )
+        if not samples.times_ms:
+            raise UnreadableError(
+                f"has no reply: all {self.sent:,} packets were lost. If ICMP is blocked, measure "
+                "TCP round trips to the database port with psping or hping3."
+            )
+        skipped = ((self._duplicates, "duplicate reply"), (self._warm_ups, "warm-up ping"))
+        samples.skipped = [count(number, noun) for number, noun in skipped if number]
+        warnings = (self._loss_warning(), self._summary_warning(), self._hosts_warning())
+        samples.warnings = [warning for warning in warnings if warning]
+        return samples
+
+    def _loss_warning(self) -> str:
+        sent, lost = self.sent, self.sent - self.received
+        if not sent and self._sequence_numbers:
+            ordered = sorted(set(self._sequence_numbers))
+            lost = sum(later - earlier - 1 for earlier, later in pairwise(ordered))
+            sent = len(ordered) + lost
+        if lost > 0:
+            return (
+                f"{lost:,} of {count(sent, 'packet')} ({100 * lost / sent:.3g}%) got no reply. "
+                "Packet loss is not modeled. A real write waits for a retransmission, so tail "
+                "latency will be higher than these times suggest."
+            )
+        if not sent and self._between_replies:
+            return (
+                f"Skipped {count(len(self._between_replies), 'line')} without a time, such as "
+                f"{quoted(self._between_replies[0])}. If packets were lost, tail latency will be "
+                "higher than these times suggest."
+            )
+        return ""
+
+    def _summary_warning(self) -> str:
+        times_ms = self.samples.times_ms
+        advice = "Check that the file is complete and unedited."
+        if self.sent and self.received != len(times_ms):
+            return (
+                f"The tool's own summary counts {count(self.received, 'reply')}, but "
+                f"{len(times_ms):,} with a time were found. {advice}"
+            )
+        if not self._extremes_ms or self.samples.below_resolution:
+            return ""
+        low, high = min(self._extremes_ms), max(self._extremes_ms)
+        ends = ((low, min(times_ms)), (high, max(times_ms)))
+        if all(abs(stated - read) <= _ROUNDING * max(stated, 1.0) for stated, read in ends):
+            return ""
+        return f"The tool's summary has another range: {exact(low)} to {exact(high)} ms. {advice}"
+
+    def _hosts_warning(self) -> str:
+        hosts = [host for host in self._hosts if host]
+        if len(hosts) <= 1:
+            return ""
+        return (
+            f"The replies come from {len(hosts)} hosts, including "
+            f"{series(map(quoted, hosts[:2]))}, and are mixed into one link. Pass one file per "
+            "follower."
+        )
+
+
+def _number(text: str) -> float:
+    return float(text.replace(",", "."))

@@ -1,0 +1,100 @@
+"""Opens a file of round-trip times in any encoding, and checks that the times can be used."""
+
+import re
+import statistics
+from pathlib import Path
+from typing import Final
+
+from orchestration.config import limits
+from orchestration.config.latency_files.ping import LOCAL_UNITS, read_ping_output
+from orchestration.config.latency_files.samples import Samples, UnreadableError
+from orchestration.config.latency_files.table import FORMATS, read_table
+from orchestration.errors import UsageError
+from orchestration.text import count, fixed, latency_decimals, ms, series
+
+MAX_FILE_BYTES: Final = 16 << 20
+# With fewer samples the slowest tenth is unknown.
+LEAST_ROUND_TRIPS: Final = 10
+# Below this median, whole milliseconds are off by more than 10%.
+_COARSE_BELOW_MS: Final = 5
+# Windows console code pages in which ping does not write "ms".
+_CODE_PAGES: Final = ("cp866", "cp1251", "gbk", "cp950", "cp932")
+_FINER: Final = (
+    "Measure with psping or with ping on Linux, or pass the lowest and highest round-trip time in "
+    "ms, such as 0.2:1."
+)
+
+
+def read_round_trips(path: Path) -> Samples:
+    """Return the samples of a file, which may also be a pipe.
+
+    Raises:
+        UsageError: The file cannot be read, is ambiguous, or has too few or too coarse times.
+    """
+    try:
+        with path.open("rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
+    except OSError as problem:
+        raise UsageError(f"Cannot read {path}: {problem.strerror}. Check the path.") from problem
+    if len(data) > MAX_FILE_BYTES:
+        raise UsageError(f"{path} is larger than {MAX_FILE_BYTES >> 20} MiB. Pass a part of it.")
+    lines = _decoded(data).splitlines()
+    try:
+        return _checked(read_ping_output(lines) or read_table(lines))
+    except UnreadableError as problem:
+        raise UsageError(f"{path} {problem}") from None
+
+
+def describe(path: Path, samples: Samples) -> list[str]:
+    """Return a line on what was read, and one for each warning."""
+    times_ms = samples.times_ms
+    figures = (min(times_ms), max(times_ms), statistics.median(times_ms))
+    decimals = latency_decimals(figures[2:])
+    low, high, median = (fixed(value, decimals) for value in figures)
+    skipped = f" Skipped {series(samples.skipped)}." * bool(samples.skipped)
+    read = (
+        f"Read {count(len(times_ms), 'round-trip time')} from {path} ({samples.source}): {low} to "
+        f"{high} ms, median {median} ms.{skipped}"
+    )
+    return [read, *(f"Warning: {path}: {warning}" for warning in samples.warnings)]
+
+
+def _decoded(data: bytes) -> str:
+    """PowerShell's ``>`` writes UTF-16, and that of cmd.exe the console's code page."""
+    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
+        return data.decode("utf-16", errors="replace")
+    if b"\0" in data[:2]:
+        return data.decode("utf-16-le" if data[0] else "utf-16-be", errors="replace")
+    try:
+        return data.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        pass
+    local_time = re.compile(rf"\d ?(?:{'|'.join(LOCAL_UNITS)})")
+    texts = (data.decode(code_page, errors="replace") for code_page in _CODE_PAGES)
+    # In the console code pages, FF is the no-break space that French puts before "ms".
+    western = data.replace(b"\xff", b" ").decode("cp1252", errors="replace")
+    return next(filter(local_time.search, texts), western)
+
+
+def _checked(samples: Samples) -> Samples:
+    times_ms, coarse = samples.times_ms, samples.below_resolution
+    if len(times_ms) < LEAST_ROUND_TRIPS:
+        raise UnreadableError(
+            f"has {count(len(times_ms), 'round-trip time')}, but at least {LEAST_ROUND_TRIPS} are "
+            f"required. {FORMATS}"
+        )
+    if max(times_ms) > limits.DELAY_MS.high:
+        raise UnreadableError(
+            f"has a value above the limit of {ms(limits.DELAY_MS.high)} ({samples.source}). Check "
+            "that this is the column of round-trip times, and that its header names the unit."
+        )
+    if 2 * coarse >= len(times_ms):
+        raise UnreadableError(
+            f"is too coarse: {coarse:,} of its {len(times_ms):,} times are only known to be below "
+            f"1 ms. {_FINER}"
+        )
+    is_whole = sum(time_ms.is_integer() for time_ms in times_ms) + coarse >= len(times_ms)
+    if coarse or (is_whole and statistics.median(times_ms) < _COARSE_BELOW_MS):
+        below = f" ({coarse:,} of them are only known to be below 1 ms)" * bool(coarse)
+        samples.warnings.append(f"The times are rounded to whole milliseconds{below}. {_FINER}")
+    return samples

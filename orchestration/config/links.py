@@ -1,0 +1,215 @@
+"""Links to followers as users specify them: ranges, files of round-trip times, and zones."""
+
+from __future__ import annotations
+
+import os.path
+import re
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from orchestration.analysis.links import Link, leaders_zone, range_of, same_links
+from orchestration.config import limits
+from orchestration.errors import UsageError, bad_value
+from orchestration.load.contract.passwords import has_password
+from orchestration.text import count, exact, ms, series
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+ALLOWED = (
+    f"{limits.DELAY_MS.range}, or a file of round-trip times. Pass one value for all followers, or "
+    "one per follower separated by commas, optionally with its zone: a=0.3:0.6,b=1:2"
+)
+# A point per percent, and more at the top, where the slowest writes are decided.
+SHARES = (*(percent / 100 for percent in range(100)), 0.995, 0.999, 0.9995, 0.9999, 1.0)
+MAX_ZONE_CHARACTERS = 200
+# Round trips within one zone are shorter than this.
+SAME_ZONE_MS = 1.0
+
+_NUMBERS_ONLY = re.compile(r"[\d\s.:+-]*(?:ms|us|s)?")
+_THOUSANDS = re.compile(r"\d,0\d\d\b")
+
+
+def parse_links(text: str, name: str, beside: Path | None = None) -> tuple[Link, ...]:
+    """Return the links that an option names: one for all followers, or one for each.
+
+    ``a=0.3:0.6,b=1:2`` also names the zones of two followers. What was read from a file is
+    reported on stderr.
+
+    Args:
+        beside: a folder in which to look for files that are not in the working directory.
+
+    Raises:
+        UsageError: A link is neither a range nor a usable file, or there are too many.
+    """
+    has_file_with_comma = any(_file(rest, beside) for rest in (text, text.partition("=")[2]))
+    parts = [text] if has_file_with_comma else [part.strip() for part in text.split(",")]
+    if len(parts) > 1 and _THOUSANDS.search(text):
+        raise bad_value(
+            name, text, "written without thousands separators: commas separate followers"
+        )
+    check_link_count(len(parts), name)
+    zones, sources = zip(*(_zone_and_source(part, beside) for part in parts), strict=True)
+    links = {source: _link(source, name, text, beside) for source in dict.fromkeys(sources)}
+    return tuple(
+        replace(links[source], zone=zone and parse_zone(zone, name))
+        for zone, source in zip(zones, sources, strict=True)
+    )
+
+
+def parse_zone(text: str, name: str) -> str:
+    if not 0 < len(text.strip()) <= MAX_ZONE_CHARACTERS:
+        raise UsageError(f"{name}: a zone name must have 1 to {MAX_ZONE_CHARACTERS} characters.")
+    return text.strip()
+
+
+def check_link_count(links: int, name: str) -> None:
+    if links > limits.FOLLOWERS.high:
+        raise UsageError(
+            f"{name} describes {links:,} followers, but the limit is {limits.FOLLOWERS.high}."
+        )
+
+
+def _zone_and_source(part: str, beside: Path | None) -> tuple[str, str]:
+    zone, has_zone, source = part.partition("=")
+    return (zone, source.strip()) if has_zone and not _file(part, beside) else ("", part)
+
+
+def _file(text: str, beside: Path | None) -> Path | None:
+    """Return the file or pipe of this name, if there is one."""
+    if _NUMBERS_ONLY.fullmatch(text):
+        return None
+    # A shell does not expand the ~ in a=~/ping.log. Unlike pathlib, os.path accepts any name.
+    path = Path(os.path.expanduser(text))  # noqa: PTH111
+    paths = [path, beside / path] if beside else [path]
+    return next(filter(os.path.exists, paths), None)
+
+
+def _link(source: str, name: str, text: str, beside: Path | None) -> Link:
+    try:
+        return same_links(1, limits.DELAY_MS.parse(source, name))[0]
+    except UsageError:
+        if path := _file(source, beside):
+            return read_link(path)
+    if _NUMBERS_ONLY.fullmatch(source) or "=" in source or has_password(text):
+        raise bad_value(name, text, ALLOWED)
+    raise UsageError(f"{name}: no such file: {source!r}. The value must be {ALLOWED}.")
+
+
+def read_link(path: Path) -> Link:
+    """Return the link whose round-trip times are in a file, and report what was read."""
+    # Only a measured link should pay for these imports.
+    from orchestration.config.latency_files.reading import describe, read_round_trips  # noqa: PLC0415
+    from orchestration.system.terminal import print_note  # noqa: PLC0415
+
+    samples = read_round_trips(path)
+    for line in describe(path, samples):
+        print_note(line)
+    return link_of(samples.times_ms)
+
+
+def link_of(round_trips_ms: Sequence[float]) -> Link:
+    """Return the link with these round-trip times.
+
+    An acknowledgment takes half of the shortest round trip, and the write takes the rest.
+    """
+    ack_ms = min(round_trips_ms) / 2
+    shares = [share for share in SHARES if share in {0.0, 1.0} or 1 / len(round_trips_ms) <= share]
+    import numpy as np  # noqa: PLC0415 - 0.1 s that only a measured link should cost
+
+    times = np.quantile(round_trips_ms, shares) - ack_ms
+    return Link(tuple(zip(shares, times.tolist(), strict=True)), ack_ms)
+
+
+def followers_of(links: Sequence[Link] | None, wanted: int | None, usual: int) -> int:
+    """Return the number of followers; several links determine it.
+
+    Raises:
+        UsageError: Another number is wanted.
+    """
+    several = len(links) if links and len(links) > 1 else None
+    if wanted is not None and several not in {None, wanted}:
+        raise UsageError(
+            f"--delay describes {several} followers, but the cluster has {wanted}. Pass one delay "
+            "for all followers, or one per follower."
+        )
+    return several or (usual if wanted is None else wanted)
+
+
+def delays_of(links: Sequence[Link] | None) -> tuple[tuple[float, float] | None, tuple[Link, ...]]:
+    """Return the range of these links, and the links unless that range says everything."""
+    if not links:
+        return None, ()
+    is_range = tuple(links) == same_links(1, range_of(links))
+    return range_of(links), () if is_range else tuple(links)
+
+
+def as_option(links: Sequence[Link]) -> str:
+    """Return links in the syntax of ``--delay``; a measured link is reduced to its range."""
+    parts = [f"{link.zone}{'=' * bool(link.zone)}{link.min_ms:g}:{link.max_ms:g}" for link in links]
+    return ",".join(parts if len({*parts}) > 1 else parts[:1])
+
+
+# --------------------------------------------------------------------------------------------------
+# The layout: which node is in which zone.
+
+
+def with_leader_zone(links: tuple[Link, ...] | None, zone: str | None) -> tuple[Link, ...] | None:
+    """Return the links with the leader in this zone; unchanged if the zone is None."""
+    if zone is None:
+        return links
+    if not links:
+        raise UsageError(
+            "--leader-zone requires the zones of the followers. Pass them with --delay, as in "
+            "--leader-zone a --delay b=1:2,c=1:2."
+        )
+    return tuple(replace(link, leader_zone=zone) for link in links)
+
+
+def describe_layout(links: Sequence[Link]) -> str:
+    """Return where the nodes are, and the delay to each follower."""
+    zone, _ = leaders_zone(links)
+    is_assumed = zone and not links[0].leader_zone
+    leader = (
+        "leader" + f" in zone {zone}" * bool(zone) + " (the first zone named)" * bool(is_assumed)
+    )
+    groups = []
+    for link in dict.fromkeys(links):
+        low, high = (exact(round(end, 3)) for end in (link.min_ms, link.max_ms))
+        where = f" in zone {link.zone}" if link.zone else " without a zone" * bool(zone)
+        delay = low if low == high else f"{low} to {high}"
+        followers = count(links.count(link), "follower") if len(links) > 1 else "every follower"
+        groups.append(f"{followers}{where} at {delay} ms")
+    return f"Layout: {'; '.join([leader, *groups])}."
+
+
+def layout_warnings(links: Sequence[Link]) -> list[str]:
+    """Return sentences on what suggests that the layout is not the intended one."""
+    zone, _ = leaders_zone(links)
+    spellings: dict[str, list[str]] = {}
+    for name in filter(None, dict.fromkeys([zone, *(link.zone for link in links)])):
+        spellings.setdefault(re.sub(r"[\s_-]", "", name).casefold(), []).append(name)
+    warnings = [
+        f"{series(map(repr, names))} are treated as different zones. If they are the same zone, "
+        "spell them alike."
+        for names in spellings.values()
+        if len(names) > 1
+    ]
+    if zone and not links[0].leader_zone and (doubt := _doubt_about_leader_zone(links)):
+        warnings.append(
+            f"The leader is assumed to be in zone {zone}, but {doubt}. Pass --leader-zone to say "
+            "where the leader is."
+        )
+    return warnings
+
+
+def _doubt_about_leader_zone(links: Sequence[Link]) -> str:
+    _, inside = leaders_zone(links)
+    nearest = min(links, key=lambda link: link.median_ms)
+    nearest_inside_ms = min(links[index].median_ms for index in inside)
+    if nearest.median_ms < nearest_inside_ms:
+        return f"a follower {f'in zone {nearest.zone}' if nearest.zone else 'outside it'} is nearer"
+    if nearest_inside_ms > SAME_ZONE_MS:
+        return f"the nearest follower in that zone is {ms(nearest_inside_ms)} away"
+    return "then all nodes are in one zone" if len(inside) == len(links) else ""

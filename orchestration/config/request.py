@@ -1,0 +1,306 @@
+"""Turns the options of a sweep into a `Scenario`; pure.
+
+Options override the scenario file, which overrides environment variables and defaults.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, fields, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+from urllib.parse import urlsplit
+
+from orchestration.compat import renamed
+from orchestration.config import limits
+from orchestration.config.cluster import DEFAULT_FOLLOWERS, ClusterRequest
+from orchestration.config.cluster import FIELDS as CLUSTER_FIELDS
+from orchestration.config.scenario import Scenario, Workload
+from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
+from orchestration.engines import registry
+from orchestration.engines.spec import Attached, ClusterSpec, Compose
+from orchestration.errors import UsageError, bad_value
+from orchestration.system import network
+from orchestration.text import series
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+    from orchestration.engines.spec import Place
+
+T = TypeVar("T")
+
+# 1,040 requests in 4 s: a trial's p99 needs 1,000. With a higher rate for a shorter time, nodes
+# would compete for two cores.
+DEFAULT_RATE_PER_S = 260.0
+DEFAULT_DURATION_S = 4.0
+DEFAULT_TRIALS = 5
+DEFAULT_OUT = Path("reports")
+SEED_DELAY_MS = (0.0, 1_000.0)
+READS_NOTHING: frozenset[Workload] = frozenset({"writes", "seed"})
+# YCSB's records are 10 fields of 100 bytes.
+YCSB_VALUE_BYTES = (1000, 1000)
+_TRUE, _FALSE = frozenset({"1", "true", "yes", "on"}), frozenset({"0", "false", "no", "off"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SweepRequest:
+    """The options of ``sweep``; None for those that were omitted.
+
+    ``load`` has the fields of `LoadSettings` that were given.
+    """
+
+    cluster: ClusterRequest = ClusterRequest()  # noqa: RUF009 - it is frozen
+    name: str | None = None
+    workload: Workload | None = None
+    trials: int | None = None
+    warmup_s: float | None = None
+    duration_s: float | None = None
+    rate_per_s: float | None = None
+    users: int | None = None
+    total_requests: int | None = None
+    load: Mapping[str, Any] = field(default_factory=dict)
+    processes: int | None = None
+    workers: int | None = None
+    expected_workers: int | None = None
+    master_bind: Address | None = None
+    is_pinned: bool | None = None
+    is_quick: bool = False
+    thresholds: tuple[str, ...] = ()
+    out: Path | None = None
+    label: str = ""
+    seed: int | None = None
+
+    @classmethod
+    def from_options(cls, options: Mapping[str, Any]) -> Self:
+        """Return the request with these options, which may include those of its cluster."""
+        load = {name: options[name] for name in limits.LOAD if options.get(name) is not None}
+        of_cluster = {name: options[name] for name in CLUSTER_FIELDS & options.keys()}
+        others = _without(options, {*limits.LOAD, *of_cluster})
+        return cls(**{"cluster": ClusterRequest(**of_cluster), "load": load, **others})
+
+    def with_cluster(self, **changes: Any) -> Self:
+        return replace(self, cluster=replace(self.cluster, **changes))
+
+    def __post_init__(self) -> None:
+        if self.rate_per_s is not None and self.workload == "seed":
+            raise UsageError(
+                "--rate cannot be used with --workload seed, which runs a fixed number of clients "
+                "(closed loop). Pass --users instead."
+            )
+        if self.rate_per_s is not None and self.users is not None:
+            raise UsageError(
+                "--rate and --users cannot be combined: --rate sends requests on a schedule (open "
+                "loop), and --users runs clients that wait for each response (closed loop). Pass "
+                "only one of them."
+            )
+
+    def over(self, base: Self) -> Self:
+        """This request, completed by ``base``, but not by settings that it excludes.
+
+        For example, clients of a closed loop exclude a rate.
+        """
+        base = self._without_excluded(base)
+        given = {
+            one.name: value
+            for one in fields(self)
+            if (value := getattr(self, one.name)) != one.default
+        }
+        given["load"] = {**base.load, **self.load}
+        given["cluster"] = self.cluster.over(base.cluster)
+        if self.thresholds:
+            given["thresholds"] = base.thresholds + self.thresholds
+        return replace(base, **given)
+
+    def _without_excluded(self, base: Self) -> Self:
+        """``base`` without the settings that this request excludes."""
+        if self.rate_per_s is not None or self.users is not None:
+            base = replace(base, rate_per_s=None, users=None)
+        if self.workload == "seed":
+            base = replace(base, rate_per_s=None)
+        ignored = _ignored(self.workload or "mixed", is_closed=self.users is not None)
+        base = replace(base, load=_without(base.load, ignored))
+        if self.workers is not None or self.expected_workers is not None:
+            base = replace(base, processes=None)
+        return base
+
+    def without_unused(self) -> tuple[Self, list[str]]:
+        """Return this request without the settings that have no effect, and a warning for each."""
+        ignored = _ignored(self.workload or "writes", is_closed=self.users is not None)
+        warnings = [
+            f"{renamed.option_of(name)} is ignored, because {reason}."
+            for name, reason in ignored.items()
+            if name in self.load
+        ]
+        cluster, of_cluster = self.cluster.without_unused()
+        request = replace(self, cluster=cluster, load=_without(self.load, ignored))
+        return request, warnings + of_cluster
+
+    @property
+    def worker_options(self) -> WorkerOptions | None:
+        """The workers that carry the load; None if Locust starts its own processes."""
+        expected, address = self.expected_workers, self.master_bind or Address(LOOPBACK)
+        counts = {
+            "--processes": self.processes,
+            "--workers": self.workers,
+            "--expect-workers": expected,
+        }
+        given = [name for name, number in counts.items() if number is not None]
+        if len(given) > 1:
+            raise UsageError(
+                f"{series(given)} each set the number of load generator processes. Pass only one "
+                "of them."
+            )
+        if self.master_bind is not None and expected is None:
+            raise UsageError(
+                "--master-bind applies only to workers that you start yourself. Pass "
+                "--expect-workers too."
+            )
+        if expected is None:
+            return None if self.workers is None else WorkerOptions(self.workers, None)
+        url = self.cluster.attach_url
+        store = LOOPBACK if url is None else urlsplit(url).hostname or ""
+        if is_loopback(store) and not address.is_loopback:
+            raise UsageError(
+                "--master-bind accepts workers from other machines, but they cannot reach a "
+                "cluster at 127.0.0.1. Pass --attach with a leader URL that those machines can "
+                "reach."
+            )
+        return WorkerOptions(expected, address)
+
+
+def _ignored(workload: Workload, *, is_closed: bool) -> dict[str, str]:
+    """Return the load settings that have no effect on a workload, each with the reason."""
+    reasons = {}
+    if workload != "mixed":
+        reasons["read_share"] = f"it applies only to the mixed workload, not to {workload}"
+    if workload in READS_NOTHING:
+        reasons["read_from"] = f"the {workload} workload has no reads"
+    if is_closed or workload == "seed":
+        reasons["arrivals"] = "clients in a closed loop wait for responses, not for a schedule"
+    return reasons
+
+
+def _without(values: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if name not in names}
+
+
+def with_environment(request: SweepRequest, environment: Mapping[str, str]) -> SweepRequest:
+    """The request, completed by the original workload's environment variables.
+
+    SPAWN_CLUSTER (false: use the cluster of LEADER_URL and FOLLOWER_URLS), QUORUM_VALUES,
+    TOTAL_WRITES, WRITE_CONCURRENCY, KEY_COUNT, REPORT_DIR.
+    """
+    if request.workload != "seed":
+        return request
+    found = {name: text.strip() for name, text in environment.items() if text.strip()}
+    request = _attach(request, found)
+    if request.cluster.quorums is None and "QUORUM_VALUES" in found:
+        request = request.with_cluster(quorums=found["QUORUM_VALUES"], quorums_name="QUORUM_VALUES")
+    if request.users is None:
+        text = found.get("WRITE_CONCURRENCY", "10")
+        request = replace(request, users=limits.USERS.parse(text, "WRITE_CONCURRENCY"))
+    total_requests = limits.TOTAL_REQUESTS.parse(found.get("TOTAL_WRITES", "100"), "TOTAL_WRITES")
+    record_count = limits.RECORD_COUNT.parse(found.get("KEY_COUNT", "10"), "KEY_COUNT")
+    out = Path(found["REPORT_DIR"]) if "REPORT_DIR" in found else None
+    return replace(
+        request,
+        total_requests=request.total_requests or total_requests,
+        load={"record_count": record_count, **request.load},
+        out=request.out or out,
+    )
+
+
+def default_delay_ms(request: SweepRequest) -> tuple[float, float] | None:
+    """Return the workload's own default for link delays, if it has one."""
+    is_seed = request.workload == "seed" and request.cluster.selected_engine.axis == "k"
+    return SEED_DELAY_MS if is_seed else None
+
+
+def to_scenario(
+    request: SweepRequest,
+    cluster: ClusterSpec | None = None,
+    *,
+    fresh_seed: int,
+    fixed_quorum: int | None = None,
+) -> Scenario:
+    """Return the scenario of a request.
+
+    Args:
+        cluster: the request's cluster, if an existing one had to be asked for its followers.
+        fresh_seed: the seed if the user gave none.
+        fixed_quorum: k of an existing cluster on which it cannot be changed.
+    """
+    workload, seed = request.workload or "writes", _or(request.seed, fresh_seed)
+    is_seed, is_ycsb = workload == "seed", workload.startswith("ycsb")
+    cluster = cluster or request.cluster.to_spec(default_delay_ms=default_delay_ms(request))
+    engine, order = registry.find(cluster.engine), request.worker_options
+    if (nodes := request.load.get("read_from", engine.reads[0])) not in engine.reads:
+        raise UsageError(f"--read-from {nodes} is not supported for {engine.name}. Omit it.")
+    if request.expected_workers and cluster.place == "local" and engine.has_password:
+        raise UsageError(
+            f"--expect-workers cannot be used with a local {engine.name} cluster, because workers "
+            "that you start do not know its generated password. Use --workers instead."
+        )
+    if cluster.place == "compose":
+        cluster = replace(cluster, location=Compose(f"quorumeter-sweep-{seed:08x}"))
+    selection = request.cluster
+    if is_seed and selection.quorums == "all" and fixed_quorum is None and engine.axis == "k":
+        selection = replace(selection, quorums=None)  # its "all" has always begun at 1
+    rate_per_s = request.rate_per_s
+    if rate_per_s is None and request.users is None:
+        rate_per_s = DEFAULT_RATE_PER_S
+    return Scenario(
+        name=request.name or workload,
+        workload=workload,
+        cluster=cluster,
+        quorums=selection.select_quorums(
+            cluster, fixed_quorum=fixed_quorum, default=slice(int(is_seed), None)
+        ),
+        trials=_or(request.trials, 1 if is_seed or request.is_quick else DEFAULT_TRIALS),
+        warmup_s=_or(request.warmup_s, 0.0 if is_seed else 1.0),
+        duration_s=request.duration_s if is_seed else _or(request.duration_s, DEFAULT_DURATION_S),
+        rate_per_s=rate_per_s,
+        users=request.users,
+        total_requests=request.total_requests,
+        seed=seed,
+        processes=order.count if order else _or(request.processes, 1),
+        acks=request.cluster.acks or (cluster.ack,),
+        is_pinned=bool(request.is_pinned),
+        is_quick=request.is_quick,
+        thresholds=request.thresholds,
+        **{**({"value_bytes": YCSB_VALUE_BYTES} if is_ycsb else {}), **request.load},
+    )
+
+
+def usual_settings(
+    workload: Workload | None, engine: str | None, place: Place | None
+) -> dict[str, object]:
+    """The default settings of a sweep, as in a manifest."""
+    cluster = ClusterRequest(engine=engine, place=place)
+    request = with_environment(SweepRequest(workload=workload, cluster=cluster), {})
+    existing = None
+    if place == "attached":
+        name = cluster.selected_engine.name
+        existing = ClusterSpec(engine=name, location=Attached(""), followers=DEFAULT_FOLLOWERS)
+    return to_scenario(request, existing, fresh_seed=0).as_dict()
+
+
+def _attach(request: SweepRequest, found: Mapping[str, str]) -> SweepRequest:
+    if any((request.cluster.attach_url, request.cluster.engine, request.cluster.place)):
+        return request
+    spawn = found.get("SPAWN_CLUSTER", "true").lower()
+    if spawn not in _TRUE | _FALSE:
+        raise bad_value("SPAWN_CLUSTER", found["SPAWN_CLUSTER"], "true or false")
+    if spawn in _TRUE:
+        return request
+    urls = [url.strip() for url in found.get("FOLLOWER_URLS", "").split(",")]
+    leader_url = found.get("LEADER_URL", "http://127.0.0.1:8000")
+    return request.with_cluster(
+        attach_url=network.parse_load_url(leader_url, "LEADER_URL"),
+        follower_urls=request.cluster.follower_urls
+        or tuple(network.parse_url(url, "FOLLOWER_URLS") for url in urls if url),
+    )
+
+
+def _or(value: T | None, default: T) -> T:
+    return default if value is None else value

@@ -1,0 +1,63 @@
+"""Checks the URL of an existing deployment; pure.
+
+An accepted URL appears in reports, so it must not contain a password. A refused one is never
+repeated in the error, because it may contain a password in a form that is not recognized.
+"""
+
+import re
+from collections.abc import Sequence
+
+from orchestration.engines import registry
+from orchestration.engines.address import scheme_of
+from orchestration.engines.engine import Engine
+from orchestration.errors import UsageError
+from orchestration.load.contract.passwords import has_password
+from orchestration.system import network
+
+PASSWORD_VARIABLE = "QUORUMETER_PASSWORD"  # noqa: S105 - the name of the variable, not a secret
+HTTP_SCHEMES = ("http", "https")
+FORMS = (
+    "postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT, mongodb://USER@HOST:PORT, "
+    "valkey://HOST:PORT, redis://HOST:PORT, or http://HOST:PORT for the built-in store and etcd"
+)
+
+
+def refuse_passwords(arguments: Sequence[str]) -> None:
+    """Refuse a command line with a password, before any message or file can repeat it."""
+    for before, argument in zip(["", *arguments], arguments, strict=False):
+        named = (re.match(r"--[a-z-]+(?==|$)", word) for word in (argument, before))
+        option = next((match[0] for match in named if match), "An argument")
+        # A label is free text, in which "pg:16@eu-west" is no login.
+        if has_password(argument) and (option != "--label" or "://" in argument):
+            raise _password_error(option)
+
+
+def _password_error(name: str) -> UsageError:
+    return UsageError(
+        f"{name} contains a password, which would be written to logs and reports. Remove it, and "
+        f"set {PASSWORD_VARIABLE} or pass --password-file. For the built-in store, set "
+        "CLUSTER_TOKEN."
+    )
+
+
+def parse_target(text: str, name: str) -> str:
+    """The URL of a leader of any engine."""
+    if has_password(text):
+        raise _password_error(name)
+    if scheme_of(text) in HTTP_SCHEMES:
+        return network.parse_load_url(text, name)
+    if (engine := engine_of(text)) is None:
+        raise UsageError(f"{name} must be a URL of one of these forms: {FORMS}.")
+    return engine.parse_address(text, name)
+
+
+def engines_of(address: str) -> list[Engine]:
+    """Return the engines that recognize an address; none for http, which several engines use."""
+    built_in = [engine for engine in registry.ENGINES.values() if engine.recognizes(address)]
+    if built_in or scheme_of(address) in HTTP_SCHEMES:
+        return built_in
+    return [engine for engine in registry.all_engines().values() if engine.recognizes(address)]
+
+
+def engine_of(url: str) -> Engine | None:
+    return next(iter(engines_of(url)), None)

@@ -1,0 +1,253 @@
+"""The grammar of thresholds such as ``p99 < 50ms at k=3``, and the names of operations.
+
+``QUANTITY [of OPERATION] COMPARISON NUMBER UNIT [at k=LIST]``. The quantities are ``mean``, ``max``
+and any percentile of the response time, such as ``p99`` or ``p99.9`` (``us``, ``ms``, ``s``), the
+share of failed requests, ``errors`` (``%``), and the achieved ``rate`` (``/s``). Comparisons are
+``<``, ``<=``, ``>`` and ``>=``. Without ``of``, the operation is the headline of reports: writes,
+if the workload has any. Without ``at``, the threshold applies to every k of a run.
+"""
+
+from __future__ import annotations
+
+import math
+import operator
+import re
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+from orchestration.config import limits
+from orchestration.errors import UsageError
+from orchestration.text import series
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+
+# From best to worst: a threshold has the worst status of its checks.
+ThresholdStatus = Literal["passed", "unclear", "unknown", "breached"]
+Unit = Literal["ms", "%", "/s", ""]
+
+EXAMPLE: Final = "p99 < 50ms at k=3"
+MAX_CHARACTERS: Final = 200
+MAX_THRESHOLDS: Final = 100
+
+COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
+    "<=": operator.le,
+    "<": operator.lt,
+    ">=": operator.ge,
+    ">": operator.gt,
+}
+
+
+class Kind(NamedTuple):
+    """A kind of quantity: its unit, the units that a user may write, and the largest value."""
+
+    unit: Unit
+    factors: Mapping[str, float]
+    largest: float = math.inf
+
+
+# The recorder's histograms end at an hour.
+TIME = Kind("ms", {"us": 0.001, "ms": 1.0, "s": 1_000.0}, 3_600_000.0)
+# All other quantities are response times.
+_KINDS: Final[Mapping[str, Kind]] = {
+    "errors": Kind("%", {"%": 1.0}, 100.0),
+    "rate": Kind("/s", {"/s": 1.0}, limits.RATE.high),
+}
+_QUANTITY = re.compile(r"(?:mean|max|errors|rate|p[1-9]\d?(?:\.\d{1,3})?)\b")
+QUANTITIES: Final = "mean, max, errors, rate or a percentile such as p99 or p99.9"
+_OF = re.compile(r"of\b")
+_NUMBER = re.compile(r"\d+(?:\.\d*)?|\.\d+")
+_K_IS = re.compile(r"k\s*=")
+_PART = r"\d+(?:\s*-\s*\d+)?"
+_LIST = re.compile(rf"{_PART}(?:\s*,\s*{_PART})*")
+_END = re.compile(r"$")
+
+
+@dataclass(frozen=True, slots=True)
+class Threshold:
+    """One objective.
+
+    Attributes:
+        quantity: mean, max or a percentile (p99, p99.9) of the response time, errors, or rate.
+        comparison: ``<``, ``<=``, ``>`` or ``>=``.
+        value: the number that was written, in ``written_unit``.
+        written_unit: us, ms or s of a response time, % of errors, /s of a rate.
+        quorums: the write quorums that the threshold is for, ascending; None for all.
+        operation: the operation whose response time is meant; empty for the headline of reports.
+    """
+
+    quantity: str
+    comparison: str
+    value: float
+    written_unit: str
+    quorums: tuple[int, ...] | None = None
+    operation: str = ""
+
+    @property
+    def text(self) -> str:
+        """The objective in its normal spelling, whatever the user wrote."""
+        number = f"{Decimal(repr(self.value)).normalize():f}{self.written_unit}"
+        where = "" if self.quorums is None else f" at k={limits.format_quorums(self.quorums)}"
+        of = f" of {self.operation}" if self.operation else ""
+        return f"{self.quantity}{of} {self.comparison} {number}{where}"
+
+    @property
+    def is_response_time(self) -> bool:
+        return self._kind is TIME
+
+    @property
+    def is_upper_bound(self) -> bool:
+        return self.comparison in {"<", "<="}
+
+    @property
+    def unit(self) -> Unit:
+        return self._kind.unit
+
+    @property
+    def limit(self) -> float:
+        return self.value * self._kind.factors[self.written_unit]
+
+    def is_met_by(self, figure: float) -> bool:
+        """Whether a figure, in `unit`, meets the objective."""
+        return COMPARISONS[self.comparison](figure, self.limit)
+
+    @property
+    def _kind(self) -> Kind:
+        return _KINDS.get(self.quantity, TIME)
+
+
+def parse_thresholds(texts: Sequence[str], name: str) -> tuple[Threshold, ...]:
+    """The thresholds in these texts, each once."""
+    if len(texts) > MAX_THRESHOLDS:
+        raise UsageError(
+            f"{name} has {len(texts)} thresholds, but at most {MAX_THRESHOLDS} are allowed."
+        )
+    return tuple(dict.fromkeys(parse_threshold(text, name) for text in texts))
+
+
+def parse_threshold(text: str, name: str) -> Threshold:
+    """The threshold in a text such as ``p99 < 50ms at k=3``; spaces are free.
+
+    ``name`` is the option, or the place in a file, with which an error begins.
+    """
+    reader = Reader(text, name)
+    quantity = _in_one_way(reader.take(_QUANTITY, QUANTITIES))
+    kind = _KINDS.get(quantity, TIME)
+    operation = ""
+    if reader.has(_OF):
+        if kind is not TIME:
+            raise reader.error(f"{quantity} always covers all requests, so it cannot have an 'of'")
+        reader.take(_OF, "of")
+        operation = reader.take_word(OPERATIONS)
+    comparison, value, unit = reader.take_bound(quantity, kind)
+    quorums = None if reader.is_at_end else _take_quorums(reader)
+    reader.take_end()
+    return Threshold(quantity, comparison, value, unit, quorums, operation)
+
+
+def _in_one_way(quantity: str) -> str:
+    """The normal spelling of a percentile: p99 for p99.0."""
+    if quantity[1:2].isdigit():
+        return f"p{Decimal(quantity[1:]).normalize():f}"
+    return quantity
+
+
+def _take_quorums(reader: Reader) -> tuple[int, ...]:
+    reader.take(_any_of(["at"]), "'at k=LIST' or nothing more")
+    reader.take(_K_IS, "'k='")
+    highest = limits.FOLLOWERS.high
+    expected = f"write quorums from 0 to {highest}, such as 3 or 0-2,5"
+    text = reader.take(_LIST, expected)
+    try:
+        return limits.parse_quorums("".join(text.split()), "k", highest)
+    except UsageError as problem:
+        raise reader.wrong(expected) from problem
+
+
+def _any_of(words: Iterable[str]) -> re.Pattern[str]:
+    """A pattern for any of these signs or whole words."""
+    return re.compile("|".join(re.escape(word) + (r"\b" * word.isalnum()) for word in words))
+
+
+class Reader:
+    """Takes tokens from a text; errors name the position, and have an example."""
+
+    def __init__(self, text: str, name: str, example: str = EXAMPLE) -> None:
+        self._text = text
+        self._name = name
+        self._example = example
+        self._token_start = 0
+        self._rest_start = 0
+        if len(text) > MAX_CHARACTERS:
+            self._text = f"{text[:40]}…"
+            raise self.error(f"it is longer than {MAX_CHARACTERS} characters")
+
+    @property
+    def is_at_end(self) -> bool:
+        return not self._text[self._rest_start :].strip()
+
+    def has(self, pattern: re.Pattern[str]) -> bool:
+        """Whether the next token matches."""
+        return pattern.match(self._text[self._rest_start :].lstrip()) is not None
+
+    def take(self, pattern: re.Pattern[str], expected: str) -> str:
+        """The next token; ``expected`` describes it for the error."""
+        rest = self._text[self._rest_start :]
+        self._token_start = self._rest_start + len(rest) - len(rest.lstrip())
+        match = pattern.match(self._text, self._token_start)
+        if match is None:
+            raise self.wrong(expected)
+        self._rest_start = match.end()
+        return match[0]
+
+    def take_word(self, words: Iterable[str]) -> str:
+        return self.take(_any_of(words), series(words, "or"))
+
+    def take_bound(self, quantity: str, kind: Kind) -> tuple[str, float, str]:
+        """Comparison, number and unit of a quantity."""
+        comparison = self.take(_any_of(COMPARISONS), "<, <=, > or >=")
+        value = float(self.take(_NUMBER, "a number"))
+        units = series(kind.factors, "or")
+        unit = self.take(_any_of(kind.factors), f"a unit ({units})")
+        if value * kind.factors[unit] > kind.largest:
+            raise self.error(
+                f"the limit for {quantity} cannot exceed {kind.largest:,.0f}{kind.unit}"
+            )
+        return comparison, value, unit
+
+    def take_end(self) -> None:
+        self.take(_END, "nothing more")
+
+    def wrong(self, expected: str) -> UsageError:
+        """The error for the last token."""
+        rest = self._text[self._token_start :].rstrip()
+        place = f"character {self._token_start + 1} ({rest!r})" if rest else "the end"
+        return self.error(f"at {place}, expected {expected}")
+
+    def error(self, problem: str) -> UsageError:
+        return UsageError(
+            f"{self._name} was given {self._text!r}, which is invalid: {problem}. "
+            f"Example: {self._example!r}."
+        )
+
+
+# --------------------------------------------------------------------------------------------------
+# The names of operations.
+
+
+class Nouns(NamedTuple):
+    """Singular and plural of an operation."""
+
+    one: str
+    many: str
+
+
+OPERATIONS: Mapping[str, Nouns] = {
+    "write": Nouns("acknowledged write", "acknowledged writes"),
+    "read": Nouns("read", "reads"),
+    "scan": Nouns("scan", "scans"),
+    "read_modify_write": Nouns("read-modify-write", "read-modify-writes"),
+    "delete": Nouns("acknowledged delete", "acknowledged deletes"),
+}

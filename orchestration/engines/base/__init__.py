@@ -1,0 +1,1 @@
+"""The base classes from which engines build their clusters."""

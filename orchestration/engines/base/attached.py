@@ -1,0 +1,343 @@
+"""Existing deployments of other vendors' servers: used, then left as they were found."""
+
+import json
+from abc import abstractmethod
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import ClassVar, NamedTuple
+
+from orchestration.engines.capabilities import positions_of
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import Engine
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.replica_check import (
+    SETTLE_TIMEOUT_S,
+    Parity,
+    ReplicaParity,
+    behind,
+    nothing_compared,
+)
+from orchestration.engines.spec import Attached, ClusterSpec
+from orchestration.engines.state import Before, forget_before, note_before, noted_before
+from orchestration.engines.status import ClusterInfo, FollowerPosition, Positions, Quorum
+from orchestration.errors import ClusterError, UsageError, bad_value
+from orchestration.text import count, plural
+
+
+class Replica(NamedTuple):
+    """A replica of an existing deployment.
+
+    Attributes:
+        why_unfit: why it is of no use in a failover, as a clause; empty if it is.
+    """
+
+    name: str
+    why_unfit: str = ""
+
+
+class AttachedServers(Cluster):
+    """The deployment at ``location.url``.
+
+    All writes go into a place of our own (a schema, or keys with a prefix), which must not exist
+    before. `start` checks all rights before the first write, and notes settings on disk before they
+    change: if this process is killed, the next command restores them. `stop` undoes each change
+    even if others cannot be undone.
+    """
+
+    settings_of_k: ClassVar[int] = 1
+    """How many of the first entries of `setting` are settings of the server."""
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        assert isinstance(spec.location, Attached)  # noqa: S101 - see `create_cluster`
+        self.engine, self.spec, self.context = engine, spec, context
+        self.location = spec.location
+        self.secret = context.secret
+        self._is_used = False
+        self._counted: list[str] | None = None
+
+    # --- what an engine defines ------------------------------------------------------------------
+
+    @property
+    @abstractmethod
+    def place(self) -> str:
+        """Where all writes go, such as "the schema quorumeter"."""
+
+    @abstractmethod
+    def has_place(self) -> bool:
+        """Whether the place exists and holds anything."""
+
+    @abstractmethod
+    def make_place(self) -> None: ...
+
+    @abstractmethod
+    def remove_place(self) -> None:
+        """Remove what we wrote, and the place if nothing else is in it."""
+
+    @abstractmethod
+    def quorum(self) -> Quorum:
+        """The write quorum in force, how many followers there are, and whether k can be changed.
+
+        Raises:
+            ClusterError: This server cannot be measured; it is a follower, for example.
+        """
+
+    @abstractmethod
+    def ack(self) -> str:
+        """When nodes acknowledge a write: a key of `Engine.acks`, or "unknown"."""
+
+    def replicas(self) -> list[Replica] | None:
+        """The connected replicas; None if the leader does not know them by name."""
+        return None
+
+    def caveats(self) -> list[str]:
+        """Sentences on what the results of this deployment do not show."""
+        return []
+
+    def identify(self) -> Engine:
+        """The engine that answers there, if several have the same kind of URL."""
+        return self.engine
+
+    def examine(self) -> None:
+        """Check rights and space for the planned writes, and for their removal; change nothing.
+
+        Raises:
+            ClusterError: Something is missing; the message says what to do.
+        """
+
+    def why_fixed(self) -> str:
+        """Why k cannot be changed, as a clause; "" if it can."""
+        return ""
+
+    def setting(self) -> Mapping[str, str]:
+        """The server's setting for k with its present value, then any others that `restore` needs.
+
+        Empty if the server has no such setting, or we may not change it.
+        """
+        return {}
+
+    def restore(self, setting: Mapping[str, str]) -> None:
+        """Restore what `setting` returned, unless the owner has changed it meanwhile."""
+
+    def by_hand(self, setting: Mapping[str, str]) -> str:
+        """The commands with which the owner can clean up and restore the setting."""
+        del setting
+        return f"remove {self.place}"
+
+    # --- the methods of `Cluster` ---------------------------------------------------------------
+
+    @property
+    def leader_url(self) -> str:
+        return self.location.url
+
+    @property
+    def follower_urls(self) -> Mapping[str, str]:
+        return {url: url for url in self.location.follower_urls}
+
+    def counted(self) -> list[str]:
+        """The names of the replicas that count toward k. They do not change after `start`.
+
+        Raises:
+            UsageError: ``location.replica_names`` has a name that no replica has.
+        """
+        if self._counted is not None:
+            return self._counted
+        replicas, wanted = self.replicas() or [], self.location.replica_names
+        names = [replica.name for replica in replicas]
+        if unknown := [name for name in wanted if name not in names]:
+            noun = self.engine.follower_noun
+            raise UsageError(
+                f"--replica {unknown[0]}: no {noun} with this name is connected. Choose from: "
+                f"{', '.join(names)}."
+                if names
+                else f"--replica cannot be used, because {self.leader_url} reports no "
+                f"{plural(noun)} by name. Omit the option."
+            )
+        if wanted:
+            return [name for name in names if name in wanted]
+        return [replica.name for replica in replicas if not replica.why_unfit]
+
+    def warning(self) -> str:
+        """What a run changes in the deployment, in a few sentences for its owner.
+
+        Raises:
+            ClusterError: The deployment cannot be measured; the message says what to do.
+        """
+        quorum = self.quorum()
+        self.examine()
+        load = (
+            f"This run sends load to {self.leader_url}. It writes only to {self.place}, which "
+            "it removes afterward."
+        )
+        parts = [load, *self._describe_replicas(quorum), *self.caveats(), self._changes(quorum)]
+        return " ".join(filter(None, parts))
+
+    def _describe_replicas(self, quorum: Quorum) -> list[str]:
+        counted, nouns = self.counted(), plural(self.engine.follower_noun).capitalize()
+        sentences = [f"{nouns} that count toward k: {', '.join(counted) or quorum.followers}."]
+        for name, why_unfit in self.replicas() or ():
+            if why_unfit and name in counted:
+                sentences.append(f"{name} counts although {why_unfit}.")
+            elif why_unfit:
+                sentences.append(
+                    f"{name} is excluded because {why_unfit}. Use --replica to include it."
+                )
+        if not quorum.followers:
+            sentences.append(
+                "If a managed service replicates this server in a way that clients cannot see, the "
+                "results for k=0 include that replication."
+            )
+        return sentences
+
+    def _changes(self, quorum: Quorum) -> str:
+        if quorum.is_fixed:
+            why = self.why_fixed()
+            return f"The write quorum stays at k={quorum.k} because {why}." if why else ""
+        # After a killed run the server may still have our value: the owner's is in the note.
+        changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
+        if not changed:
+            return ""
+        now = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        noun = self.engine.follower_noun
+        return (
+            "The run changes the write quorum for all clients of this cluster. At k=0, their "
+            f"commits wait for no {noun}. At a larger k, their commits block while fewer than "
+            f"k {plural(noun)} are connected. Afterward, the run restores {now}."
+        )
+
+    def start(self) -> None:
+        """Check everything, note what will be restored, and only then write.
+
+        Raises:
+            ClusterError: The deployment cannot be measured, or the place exists already.
+        """
+        self._clean_up_after_a_kill()
+        self.quorum()
+        self._counted = self.counted()
+        self.examine()
+        if self.has_place():
+            raise ClusterError(
+                f"Cannot start: {self.leader_url} already contains {self.place}, and there is "
+                "no record of an earlier run with this URL. If you do not need that data, "
+                f"remove it with: {self.by_hand({})}"
+            )
+        setting = self.setting()
+        note_before(self.leader_url, Before(0, setting=json.dumps(dict(setting))))
+        self._is_used = True
+        self.make_place()
+
+    def stop(self) -> None:
+        """Remove what was written, and restore the setting.
+
+        Raises:
+            ClusterError: Something is left; the message says what to do.
+        """
+        if self._is_used:
+            self._leave(self._noted() or {})
+            self._is_used = False
+        self._counted = None
+
+    def set_quorum(self, k: int) -> None:
+        """Refuse another k than the deployment's if that cannot be changed."""
+        found = self.quorum()
+        if found.is_fixed and k != found.k:
+            raise bad_value("k", k, f"{found.k}, because k cannot be changed on this cluster")
+        if not found.is_fixed and k > found.followers:
+            noun = self.engine.follower_noun
+            raise ClusterError(
+                f"Cannot set k={k}, because writes would block: {self.leader_url} now has "
+                f"only {count(found.followers, f'connected {noun}')} counting toward k. "
+                f"Reconnect the other {plural(noun)}, then resume the run."
+            )
+
+    def info(self) -> ClusterInfo:
+        counted = self.counted()
+        can_acknowledge = () if self.engine.takes_names else self.replicas() or ()
+        return ClusterInfo(
+            self.ack(),
+            None,
+            version=self.engine.name,
+            follower_names=(*counted,),
+            left_out_names=tuple(name for name, _ in can_acknowledge if name not in counted),
+        )
+
+    def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
+        """Compare the followers' contents if their URLs are known, else their positions."""
+        try:
+            # Other clients go on writing: followers only have to reach the present position.
+            wanted = self._positions().leader
+            if self.location.follower_urls:
+                parity = super().compare(say)
+                positions = [follower.position for follower in self._positions().followers]
+                is_late = any(position is None or position < wanted for position in positions)
+                return Parity.of(map(_as_late, parity.replicas)) if is_late else parity
+            # With a time limit: in a busy deployment, followers may catch up for hours.
+            with suppress(ClusterError):
+                wait_until(lambda: not behind(positions_of(self), wanted), "", SETTLE_TIMEOUT_S)
+            return Parity.of(_by_position(one, wanted) for one in self._positions().followers)
+        except ClusterError as problem:
+            return nothing_compared({"": self.leader_url}, problem)
+
+    def _positions(self) -> Positions:
+        return positions_of(self) or Positions(0, ())
+
+    # --- leaving no trace -----------------------------------------------------------------------
+
+    def _clean_up_after_a_kill(self) -> None:
+        if (setting := self._noted()) is not None:
+            self._leave(setting)
+            self.context.say(
+                f"An earlier run on {self.leader_url} did not finish its cleanup. Removed "
+                f"{self.place}."
+            )
+
+    def _noted(self) -> dict[str, str] | None:
+        """The setting to restore, also after a killed run; None if nothing was changed."""
+        before = noted_before(self.leader_url)
+        return None if before is None else dict(json.loads(before.setting or "{}"))
+
+    def _leave(self, setting: Mapping[str, str]) -> None:
+        """Undo each change, even if others cannot be undone; then the note stays, too."""
+        steps = [self._remove_place]
+        if setting:  # first, since commits that wait for a follower lock the place
+            steps.insert(0, lambda: self.restore(setting))
+        problems = []
+        try:
+            self.check()  # if the server hangs, wait for it only once
+        except ClusterError as problem:
+            problems, steps = [str(problem)], []
+        for step in steps:
+            try:
+                step()
+            except ClusterError as problem:
+                problems.append(str(problem))
+        if problems:
+            reasons = "; ".join(problem.rstrip(". \n") for problem in problems)
+            raise ClusterError(
+                f"Cleanup of {self.leader_url} failed: {reasons}. The next command that "
+                "attaches to this URL will retry. To clean up manually, run: "
+                f"{self.by_hand(setting)}"
+            )
+        forget_before(self.leader_url)
+
+    def _remove_place(self) -> None:
+        if self.has_place():
+            self.remove_place()
+
+
+def _as_late(replica: ReplicaParity) -> ReplicaParity:
+    """Turn a mismatch into an error: a lagging follower may still receive the missing writes."""
+    if replica.status != "mismatch":
+        return replica
+    return ReplicaParity(
+        replica.url, "error", detail=f"{replica.detail}, possibly because a follower is lagging"
+    )
+
+
+def _by_position(follower: FollowerPosition, leader: int) -> ReplicaParity:
+    if follower.position is None:
+        return ReplicaParity(follower.name, "error", detail="it is not connected to the leader")
+    if follower.position < leader:
+        return ReplicaParity(follower.name, "error", detail="it did not catch up with the leader")
+    detail = "only log positions were compared; pass its URL with --follower to compare its data"
+    return ReplicaParity(follower.name, "match", detail=detail)

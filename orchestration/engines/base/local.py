@@ -1,0 +1,594 @@
+"""Clusters of other vendors' servers on this machine, and the relay that delays their links."""
+
+import json
+import os
+import secrets
+import shutil
+import socket
+import statistics
+import subprocess
+import sys
+import threading
+import time
+from abc import abstractmethod
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, ClassVar
+from urllib.parse import urlsplit
+
+import psutil
+
+from orchestration.analysis.links import same_links
+from orchestration.engines.base.programs import (
+    find_program,
+    make_home,
+    reachable,
+    unprivileged,
+    version_of,
+)
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import Engine
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.runbook import Policy
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import ClusterInfo, Node, Promotion, Quorum
+from orchestration.errors import ClusterError, PortTakenError, bad_value
+from orchestration.system import processes
+from orchestration.system.network import HOST, free_ports
+from orchestration.text import count, plural
+
+# Another program may take a free port before the server does; then all servers start again.
+START_ATTEMPTS = 3
+PORT_TAKEN = "already in use"  # in the server's log; its exit code does not tell
+START_TIMEOUT_S = 90.0
+REAP_TIMEOUT_S = 1.0
+# In place of the leader's port, this cuts a link: no server listens at port 0.
+NOWHERE = 0
+NO_RELAY = "Cannot isolate {}, because a network partition requires delayed links. Pass --delay."
+# Longer than any engine takes to notice that its leader is gone, and to choose another.
+ELECTION_TIMEOUT_S = 60.0
+
+
+class LocalServers(Cluster):
+    """A leader and its followers as processes; each engine has its own `launch` and `is_ready`.
+
+    Attributes:
+        home: the folder with the servers' data; `Path()` if they need no disk.
+        account: the user that the servers run as; None is the user of this process.
+        secret: the servers' password; empty if the engine has none.
+    """
+
+    refuses_root: ClassVar[bool] = False
+    """Whether the server refuses to run as root, as PostgreSQL does: then it gets an `account`."""
+    ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.terminate()
+    unset: ClassVar[tuple[str, ...]] = ()
+    """Prefixes of variables that servers do not get: they could lead to a cluster of the user."""
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        self.engine, self.spec, self.context = engine, spec, context
+        self.folder = context.log_dir or Path()
+        self.secret = context.secret or secrets.token_hex(16) if engine.has_password else ""
+        self.program = Path()
+        self.home = Path()
+        self.account = unprivileged() if self.refuses_root else None
+        self._children: list[processes.Child] = []
+        self._commands: list[Sequence[str | Path]] = []
+        self._nodes: list[Node] = []
+        self._leader = 0
+        self._is_leader_cut_off = False
+        self._isolated: set[str] = set()
+        self._k = 0
+        self._links: DelayedLinks | None = None
+        self._relay_ms = 0.0
+
+    # --- what an engine defines ------------------------------------------------------------------
+
+    @abstractmethod
+    def launch(self, ports: Sequence[int]) -> None:
+        """Start all servers with `spawn`, the leader first."""
+
+    @abstractmethod
+    def is_ready(self) -> bool:
+        """Whether all replicas follow the leader; a `ClusterError` means not yet."""
+
+    def rejoin(self, index: int) -> None:
+        """Start an ended server again, with `spawn`, as a follower of the present leader.
+
+        This default keeps the server's data and options: enough for servers that elect the leader.
+        """
+        self.spawn(self._commands[index], self._nodes[index].url, index=index)
+
+    def name_of(self, index: int) -> str:
+        return f"follower{index}" if index else "leader"
+
+    def pid_file_of(self, index: int) -> Path | None:
+        """See `Node.pid_file`."""
+        del index
+        return None
+
+    def remove(self, folder: Path) -> None:
+        """Remove the data of servers that have ended."""
+        shutil.rmtree(folder, ignore_errors=True)
+
+    # --- helpers for these methods --------------------------------------------------------------
+
+    def spawn(
+        self, command: Sequence[str | Path], url: str, index: int | None = None, **variables: str
+    ) -> None:
+        """Start the next server, or the ended one with this index again.
+
+        Its environment is that of this process, with the variables added.
+        """
+        index = len(self._nodes) if index is None else index
+        name = self.name_of(index)
+        words = [str(word) for word in command]
+        with self.context.held():
+            child = processes.spawn(
+                words,
+                self._environment(variables),
+                self.log_of(name),
+                self.context.cores,
+                account=self.account,
+                # That of the logs may be closed to the account.
+                folder=self.home.resolve() if self.account else None,
+            )
+            mark = processes.mark(child.pid)
+            node = Node(
+                name,
+                url,
+                mark,
+                has_one_thread=self.engine.has_one_thread,
+                pid_file=self.pid_file_of(index),
+            )
+            self._children[index : index + 1] = [child]
+            self._commands[index : index + 1] = [command]
+            self._nodes[index : index + 1] = [node]
+
+    def run(self, *command: str | Path, stdin: IO[bytes] | None = None, **variables: str) -> None:
+        """Run a tool such as ``initdb`` to its end, as the servers' user.
+
+        Raises:
+            ClusterError: The tool failed; the message has its last lines.
+        """
+        account = self.account
+        done = subprocess.run(  # noqa: S603 - programs of the engine
+            [str(word) for word in command],
+            stdin=stdin or subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+            cwd=self.home,
+            env=self._environment(variables),
+            user=account.uid if account else None,
+            group=account.gid if account else None,
+        )
+        if done.returncode:
+            last = "\n".join((done.stdout + done.stderr).splitlines()[-processes.TAIL_LINES :])
+            raise ClusterError(f"{Path(command[0]).name} failed:\n{last}")
+
+    def _environment(self, variables: Mapping[str, str]) -> dict[str, str]:
+        # The servers' user may have no access to this process's TMPDIR.
+        temporary = {"TMPDIR": str(self.home)} if self.account else {}
+        kept = {name: text for name, text in os.environ.items() if not name.startswith(self.unset)}
+        return {**kept, **temporary, **variables}
+
+    def setting(self, name: str) -> str:
+        """The value of one of `Engine.settings`."""
+        return self.spec.settings.get(name) or next(iter(self.engine.settings[name]))
+
+    def policy(self, k: int) -> Policy:
+        """What the engine's runbook configures these servers from."""
+        followers = [
+            self.name_of(at) for at in range(self.spec.followers + 1) if at != self._leader
+        ]
+        return Policy(
+            engine=self.engine,
+            k=k,
+            followers=self.spec.followers,
+            ack=self.spec.ack or next(iter(self.engine.acks)),
+            settings=self.spec.settings,
+            names=tuple(followers),
+        )
+
+    def index_of(self, node_id: str) -> int:
+        return [node.node_id for node in self._nodes].index(node_id)
+
+    def link_to_leader(self, index: int, leader_port: int) -> int:
+        """Link a server to the leader; returns the port to connect to, the relay's if there is one.
+
+        Server i has link i - 1. Server 0 led first and has none: it gets the present leader's.
+        """
+        if self._links is None:
+            return leader_port
+        return self._links.port_for((index or self._leader) - 1, leader_port)
+
+    def log_of(self, name: str) -> Path:
+        return self.folder / f"{name}.log"
+
+    # --- the methods of `Cluster` ---------------------------------------------------------------
+
+    @property
+    def leader_url(self) -> str:
+        return self._nodes[self._leader].url
+
+    @property
+    def follower_urls(self) -> Mapping[str, str]:
+        return {node.url: node.url for node in self._nodes if node.url != self.leader_url}
+
+    @property
+    def nodes(self) -> Sequence[Node]:
+        return tuple(self._nodes)
+
+    def lead(self, url: str) -> None:
+        self._leader = [node.url for node in self._nodes].index(url)
+        self._is_leader_cut_off = False
+
+    def start(self) -> None:
+        """Start the servers; returns once all replicas follow.
+
+        Raises:
+            ClusterError: The engine is not installed, or a server ended or did not answer.
+        """
+        self.folder.mkdir(parents=True, exist_ok=True)
+        for attempt in range(1, START_ATTEMPTS + 1):
+            try:
+                self._start()
+            except PortTakenError:
+                if attempt == START_ATTEMPTS:
+                    raise
+                self.stop()
+            else:
+                return
+
+    def stop(self) -> None:
+        """End all servers, and remove their data; the logs stay.
+
+        Raises:
+            ClusterError: Some servers still run; the message has their process ids.
+        """
+        nodes, self._nodes, self._leader = self._nodes, [], 0
+        self._is_leader_cut_off = False
+        self._isolated.clear()
+        marks = [node.process for node in nodes if node.process is not None]
+        left = processes.stop(marks, type(self).ask_to_end)
+        for child in self._children:
+            with suppress(subprocess.TimeoutExpired):
+                child.wait(REAP_TIMEOUT_S)  # it can be reaped once all its threads have ended
+        self._children, self._commands = [], []
+        if self._links is not None:
+            self._links.stop()
+            self._links = None
+        if self.home != Path():
+            self.remove(self.home)
+            self.home = Path()
+        if left:
+            pids = ", ".join(str(one.pid) for one in left)
+            raise ClusterError(
+                f"Cannot stop {self.program.name}. Stop these processes manually: {pids}."
+            )
+
+    def set_quorum(self, k: int) -> None:
+        """Remember k for `quorum`; an engine whose leader has the setting changes it there, too."""
+        if not 0 <= k <= (most := self.engine.quorums(self.spec.followers)[-1]):
+            raise bad_value("k", k, f"a whole number from 0 to {most}")
+        self._k = k
+
+    def quorum(self) -> Quorum:
+        return Quorum(self._k, self.spec.followers)
+
+    def info(self) -> ClusterInfo:
+        has_delays = self._links is not None
+        return ClusterInfo(
+            self.spec.ack,
+            self.spec.delay_ms or NO_DELAY,
+            "fifo" if has_delays else "independent",
+            f"{self.engine.name} {version_of(self.program)}",
+            program=str(self.program),
+            relay_ms=self._relay_ms if has_delays else None,
+            links=self.spec.link_per_follower if self.spec.custom_links else (),
+        )
+
+    def restart(self, node_id: str) -> None:
+        """Start a server again as a follower; a former leader that still runs is ended first."""
+        index = self.index_of(node_id)
+        if (mark := self._nodes[index].process) is not None:
+            processes.stop([mark], type(self).ask_to_end)
+        self._children[index].wait()
+        self._isolated.discard(node_id)
+        self.rejoin(index)
+
+    def isolate(self, node_id: str, *, is_on: bool) -> None:
+        """Cut a follower's link to the leader, or all links of the leader; clients still reach it.
+
+        Only a follower is linked again by ``is_on=False``. A leader stays cut off until `restart`.
+        """
+        index = self.index_of(node_id)
+        is_leader = index == self._leader
+        if is_leader and is_on:
+            self._is_leader_cut_off = True
+        if self._links is None:
+            raise ClusterError(NO_RELAY.format(node_id))
+        self._note_isolation(node_id, is_on=is_on or (is_leader and self._is_leader_cut_off))
+        if is_on:
+            cut = range(len(self._nodes)) if is_leader else [index]
+            for each in cut:
+                if each != self._leader:
+                    self.link_to_leader(each, NOWHERE)
+        elif not is_leader and not self._is_leader_cut_off:
+            self.link_to_leader(index, urlsplit(self.leader_url).port or 0)
+
+    def _note_isolation(self, node_id: str, *, is_on: bool) -> None:
+        (self._isolated.add if is_on else self._isolated.discard)(node_id)
+
+    def healthy_followers(self) -> int:
+        """How many followers can reach the leader: neither end is killed, frozen or isolated.
+
+        This asks no server, since a frozen one would hold up the caller until a timeout.
+        """
+        healthy = {
+            node.url
+            for node in self._nodes
+            if node.node_id not in self._isolated and processes.is_active(node.server)
+        }
+        return len(healthy) - 1 if self.leader_url in healthy else 0
+
+    def is_degraded(self) -> bool:
+        return self.healthy_followers() < self.spec.followers
+
+    def is_whole(self) -> bool:
+        with suppress(ClusterError):
+            return self.is_ready()
+        return False
+
+    def chunks(self) -> Sequence[int] | None:
+        return self._links.chunks() if self._links else None
+
+    # --- starting -------------------------------------------------------------------------------
+
+    def _start(self) -> None:
+        self.program = find_program(self.engine.program)
+        if self.context.data_dir is not None:
+            self.home = make_home(self.context.data_dir / "servers", self.account)
+            self.program = reachable(self.program, self.account, self.home)
+        if max(self.spec.delay_ms or NO_DELAY) > 0 and self.spec.followers:
+            with self.context.held():
+                self._links = DelayedLinks(self.spec, self.context, self.log_of("relay"))
+            self._relay_ms = self._links.own_ms()
+        self.launch(free_ports(self.spec.followers + 1))
+
+        def ended() -> list[str]:
+            started = zip(self._nodes, self._children, strict=True)
+            return [node.node_id for node, child in started if child.poll() is not None]
+
+        reason = ""
+        problem = f"not all {plural(self.engine.follower_noun)} are replicating"
+        try:
+            wait_until(lambda: bool(ended()) or self.is_ready(), problem, START_TIMEOUT_S)
+        except ClusterError as error:
+            reason = str(error)
+        if names := ended():
+            reason = f"The node {names[0]} exited during startup."
+        if reason:
+            log = self.log_of(next(iter(names), self._nodes[0].node_id))
+            lines = processes.tail(log)
+            kind = PortTakenError if PORT_TAKEN in lines else ClusterError
+            raise kind(
+                f"Cannot start {self.program.name}. {reason}\nLast lines of {log.name}:\n{lines}"
+            )
+
+
+class ElectingServers(LocalServers):
+    """Members that choose their leader. Each has one address for all others: `address_of`."""
+
+    @abstractmethod
+    def leads(self, url: str) -> bool:
+        """Whether this member says that it leads; a `ClusterError` means no."""
+
+    def address_of(self, index: int | None, port: int) -> str:
+        """Where other members reach this port of a member: at the relay, if there is one.
+
+        With None it is the port of a service that all members call.
+        """
+        return f"{HOST}:{self._links.tell('address', index, port)[0] if self._links else port}"
+
+    def name_of(self, index: int) -> str:
+        return f"member{index + 1}"
+
+    def spawn(
+        self, command: Sequence[str | Path], url: str, index: int | None = None, **variables: str
+    ) -> None:
+        index = len(self._nodes) if index is None else index
+        super().spawn(command, url, index, **variables)
+        if self._links is not None:
+            path = self.pid_file_of(index)
+            self._links.tell("member", index, self._children[index].pid, path and str(path))
+
+    def lead(self, url: str) -> None:
+        super().lead(url)
+        if self._links is not None:
+            self._links.tell("lead", self._leader)
+
+    def find_leader(self) -> None:
+        self.has_leader(node.url for node in self._nodes)
+
+    def has_leader(self, urls: Iterable[str]) -> bool:
+        """Whether one of these members leads; then it becomes `leader_url`."""
+        for url in urls:
+            with suppress(ClusterError):
+                if self.leads(url):
+                    self.lead(url)
+                    return True
+        return False
+
+    def promote(self, rule: str) -> Promotion:
+        """Wait until the members have chosen a leader: another, or one whose server is new."""
+        check_rule(rule, self.engine.promotes)
+        others = [one.url for one in self._nodes if one.url != self.leader_url or not one.server]
+        wait_until(
+            lambda: self.has_leader(others),
+            f"no new {self.engine.leader_noun} was elected",
+            ELECTION_TIMEOUT_S,
+        )
+        return Promotion(self.leader_url)
+
+    def restart(self, node_id: str) -> None:
+        """Reconnect a member, and start it if it has ended: it finds the leader by itself."""
+        if self._links is not None:
+            self.isolate(node_id, is_on=False)
+        if self._children[index := self.index_of(node_id)].poll() is not None:
+            self.rejoin(index)
+
+    def isolate(self, node_id: str, *, is_on: bool) -> None:
+        if self._links is None:
+            raise ClusterError(NO_RELAY.format(node_id))
+        self._note_isolation(node_id, is_on=is_on)
+        self._links.tell("cut", self.index_of(node_id), is_on)
+
+
+# --------------------------------------------------------------------------------------------------
+# Which replica to promote, for engines that do not elect their leader.
+
+
+class TooFewError(ClusterError):
+    """Too few followers are reachable for a promotion.
+
+    Attributes:
+        answering: how many followers are reachable.
+        finding: the reason as a clause, without the advice on the command line.
+    """
+
+    def __init__(
+        self, answering: int, followers: int, rule: str, required: int, noun: str = "follower"
+    ) -> None:
+        self.answering = answering
+        self.finding = (
+            f"{answering} of {count(followers, noun)} {'is' if answering == 1 else 'are'} "
+            f"reachable, but the promotion rule {rule} requires {required}"
+        )
+        super().__init__(
+            f"Cannot promote a {noun}: {self.finding}. Restart the unreachable {plural(noun)}"
+            + (", or choose another --rule." if answering else ".")
+        )
+
+
+def check_rule(rule: str, supported: Iterable[str]) -> None:
+    if rule not in supported:
+        raise ClusterError(f"This cluster does not support the promotion rule {rule}.")
+
+
+def choose(rule: str, positions: Mapping[str, int], quorum: Quorum, noun: str = "follower") -> str:
+    """The URL of the replica to promote.
+
+    Args:
+        rule: "first" takes the first replica in ``positions``, any other rule the most advanced.
+            "quorum" also needs answers from n - k + 1 replicas: with k = 2 of 3 from two, of which
+            one has the last acknowledged write. Replicas receive writes in order, so the most
+            advanced has them all. With k = 0 all n have to answer.
+        positions: the log position of each replica that answers, by URL.
+        quorum: k and n.
+        noun: what the engine calls a follower.
+
+    Raises:
+        TooFewError: Too few replicas are reachable.
+    """
+    required = min(quorum.followers - quorum.k + 1, quorum.followers) if rule == "quorum" else 1
+    if len(positions) < (required := max(required, 1)):
+        raise TooFewError(len(positions), quorum.followers, rule, required, noun)
+    return next(iter(positions)) if rule == "first" else max(positions, key=positions.__getitem__)
+
+
+def promoted(url: str, positions: Mapping[str, int], quorum: Quorum) -> Promotion:
+    """The result of promoting one of the replicas that `choose` had to choose from."""
+    return Promotion(url, is_forced=len(positions) <= quorum.followers - quorum.k)
+
+
+# --------------------------------------------------------------------------------------------------
+# The relay: a process that delays what the leader sends to its followers.
+
+MODULE = "orchestration.engines.base.relay"
+NO_DELAY = (0.0, 0.0)
+PING_TIMEOUT_S = 10.0
+PINGS, PING_BYTES = 200, 100
+
+
+class DelayedLinks:
+    """A link for each follower, which connects to the link's port instead of the leader's."""
+
+    def __init__(self, spec: ClusterSpec, context: ClusterContext, log_path: Path) -> None:
+        ports = free_ports(spec.followers + 1)
+        seed = context.delay_seed or 0
+        # One more link, without a delay, to measure what the relay itself adds.
+        delays = [*spec.link_per_follower, *same_links(1, NO_DELAY)]
+        links = [
+            (port, link.delay_ms, link.ack_ms, seed * (spec.followers + 1) + number)
+            for number, (port, link) in enumerate(zip(ports, delays, strict=True))
+        ]
+        command = [sys.executable, "-m", MODULE, json.dumps(links)]
+        self._ports = ports
+        self._log_path = log_path
+        self.process = processes.spawn(command, os.environ, log_path, context.cores, has_pipes=True)
+
+    def port_for(self, follower: int, leader_port: int) -> int:
+        """Point a follower's link at this port of the leader; returns the link's own port."""
+        self.tell("point", follower, leader_port)
+        return self._ports[follower]
+
+    def chunks(self) -> Sequence[int]:
+        """How many chunks of data each link has delayed so far."""
+        return self.tell("count")[:-1]
+
+    def own_ms(self) -> float:
+        """The median time that the relay itself adds to a round trip."""
+        with socket.create_server((HOST, 0)) as server:
+            threading.Thread(target=_echo, args=(server,), daemon=True).start()
+            port = int(server.getsockname()[1])
+            self.tell("point", len(self._ports) - 1, port)
+            return max(_ping_ms(self._ports[-1]) - _ping_ms(port), 0.0)
+
+    def stop(self) -> None:
+        for pipe in (self.process.stdin, self.process.stdout):
+            if pipe is not None:
+                with suppress(OSError):
+                    pipe.close()
+        self.process.wait()
+
+    def tell(self, *command: object) -> list[int]:
+        """Send one of the commands that `relay` lists, and return its answer."""
+        stdin, stdout = self.process.stdin, self.process.stdout
+        assert stdin is not None  # noqa: S101 - it was started with pipes
+        assert stdout is not None  # noqa: S101 - as above
+        try:
+            stdin.write(f"{json.dumps(command)}\n".encode())
+            answer: list[int] = json.loads(stdout.readline())
+        except (OSError, ValueError) as problem:
+            last = processes.tail(self._log_path)
+            raise ClusterError(
+                "The relay process that delays the links has exited. Last lines of its "
+                f"log:\n{last}"
+            ) from problem
+        return answer
+
+
+def _echo(server: socket.socket) -> None:
+    for _ in range(2):
+        with suppress(OSError):
+            connection, _ = server.accept()
+            with connection:
+                while data := connection.recv(PING_BYTES):
+                    connection.sendall(data)
+
+
+def _ping_ms(port: int) -> float:
+    """Median round-trip time of a message."""
+    times_ms = []
+    with socket.create_connection((HOST, port), PING_TIMEOUT_S) as connection:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for _ in range(PINGS):
+            began_s = time.perf_counter()
+            connection.sendall(bytes(PING_BYTES))
+            connection.recv(PING_BYTES, socket.MSG_WAITALL)
+            times_ms.append(1_000 * (time.perf_counter() - began_s))
+    return statistics.median(times_ms)

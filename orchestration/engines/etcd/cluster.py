@@ -1,0 +1,256 @@
+"""etcd: a local cluster, or an existing one. Its members elect their leader.
+
+A write is acknowledged once a majority has it on disk: so a sweep varies the number of members, not
+the write quorum.
+"""
+
+import shlex
+import weakref
+from base64 import b64decode, b64encode
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from orchestration.engines.base.attached import AttachedServers
+from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import Engine
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.load.contract.workload import PREFIX
+from orchestration.system.network import HOST, free_ports
+
+ANSWER_TIMEOUT_S = 5.0
+# The range of all keys with our prefix: "0" is the character after "/".
+OURS = {
+    name: b64encode(key).decode()
+    for name, key in (
+        ("key", b"quorumeter/"),
+        ("range_end", b"quorumeter0"),
+    )
+}
+
+
+class EtcdServers(Cluster):
+    """Calls for local and attached etcd."""
+
+    secret: str  # the token of a user
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        super().__init__(engine, spec, context)  # type: ignore[call-arg]  # calls a subclass's other base
+        # HTTP_PROXY and the like are ignored, as members are on this machine or in its network.
+        self._client = httpx.Client(timeout=ANSWER_TIMEOUT_S, trust_env=False)
+        # Not closed by `stop`: members may be asked after it, too.
+        weakref.finalize(self, self._client.close)
+
+    def positions(self) -> Positions:
+        """The revision of each member, which every write raises by one."""
+        followers = [FollowerPosition(url, self._revision(url)) for url in self.follower_urls]
+        return Positions(self._revision(self.leader_url) or 0, tuple(followers))
+
+    def written(self) -> Written:
+        header = self._status(self.leader_url)["header"]
+        return Written(header["cluster_id"], int(header["revision"]))
+
+    def check(self) -> None:
+        self._status(self.leader_url)
+
+    def contents(self, url: str) -> Mapping[str, str]:
+        found = self._ask(url, "/v3/kv/range", {**OURS, "serializable": True})
+        return {
+            _text(one["key"]).removeprefix(PREFIX): _text(one.get("value", ""))
+            for one in found.get("kvs", ())
+        }
+
+    def _revision(self, url: str) -> int | None:
+        try:
+            return int(self._status(url)["header"]["revision"])
+        except ClusterError:
+            return None
+
+    def _status(self, url: str) -> dict[str, Any]:
+        return self._ask(url, "/v3/maintenance/status", {})
+
+    def _ask(self, url: str, path: str, document: dict[str, Any]) -> dict[str, Any]:
+        try:
+            headers = {"Authorization": self.secret} if self.secret else {}
+            answer = self._client.post(url + path, json=document, headers=headers)
+            if answer.is_error:
+                raise RefusedError(f"{url} rejected {path}: {answer.text.strip()}{_advice(answer)}")
+            return dict(answer.json())
+        except httpx.HTTPError as problem:
+            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+        except ValueError as problem:
+            raise RefusedError(
+                f"{url} sent a response to {path} that is not JSON. Check that it runs etcd."
+            ) from problem
+
+
+class EtcdCluster(EtcdServers, ElectingServers):
+    """Members on this machine."""
+
+    unset = ("ETCD_",)
+
+    def launch(self, ports: Sequence[int]) -> None:
+        peer_ports = free_ports(len(ports))
+        peers = {
+            self.name_of(index): f"http://{self.address_of(index, port)}"
+            for index, port in enumerate(peer_ports)
+        }
+        for name, port, peer_port in zip(peers, ports, peer_ports, strict=True):
+            options = options_of(self.home / name, port, peer_port, peers)
+            self.spawn([self.program, *options], f"http://{HOST}:{port}")
+
+    def is_ready(self) -> bool:
+        """Whether all members have the same leader."""
+        found = {node.url: self._status(node.url) for node in self.nodes}
+        leaders = {status.get("leader") for status in found.values()}
+        for url, status in found.items():
+            if leaders == {status["header"]["member_id"]}:
+                self.lead(url)
+                return True
+        return False
+
+    def leads(self, url: str) -> bool:
+        status = self._status(url)
+        return bool(status.get("leader") == status["header"]["member_id"])
+
+    def set_quorum(self, k: int) -> None:
+        """Look for the leader again: the members elect it."""
+        super().set_quorum(k)
+        if not self.is_ready():
+            raise ClusterError("The etcd members do not agree on a leader.")
+
+    def quorum(self) -> Quorum:
+        """With 4 followers, k=2: a majority is the leader and two of them."""
+        return Quorum(self.spec.followers // 2, self.spec.followers)
+
+
+def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]) -> list[str]:
+    """The options of a member that has the name of its folder; ``peers`` has all members' URLs."""
+    options = {
+        "name": folder.name,
+        "data-dir": folder,
+        "listen-client-urls": f"http://{HOST}:{port}",
+        "advertise-client-urls": f"http://{HOST}:{port}",
+        "listen-peer-urls": f"http://{HOST}:{peer_port}",
+        "initial-advertise-peer-urls": peers[folder.name],
+        "initial-cluster": ",".join(f"{name}={peer}" for name, peer in peers.items()),
+        "initial-cluster-state": "new",
+        "pre-vote": "true",  # as from 3.5 on: a member that was cut off starts no election
+        "logger": "zap",
+        "log-level": "warn",
+    }
+    return [f"--{name}={value}" for name, value in options.items()]
+
+
+class AttachedEtcd(EtcdServers, AttachedServers):
+    """An existing cluster."""
+
+    place = "the keys with the prefix quorumeter/"
+
+    def has_place(self) -> bool:
+        return bool(self.contents(self.leader_url))
+
+    def make_place(self) -> None: ...
+
+    def remove_place(self) -> None:
+        self._ask(self.leader_url, "/v3/kv/deleterange", OURS)
+
+    def examine(self) -> None:
+        """Check that we may write and delete our keys, and that there is space.
+
+        The transaction has a condition that no key fulfils, so that it deletes nothing.
+        """
+        never = {"key": OURS["key"], "target": "VERSION", "result": "LESS", "version": "0"}
+        delete = {"requestDeleteRange": OURS}
+        self._ask(self.leader_url, "/v3/kv/txn", {"compare": [never], "success": [delete]})
+        status = self._status(self.leader_url)
+        if alarms := status.get("errors"):
+            raise ClusterError(
+                f"{self.leader_url} has an active alarm: {', '.join(alarms)}. Resolve it before "
+                "measuring."
+            )
+        used, quota = int(status.get("dbSize", 0)), self._quota()
+        if quota and used + self.context.planned_bytes > quota:
+            raise ClusterError(
+                f"{self.leader_url} uses {used:,} of {quota:,} bytes (quota-backend-bytes), "
+                f"and the load would add about {self.context.planned_bytes:,} bytes until the "
+                "next compaction. Above the quota, etcd rejects all writes. Reduce the load, "
+                "or compact and defragment the database."
+            )
+
+    def by_hand(self, setting: Mapping[str, str]) -> str:
+        del setting
+        return f"etcdctl --endpoints={shlex.quote(self.leader_url)} del --prefix {PREFIX}"
+
+    def quorum(self) -> Quorum:
+        """The followers that a majority needs beside the leader; learners have no vote."""
+        status, members = self._status(self.leader_url), self._members()
+        if (leader := status.get("leader")) != status["header"]["member_id"]:
+            urls = [url for one in members if one["ID"] == leader for url in one["clientURLs"]]
+            advice = "The cluster has no leader. Try again after it has elected one."
+            if urls:
+                advice = f"Use the URL of the leader, {' or '.join(urls)}."
+            raise ClusterError(f"{self.leader_url} is not the leader. {advice}")
+        followers = sum(not one.get("isLearner") for one in members) - 1
+        return Quorum((followers + 1) // 2, followers, is_fixed=True)
+
+    def ack(self) -> str:
+        return "fsync"
+
+    @property
+    def follower_urls(self) -> Mapping[str, str]:
+        """The other members that vote, by the first URL that each has for clients."""
+        return {url: url for one in self._others() for url in one.get("clientURLs", ())[:1]}
+
+    def positions(self) -> Positions:
+        """The revision of each member; None if another member answers at its URL."""
+        followers = []
+        for one in self._others():
+            position = None
+            with suppress(ClusterError, IndexError):
+                header = self._status(one["clientURLs"][0])["header"]
+                position = int(header["revision"]) if header["member_id"] == one["ID"] else None
+            followers.append(FollowerPosition(one["name"], position))
+        return Positions(self._revision(self.leader_url) or 0, tuple(followers))
+
+    def _others(self) -> list[dict[str, Any]]:
+        """All members that vote, except the leader."""
+        leader = self._status(self.leader_url)["header"]["member_id"]
+        return [one for one in self._members() if one["ID"] != leader and not one.get("isLearner")]
+
+    def _members(self) -> list[dict[str, Any]]:
+        return list(self._ask(self.leader_url, "/v3/cluster/member/list", {})["members"])
+
+    def _quota(self) -> int:
+        """The size limit of the database in bytes; 0 if the member does not report it."""
+        with suppress(httpx.HTTPError):
+            for line in self._client.get(f"{self.leader_url}/metrics").text.splitlines():
+                if line.startswith("etcd_server_quota_backend_bytes "):
+                    return int(float(line.split()[1]))
+        return 0
+
+
+def _advice(answer: httpx.Response) -> str:
+    if answer.status_code == httpx.codes.NOT_FOUND:
+        return ". If etcd has a config file, add this line to it: enable-grpc-gateway: true"
+    if answer.status_code != httpx.codes.UNAUTHORIZED and "user name is empty" not in answer.text:
+        return ""
+    return (
+        ". Use an etcd token as the password. To get one, send your user name and password "
+        "to /v3/auth/authenticate"
+    )
+
+
+def _text(encoded: str) -> str:
+    return b64decode(encoded).decode(errors="replace")
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    return (AttachedEtcd if spec.attached else EtcdCluster)(engine, spec, context)

@@ -1,0 +1,21 @@
+"""Chooses the class of a cluster of the built-in store by its location."""
+
+import weakref
+
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import Engine
+from orchestration.engines.kv.attached import AttachedCluster
+from orchestration.engines.kv.client import NodeClient
+from orchestration.engines.kv.cluster import KvCluster, LocalCluster
+from orchestration.engines.kv.compose import ComposeCluster
+from orchestration.engines.spec import ClusterSpec
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> KvCluster:
+    del engine
+    control = NodeClient.from_environment()
+    kinds = {"local": LocalCluster, "attached": AttachedCluster, "compose": ComposeCluster}
+    cluster: KvCluster = kinds[spec.place](spec, context, control)
+    # `stop` does not close it, because the nodes may still be queried afterward.
+    weakref.finalize(cluster, control.close)
+    return cluster

@@ -1,0 +1,83 @@
+"""The built-in store: ``WRITE_QUORUM``."""
+
+from orchestration.engines.runbook import (
+    Policy,
+    Runbook,
+    Step,
+    fence_old_leader,
+    if_too_few,
+    reach_followers,
+)
+
+_STOP_LEADER = (
+    "Stop the old leader if you can reach it. The failover is also safe if you cannot, because a "
+    "leader that has been replaced can no longer reach its write quorum."
+)
+
+
+def quorum_variables(k: int) -> dict[str, str]:
+    """The environment variables of the leader of a new cluster."""
+    return {"WRITE_QUORUM": str(k)}
+
+
+def runbook(policy: Policy) -> Runbook:
+    variables = "\n".join(f"{name}={value}" for name, value in quorum_variables(policy.k).items())
+    disk = Step(
+        "Set `DATA_DIR` to a separate directory on each node, so that the node flushes every "
+        "write to disk."
+    )
+    memory = (
+        "In these runs the nodes kept writes only in memory, so a power failure on all nodes would "
+        "lose all data. With the variable `DATA_DIR`, a node flushes each write to disk before it "
+        "acknowledges it."
+    )
+    has_majority = 2 * policy.needed_for_failover > policy.followers + 1
+    majority = " A majority of all nodes must also be reachable." * (not has_majority)
+    return Runbook(
+        configuration=(
+            Step("For a new cluster, set this variable on the leader.", variables, "sh"),
+            Step(
+                (
+                    "On an existing cluster, send this request to the leader instead. Replace "
+                    "NODE_URL with the leader's URL."
+                ),
+                _set_quorum(policy.k),
+                "sh",
+            ),
+            *[disk] * (policy.ack == "fsync"),
+        ),
+        verification=(
+            Step(
+                f"Query the leader. In the response, `write_quorum` must be {policy.k}.",
+                "curl NODE_URL/admin/quorum",
+                "sh",
+            ),
+        ),
+        conditions=(memory,) * (policy.ack != "fsync"),
+        too_few=f"{if_too_few(policy)}, the leader rejects writes.",
+        downtime_notes=(
+            "After a partition, the failover itself waits up to 3 s for the unreachable leader.",
+        ),
+        failover=(
+            Step(_STOP_LEADER) if policy.k else fence_old_leader(policy),
+            Step(
+                (
+                    f"{reach_followers(policy)}{majority} Run this command with the URL of any "
+                    "reachable node. It chooses the new leader, and refuses to promote one if too "
+                    "few nodes are reachable."
+                ),
+                "quorumeter failover --node NODE_URL",
+                "sh",
+            ),
+        ),
+        rollback=(
+            Step("Repeat the request under Configuration, with the previous `write_quorum`."),
+        ),
+    )
+
+
+def _set_quorum(k: int) -> str:
+    return (
+        "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
+        f"-d '{{\"write_quorum\": {k}}}'"
+    )

@@ -1,0 +1,67 @@
+"""Turns a `ClusterSpec` into a running cluster: ``with open_cluster(spec) as cluster``."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
+
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.protocol import Cluster, FailoverCluster
+from orchestration.engines.registry import find
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import ClusterError
+
+
+def create_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> Cluster:
+    """Return the cluster that a spec describes, without starting it."""
+    engine = find(spec.engine)
+    module = import_module(engine.module)
+    create = getattr(module, "create_cluster", None)
+    create = create or import_module("orchestration.compat.cluster").create_from_order
+    cluster: Cluster = create(engine, spec, context or ClusterContext())
+    return cluster
+
+
+@contextmanager
+def open_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> Iterator[Cluster]:
+    """Start a cluster or attach to it. On exit, stop it or restore its settings.
+
+    That includes a failed start, and a stop signal waits until the cleanup is done.
+
+    Raises:
+        ClusterError: The cluster did not start, or the cleanup failed.
+    """
+    context = context or ClusterContext()
+    cluster = create_cluster(spec, context)
+    try:
+        cluster.start()
+        yield cluster
+    except BaseException:
+        # The first error is the one to report, but the user must learn what is left to clean up.
+        with context.held():
+            try:
+                cluster.stop()
+            except ClusterError as problem:
+                context.say(str(problem))
+        raise
+    with context.held():
+        cluster.stop()
+
+
+@contextmanager
+def inspect_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> Iterator[Cluster]:
+    """Connect to an existing cluster only to query it. Nothing is changed there."""
+    cluster = create_cluster(spec, context)
+    try:
+        yield cluster
+    finally:
+        cluster.stop()
+
+
+def for_failovers(cluster: Cluster) -> FailoverCluster:
+    """Return the cluster, if it has the capabilities that a failover test needs."""
+    if not isinstance(cluster, FailoverCluster):
+        raise ClusterError(
+            "This engine's cluster cannot fail over. It must implement SetsQuorum, Promotes and "
+            "InjectsFaults."
+        )
+    return cluster

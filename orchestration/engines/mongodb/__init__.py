@@ -1,0 +1,69 @@
+"""The engine mongodb."""
+
+from typing import Final
+
+from orchestration.engines.engine import OWN_RULE, Engine, Manual, Program
+
+# Those that the client applies as they are given.
+MONGODB_OPTIONS: Final = (
+    *("replicaSet", "authSource", "authMechanism", "appName", "journal", "readConcernLevel"),
+    *("tls", "ssl", "tlsCAFile", "tlsCertificateKeyFile", "tlsCRLFile", "tlsInsecure"),
+    *("tlsAllowInvalidCertificates", "tlsAllowInvalidHostnames", "tlsDisableOCSPEndpointCheck"),
+    *("connectTimeoutMS", "serverSelectionTimeoutMS", "heartbeatFrequencyMS", "maxIdleTimeMS"),
+    *("maxPoolSize", "maxConnecting", "waitQueueTimeoutMS", "compressors", "zlibCompressionLevel"),
+)
+MONGODB: Final = Engine(
+    name="mongodb",
+    title="MongoDB with w = k + 1",
+    module="orchestration.engines.mongodb.cluster",
+    reads=("leader", "followers"),
+    has_one_thread=False,
+    places={"local": 8.0, "attached": 0.0},
+    schemes=("mongodb",),
+    quorum_is_of="client",
+    acks={
+        "memory": "the secondary has applied the write in memory (j: false)",
+        "fsync": (
+            "the secondary and the primary have both flushed the write to their journals (j: true)"
+        ),
+        "majority": (
+            'a majority of the members have flushed the write to their journals (w: "majority")'
+        ),
+    },
+    library="pymongo",
+    promise=(
+        "A write that a majority of the members acknowledged survives the failure of the "
+        "primary. A write that fewer members acknowledged can be rolled back."
+    ),
+    program=Program("mongod", conda="mongodb", oldest="5.0", licence="SSPL"),
+    has_password=True,
+    needs_disk=True,
+    settings={
+        "electionTimeoutMillis": {
+            "10000": "the members elect a new primary after 10 s without one (MongoDB's default)",
+            "1000": "the members elect a new primary after 1 s without one",
+        }
+    },
+    delay_ms=(0.0, 0.0),
+    promotes=(OWN_RULE,),
+    election_s=10.0,
+    runbook="orchestration.engines.mongodb.runbook",
+    leader_noun="primary",
+    follower_noun="secondary",
+    default_ack="majority",
+    needs_majority=True,
+    largest_followers=6,
+    url_parameters={
+        **dict.fromkeys(MONGODB_OPTIONS, ()),
+        "w": ("majority",),  # --k sets any other
+        "wtimeoutMS": ("5000",),
+        "directConnection": ("true",),
+        "readPreference": ("primary",),
+        "retryWrites": ("false",),  # a retry would hide an error
+        "retryReads": ("false",),
+    },
+    manual=Manual(
+        too_few="writes report a `wtimeout` error, but remain on the primary",
+        next_leader="The members elect a new primary automatically.",
+    ),
+)

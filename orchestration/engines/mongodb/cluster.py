@@ -1,0 +1,375 @@
+"""MongoDB: a local replica set, or an existing one.
+
+Clients say with each write how many members must have it, so no setting is changed. The members
+elect their primary. One that comes back with writes that the others lack rolls them back.
+"""
+
+from __future__ import annotations
+
+import secrets
+import weakref
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, ClassVar
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+from orchestration.engines.base.attached import AttachedServers, Replica
+from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.mongodb import MONGODB, runbook
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.system.network import HOST
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    import psutil
+    from pymongo import MongoClient
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.spec import ClusterSpec
+
+ANSWER_TIMEOUT_MS = 5_000
+DATABASE, COLLECTION = "quorumeter", "kv"
+# Our own writes wait for no secondary; by default they would for a majority.
+ALONE = {"writeConcern": {"w": 1}}
+UNAUTHORIZED = 13
+PRIMARY, SECONDARY = 1, 2  # states of a member
+
+
+class MongoServers(Cluster):
+    """Commands for local and attached MongoDB."""
+
+    secret: str
+    connect_timeout_ms: ClassVar[int] = ANSWER_TIMEOUT_MS
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        super().__init__(engine, spec, context)  # type: ignore[call-arg]  # calls a subclass's other base
+        self._clients: dict[str, MongoClient[Any]] = {}
+        # Closes clients that were opened before `start` or after `stop`.
+        weakref.finalize(self, close_all, self._clients)
+
+    def positions(self) -> Positions:
+        """When the last write that each member has applied was made, in ms, by the primary."""
+        members = self._status(self.leader_url)["members"]
+        found = {one["name"]: _applied_ms(one) for one in members if one["stateStr"] != "ARBITER"}
+        (own,) = (one["name"] for one in members if one.get("self"))
+        leader = found.pop(own) or 0
+        return Positions(leader, tuple(FollowerPosition(*one) for one in found.items()))
+
+    def written(self) -> Written:
+        """The writes to our collection since the primary started."""
+        with self._client(self.leader_url) as client:
+            (found,) = client[DATABASE][COLLECTION].aggregate(
+                [{"$collStats": {"latencyStats": {}}}]
+            )
+        start = self._ask(self.leader_url, {"hello": 1})["topologyVersion"]["processId"]
+        return Written(str(start), found["latencyStats"]["writes"]["ops"])
+
+    def check(self) -> None:
+        self._ask(self.leader_url, {"ping": 1})
+
+    def contents(self, url: str) -> Mapping[str, str]:
+        with self._client(url) as client:
+            return {one["_id"]: one["value"] for one in client[DATABASE][COLLECTION].find()}
+
+    def make_place(self) -> None:
+        self._ask(self.leader_url, {"create": COLLECTION, **ALONE}, DATABASE)
+
+    def _status(self, url: str) -> dict[str, Any]:
+        return self._ask(url, {"replSetGetStatus": 1})
+
+    def _ask(self, url: str, command: dict[str, Any], database: str = "admin") -> dict[str, Any]:
+        with self._client(url) as client:
+            return dict(client[database].command(command))
+
+    @contextmanager
+    def _client(self, url: str, secret: str = "") -> Iterator[MongoClient[Any]]:
+        """The client of a member; its errors become a ClusterError."""
+        try:
+            import pymongo  # noqa: PLC0415 - an optional dependency
+        except ImportError as problem:
+            raise ClusterError(MONGODB.missing_client()) from problem
+        try:
+            if url not in self._clients:
+                given = {name.lower(): value for name, value in parse_qsl(urlsplit(url).query)}
+                password = (secret or self.secret) if urlsplit(url).username else None
+                if password == "" and given.get("authmechanism", "SCRAM").startswith("SCRAM"):
+                    raise ClusterError(
+                        f"{url} has a user name, but no password is set. Set QUORUMETER_PASSWORD."
+                    )
+                self._clients[url] = pymongo.MongoClient(
+                    url,
+                    password=password,
+                    directConnection=True,
+                    serverSelectionTimeoutMS=given.get(
+                        "serverselectiontimeoutms", self.connect_timeout_ms
+                    ),
+                    socketTimeoutMS=ANSWER_TIMEOUT_MS,
+                )
+            yield self._clients[url]
+        except pymongo.errors.OperationFailure as problem:
+            if problem.code == UNAUTHORIZED:  # a login while the member started can be lost
+                self._clients.pop(url).close()
+            reason = (problem.details or {}).get("errmsg", problem)
+            raise RefusedError(f"{url} reported an error: {reason}") from problem
+        except pymongo.errors.NotPrimaryError as problem:
+            reason = dict(problem.details).get("errmsg", problem)
+            raise RefusedError(f"{url} reported an error: {reason}") from problem
+        except pymongo.errors.ConfigurationError as problem:
+            raise ClusterError(f"The MongoDB client cannot use {url}: {problem}") from problem
+        except pymongo.errors.PyMongoError as problem:
+            # The rest is the library's whole view of the deployment.
+            reason = str(problem).partition(" (configured")[0].partition(", Timeout:")[0]
+            raise ClusterError(f"The connection to {url} failed: {reason}") from problem
+
+
+def _applied_ms(member: Mapping[str, Any]) -> int | None:
+    if member["state"] not in {PRIMARY, SECONDARY}:
+        return None
+    at: datetime = member["lastAppliedWallTime"]
+    return round(1_000 * at.replace(tzinfo=UTC).timestamp())
+
+
+# --------------------------------------------------------------------------------------------------
+# MongoDB on this machine.
+
+USER = "quorumeter"
+# Members log in to each other under this name, with the key as their password.
+SYSTEM_URL = "mongodb://__system@{address}/?authSource=local"
+HEARTBEATS = 5  # in one election timeout, as by default
+
+
+class MongoCluster(MongoServers, ElectingServers):
+    """Members on this machine; the first one leads at first."""
+
+    ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: (
+        process.kill()  # a clean shutdown waits 15 s for clients
+    )
+    connect_timeout_ms = 1_000  # a member that was killed must not hold up a look at the others
+
+    def launch(self, ports: Sequence[int]) -> None:
+        self._key, self._is_set_up = secrets.token_hex(16), False
+        self._hosts = [self.address_of(index, port) for index, port in enumerate(ports)]
+        key_file = self.home / "key"
+        key_file.touch(mode=0o600)
+        key_file.write_text(self._key, encoding="ascii")
+        concern = runbook.parameters(self.policy(0))
+        if concern["w"] != "majority":
+            del concern["w"]  # it changes from trial to trial, so the load generator adds it
+        for index, port in enumerate(ports):
+            (folder := self.home / self.name_of(index)).mkdir()
+            options = {
+                "replSet": DATABASE,
+                "dbpath": folder,
+                "bind_ip": HOST,
+                "port": port,
+                "keyFile": key_file,
+                "oplogSize": 1_024,  # MB; by default a twentieth of the disk
+                "slowms": 60_000,  # else a busy member logs each write
+                "wiredTigerCacheSizeGB": 0.25,
+                "setParameter": "enableLocalhostAuthBypass=false",
+            }
+            words = [f"--{name}={value}" for name, value in options.items()]
+            url = f"mongodb://{USER}@{HOST}:{port}/?{urlencode(concern)}"
+            self.spawn([self.program, *words, "--nounixsocket", "--quiet"], url)
+
+    def is_ready(self) -> bool:
+        """Whether the primary sees all others follow, and they have applied a write of its term."""
+        if not self._is_set_up and not self._set_up():
+            return False
+        found = {node.url: self._status(node.url) for node in self.nodes}
+        leaders = [url for url, status in found.items() if status["myState"] == PRIMARY]
+        if len(leaders) != 1:
+            return False
+        self.lead(leaders[0])
+        primary = found.pop(self.leader_url)
+        wanted = SECONDARY, primary["term"]
+        known = sum(one["state"] == SECONDARY for one in primary["members"])
+        return known == len(found) and all(
+            (one["myState"], one["optimes"]["appliedOpTime"]["t"]) == wanted
+            for one in found.values()
+        )
+
+    def _set_up(self) -> bool:
+        """Take the next step to a replica set with our user; returns whether it was the last."""
+        addresses = [urlsplit(node.url).netloc.partition("@")[2] for node in self.nodes]
+        urls = [SYSTEM_URL.format(address=address) for address in addresses]
+        hellos = []
+        for url in urls:
+            with self._client(url, self._key) as client:
+                hellos.append(client.admin.command("hello"))
+        if "setName" not in hellos[0]:
+            self._ask(urls[0], {"replSetInitiate": self._config(addresses)})
+        elif not hellos[0]["isWritablePrimary"]:
+            self._ask(urls[0], {"replSetStepUp": 1})  # without waiting for the election timeout
+        elif all(one["secondary"] for one in hellos[1:]):
+            everywhere = {"writeConcern": {"w": len(urls)}}
+            self._ask(urls[0], {"create": COLLECTION}, DATABASE)
+            self._ask(
+                urls[0], {"createUser": USER, "pwd": self.secret, "roles": ["root"], **everywhere}
+            )
+            self._is_set_up = True
+            close_all(self._clients)
+        return self._is_set_up
+
+    def _config(self, addresses: Sequence[str]) -> dict[str, Any]:
+        timeout_ms = int(self.setting("electionTimeoutMillis"))
+        members = [
+            # The tag has the address for clients, which need no relay.
+            {"_id": index, "host": host, "tags": {DATABASE: address}}
+            for index, (host, address) in enumerate(zip(self._hosts, addresses, strict=True))
+        ]
+        settings = {
+            "electionTimeoutMillis": timeout_ms,
+            "heartbeatIntervalMillis": timeout_ms // HEARTBEATS,
+            "chainingAllowed": False,  # else a secondary may copy from another, over two links
+        }
+        return {"_id": DATABASE, "members": members, "settings": settings}
+
+    def leads(self, url: str) -> bool:
+        return bool(self._ask(url, {"hello": 1})["isWritablePrimary"])
+
+    def set_quorum(self, k: int) -> None:
+        """Find the primary, too. With a member down, the others may be unable to elect one."""
+        super().set_quorum(k)
+        urls = [self.leader_url, *(node.url for node in self.nodes)]
+        wait_until(lambda: self.is_degraded() or self.has_leader(urls), "there is no primary")
+
+    def quorum(self) -> Quorum:
+        if self.spec.ack != "majority":
+            return super().quorum()
+        (k,) = MONGODB.quorums(self.spec.followers, ["majority"])
+        return Quorum(k, self.spec.followers, is_fixed=True)
+
+    def positions(self) -> Positions:
+        names = dict(zip(self._hosts, (node.node_id for node in self.nodes), strict=True))
+        leader, followers = super().positions()
+        return Positions(leader, tuple(one._replace(name=names[one.name]) for one in followers))
+
+    def stop(self) -> None:
+        close_all(self._clients)
+        super().stop()
+
+
+# --------------------------------------------------------------------------------------------------
+# An existing replica set.
+
+# What a run does to its collection.
+ACTIONS = frozenset(
+    {
+        "collStats",
+        "createCollection",
+        "dropCollection",
+        "find",
+        "insert",
+        "listCollections",
+        "remove",
+        "update",
+    }
+)
+
+
+class AttachedMongo(MongoServers, AttachedServers):
+    """An existing replica set; the URL says whether writes wait for journals or for a majority."""
+
+    place = "the database quorumeter"
+
+    def has_place(self) -> bool:
+        with self._client(self.leader_url) as client:
+            return bool(client[DATABASE].list_collection_names())
+
+    def remove_place(self) -> None:
+        """Remove our collection; the database is gone with its last one."""
+        self._ask(self.leader_url, {"drop": COLLECTION, **ALONE}, DATABASE)
+
+    def examine(self) -> None:
+        asked = {"connectionStatus": 1, "showPrivileges": True}
+        user = self._ask(self.leader_url, asked)["authInfo"]
+        ours = [{"db": name, "collection": ""} for name in (DATABASE, "")] + [{"anyResource": True}]
+        rights = [one for one in user["authenticatedUserPrivileges"] if one["resource"] in ours]
+        # Without a user `quorum` was refused already, unless the deployment has no logins at all.
+        if user["authenticatedUsers"] and ACTIONS.difference(*(one["actions"] for one in rights)):
+            raise ClusterError(
+                f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
+                f"{DATABASE}. Grant it the role readWrite on {DATABASE}."
+            )
+
+    def quorum(self) -> Quorum:
+        """The secondaries; k is 0, since clients send it, unless the URL asks for a majority."""
+        hello = self._ask(self.leader_url, {"hello": 1})
+        if "setName" not in hello:
+            raise ClusterError(
+                f"{self.leader_url} is a mongos or a standalone server. Use the URL of the "
+                "primary of a replica set."
+            )
+        if not hello["isWritablePrimary"]:
+            role = "an arbiter" if hello.get("arbiterOnly") else "a secondary"
+            advice = "The replica set has no primary. Try again after it has elected one."
+            if "primary" in hello:
+                advice = f"Use the URL of its primary, {hello['primary']}."
+            raise ClusterError(f"{self.leader_url} is {role}. {advice}")
+        status, counted = self._status(self.leader_url), self.counted()
+        followers = sum(m["state"] == SECONDARY and m["name"] in counted for m in status["members"])
+        if self.ack() == "majority":
+            return Quorum(
+                min(status["writeMajorityCount"] - 1, followers), followers, is_fixed=True
+            )
+        return Quorum(0, followers)
+
+    def replicas(self) -> list[Replica]:
+        members = self._ask(self.leader_url, {"replSetGetConfig": 1})["config"]["members"]
+        configs = {member["host"]: member for member in members}
+        return [
+            Replica(member["name"], _why_unfit(configs[member["name"]]))
+            for member in self._status(self.leader_url)["members"]
+            if member["state"] == SECONDARY
+        ]
+
+    def caveats(self) -> list[str]:
+        is_any_left_out = len(self.replicas()) > len(self.counted())
+        return [
+            "With a numeric w, any secondary can acknowledge a write, even an excluded one."
+        ] * is_any_left_out
+
+    def positions(self) -> Positions:
+        (leader, followers), counted = super().positions(), self.counted()
+        return Positions(leader, tuple(one for one in followers if one.name in counted))
+
+    def why_fixed(self) -> str:
+        return "the URL specifies w=majority"
+
+    def ack(self) -> str:
+        with self._client(self.leader_url) as client:
+            concern = client.write_concern.document
+        return (
+            "majority"
+            if concern.get("w") == "majority"
+            else "fsync"
+            if concern.get("j")
+            else "memory"
+        )
+
+    def by_hand(self, setting: Mapping[str, str]) -> str:
+        del setting
+        return f'db.getSiblingDB("{DATABASE}").{COLLECTION}.drop()'
+
+    def stop(self) -> None:
+        try:
+            super().stop()
+        finally:
+            close_all(self._clients)
+
+
+def _why_unfit(member: Mapping[str, Any]) -> str:
+    if delay_s := member.get("secondaryDelaySecs") or member.get("slaveDelay"):
+        return f"it is delayed by {delay_s} s"
+    return "" if member["priority"] else "its priority is 0, so it cannot become the primary"
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    return (AttachedMongo if spec.attached else MongoCluster)(engine, spec, context)

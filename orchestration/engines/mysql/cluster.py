@@ -1,0 +1,146 @@
+"""MySQL, where it differs from MariaDB: a commit waits for k replicas, and GTIDs are sets.
+
+Version 8.0.22 brought the words source and replica into statements, and 8.0.26 a plugin that has
+them in its variables. A deployment may have the older words in either.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any
+
+from orchestration.engines.mariadb.cluster import (
+    EMPTY,
+    AttachedMariadb,
+    MariadbCluster,
+    MariadbServers,
+)
+from orchestration.errors import ClusterError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
+    from orchestration.engines.spec import ClusterSpec
+
+SWITCHES = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'rpl_semi_sync_(master|source)_enabled'"
+
+
+class MysqlServers(MariadbServers):
+    """Queries for local and attached MySQL."""
+
+    def _settings_for(self, k: int) -> dict[str, int]:
+        found = self._ask(self.leader_url, SWITCHES)
+        if not found:
+            raise ClusterError(
+                f"Semi-synchronous replication is not installed on {self.leader_url}. Install "
+                "the plugin rpl_semi_sync_source on the source, and rpl_semi_sync_replica on "
+                "its replicas."
+            )
+        switch = found[0][0]
+        count = "rpl_semi_sync_source_wait_for_replica_count"
+        if "master" in switch:
+            count = "rpl_semi_sync_master_wait_for_slave_count"
+        return {count: k, switch: 1} if k else {switch: 0}
+
+    def _replication(self, url: str) -> dict[str, Any]:
+        """As MariaDB's, with the older names of the columns."""
+        return {
+            name.replace("Replica_", "Slave_").replace("Source_", "Master_"): value
+            for name, value in self._show(url, "REPLICA STATUS", "SLAVE STATUS").items()
+        }
+
+
+# --------------------------------------------------------------------------------------------------
+# MySQL on this machine.
+
+# Each server executes this, so it is not replicated. One statement a line.
+ACCOUNTS = """SET sql_log_bin = 0;
+DROP USER root@localhost;
+CREATE USER {user}@'{host}' IDENTIFIED BY '{secret}';
+GRANT ALL ON *.* TO {user}@'{host}' WITH GRANT OPTION;
+"""
+# Without TLS, whose records the relay would delay one by one; then the password needs the RSA key.
+CHANGE = """CHANGE REPLICATION SOURCE TO SOURCE_HOST=%s, SOURCE_PORT=%s, SOURCE_USER=%s,
+SOURCE_PASSWORD=%s, SOURCE_AUTO_POSITION=1, SOURCE_CONNECT_RETRY=1, SOURCE_RETRY_COUNT=86400,
+SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1
+"""
+
+
+class MysqlCluster(MysqlServers, MariadbCluster):
+    """Servers on this machine."""
+
+    accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
+
+    def _own_options(self) -> dict[str, object]:
+        return {
+            "gtid-mode": "ON",
+            "enforce-gtid-consistency": "ON",
+            "mysqlx": "OFF",  # a second port
+            "performance-schema": "OFF",  # 200 MB
+            "secure-file-priv": "NULL",
+        }
+
+    def _make_database(self) -> None:
+        folder = self.home / EMPTY
+        small = ("--innodb-redo-log-capacity=8M", "--performance-schema=OFF")
+        self.run(
+            self.program, "--no-defaults", "--initialize-insecure", f"--datadir={folder}", *small
+        )
+        (folder / "auto.cnf").unlink()  # each server draws its own UUID
+
+    def _copy_data(self, url: str) -> None:
+        self._dump_and_load(url, "mysqldump", "mysql", "--set-gtid-purged=ON")
+
+    def _applied(self, url: str) -> int:
+        """How many transactions a server has executed."""
+        return count_of(self._ask(url, "SELECT @@global.gtid_executed")[0][0])
+
+    def _received(self, url: str, replication: Mapping[str, Any]) -> int:
+        sets = replication["Retrieved_Gtid_Set"], replication["Executed_Gtid_Set"]
+        ((waiting,),) = self._ask(url, "SELECT GTID_SUBTRACT(%s, %s)", *sets)
+        return count_of(sets[1]) + count_of(waiting)
+
+
+def count_of(gtids: str) -> int:
+    """The number of transactions in a set of GTIDs: 6 in "uuid1:1-4:7,uuid2:1"."""
+    ranges = re.findall(r":(\d+)(?:-(\d+))?", gtids)
+    return sum(int(last or first) - int(first) + 1 for first, last in ranges)
+
+
+# --------------------------------------------------------------------------------------------------
+# An existing MySQL cluster.
+
+# A binary log has at most 1 GB, and then one more transaction.
+FILE_BYTES = 2**32
+
+
+class AttachedMysql(MysqlServers, AttachedMariadb):
+    """An existing deployment with semi-synchronous replication, with or without GTIDs."""
+
+    settings_of_k = 2
+
+    def why_fixed(self) -> str:
+        """Tested with a value that the variable does not take: the right is checked first."""
+        (switch,) = self._settings_for(0)
+        may_not = (
+            "the user lacks the privilege to change it (GRANT SYSTEM_VARIABLES_ADMIN ON *.*, or "
+            "SUPER in MySQL 5.7)"
+        )
+        return may_not if self._is_denied(f"SET GLOBAL {switch} = 'neither'") else ""
+
+    def _applied(self, url: str) -> int:
+        """The byte of the primary's binary logs up to which a server has come."""
+        if url == self.leader_url:
+            found = self._show(url, "BINARY LOG STATUS", "MASTER STATUS")
+            file, byte = found.get("File"), found.get("Position", 0)
+        else:
+            found = self._replication(url)
+            file, byte = found.get("Relay_Master_Log_File"), found.get("Exec_Master_Log_Pos", 0)
+        return int(file.rpartition(".")[2]) * FILE_BYTES + int(byte) if file else 0
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    return (AttachedMysql if spec.attached else MysqlCluster)(engine, spec, context)

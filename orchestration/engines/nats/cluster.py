@@ -1,0 +1,222 @@
+"""NATS JetStream on this machine: servers that all have a replica of one stream.
+
+The stream keeps the last message of each subject, as a key-value store does. A write is
+acknowledged by a majority of the replicas: so a sweep varies their number, not the write quorum.
+"""
+
+from __future__ import annotations
+
+import json
+import socket
+from base64 import b64decode, urlsafe_b64decode
+from typing import TYPE_CHECKING, Any, BinaryIO
+from urllib.parse import urlsplit
+
+from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.system.network import HOST, free_ports
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
+    from orchestration.engines.spec import ClusterSpec
+
+ANSWER_TIMEOUT_S = 5.0
+ELECTION_POLL_S = 0.25
+# Requests before we read the replies: a server closes connections that read too slowly.
+ASKED_AT_ONCE = 500
+STREAM = "quorumeter"
+API = "$JS.API"
+# The default is two minutes. Servers before 2.10 do not have the setting.
+SYNC_INTERVAL = {"memory": "", "fsync": ", sync_interval: always"}
+CONFIG = """
+server_name: {name}
+listen: "{host}:{port}"
+jetstream {{ store_dir: {folder}{sync_interval} }}
+"""
+# Left out for a single server, which would wait for others.
+CLUSTER = """
+cluster {{ name: quorumeter, listen: "{host}:{port}", advertise: "{address}", routes: {routes} }}
+"""
+
+
+class NatsCluster(ElectingServers):
+    """Servers on this machine; the leader is the one that leads the stream."""
+
+    def launch(self, ports: Sequence[int]) -> None:
+        routes = free_ports(len(ports))
+        addresses = [self.address_of(index, route) for index, route in enumerate(routes)]
+        for index, (port, route) in enumerate(zip(ports, routes, strict=True)):
+            name = self.name_of(index)
+            config = CONFIG.format(
+                name=name,
+                host=HOST,
+                port=port,
+                folder=json.dumps(str(self.home / name)),
+                sync_interval=SYNC_INTERVAL[self.spec.ack],
+            )
+            if len(ports) > 1:
+                urls = json.dumps([f"nats://{each}" for each in addresses])
+                own = addresses[index]
+                config += CLUSTER.format(host=HOST, port=route, address=own, routes=urls)
+            path = self.home / f"{name}.conf"
+            path.write_text(config, encoding="utf-8")
+            self.spawn([self.program, "--config", path], f"nats://{HOST}:{port}")
+
+    def is_ready(self) -> bool:
+        """Whether the stream has a leader and all its replicas."""
+        url = self.nodes[0].url
+        settings = {
+            "name": STREAM,
+            "subjects": [f"{STREAM}.>"],
+            "max_msgs_per_subject": 1,
+            "num_replicas": self.spec.followers + 1,
+            "allow_direct": True,
+        }
+        # To create a stream again with the same settings changes nothing.
+        self._ask(url, f"{API}.STREAM.CREATE.{STREAM}", settings)
+        return self._has_leader()
+
+    def leads(self, url: str) -> bool:
+        """Ask with a short timeout: during an election no server answers."""
+        (answer,) = _ask_all(url, [(f"{API}.STREAM.INFO.{STREAM}", b"")], ELECTION_POLL_S)
+        names = {node.url: node.node_id for node in self.nodes}
+        return bool((json.loads(answer).get("cluster") or {}).get("leader") == names[url])
+
+    def set_quorum(self, k: int) -> None:
+        """Look for the leader again: the servers elect it."""
+        super().set_quorum(k)
+        if not self._has_leader():
+            raise ClusterError(
+                "The stream has no leader, or one of its replicas is not up to date."
+            )
+
+    def quorum(self) -> Quorum:
+        """With 4 followers, k=2: a majority is the leader and two of them."""
+        return Quorum(self.spec.followers // 2, self.spec.followers)
+
+    def positions(self) -> Positions:
+        """Sequence numbers in the stream; the leader reports by how much each replica lags."""
+        info = self._info()
+        last = int(info["state"]["last_seq"])
+        replicas = (info.get("cluster") or {}).get("replicas") or ()
+        followers = [
+            FollowerPosition(
+                one["name"], None if one.get("offline") else last - int(one.get("lag", 0))
+            )
+            for one in replicas
+        ]
+        return Positions(last, tuple(followers))
+
+    def written(self) -> Written:
+        """The last sequence number, which every write raises by one."""
+        info = self._info()
+        return Written(info["created"], int(info["state"]["last_seq"]))
+
+    def check(self) -> None:
+        self._info()
+
+    def contents(self, url: str) -> Mapping[str, str]:
+        """All keys with their last messages.
+
+        The leader answers for itself. A request to a follower may be answered by another replica.
+        """
+        subjects: list[str] = []
+        while True:  # an answer has at most 100,000 subjects
+            asked = {"subjects_filter": f"{STREAM}.>", "offset": len(subjects)}
+            info = self._ask(self.leader_url, f"{API}.STREAM.INFO.{STREAM}", asked)
+            subjects += (page := info["state"].get("subjects") or ())
+            if not page or len(subjects) >= info.get("total", 0):
+                break
+        if url == self.leader_url:
+            request = f"{API}.STREAM.MSG.GET.{STREAM}"
+            asks = [(request, json.dumps({"last_by_subj": one}).encode()) for one in subjects]
+            messages = [json.loads(one).get("message", {}) for one in _ask_all(url, asks)]
+            values = [b64decode(one.get("data", "")) for one in messages]
+        else:
+            values = _ask_all(url, [(f"{API}.DIRECT.GET.{STREAM}.{one}", b"") for one in subjects])
+        return {
+            key_of(subject): value.decode(errors="replace")
+            for subject, value in zip(subjects, values, strict=True)
+        }
+
+    def _has_leader(self) -> bool:
+        """Note the stream's leader; return whether there is one and all replicas are up to date."""
+        found = self._info().get("cluster") or {}
+        if not self.spec.followers:
+            return True
+        names = {node.node_id: node.url for node in self.nodes}
+        if found.get("leader") not in names:
+            return False
+        self.lead(names[found["leader"]])
+        return all(one.get("current") for one in found.get("replicas", ()))
+
+    def _info(self) -> dict[str, Any]:
+        return self._ask(self.leader_url, f"{API}.STREAM.INFO.{STREAM}")
+
+    def _ask(
+        self, url: str, subject: str, document: dict[str, Any] | None = None
+    ) -> dict[str, Any]:
+        body = b"" if document is None else json.dumps(document).encode()
+        (answer,) = _ask_all(url, [(subject, body)])
+        found: dict[str, Any] = json.loads(answer)
+        if error := found.get("error"):
+            raise RefusedError(f"{url} rejected {subject}: {error.get('description')}")
+        return found
+
+
+def key_of(subject: str) -> str:
+    """The key that the load's client has encoded in a subject."""
+    return urlsafe_b64decode(subject.rpartition(".")[2] + "==").decode(errors="replace")
+
+
+def _ask_all(
+    url: str, questions: Sequence[tuple[str, bytes]], timeout_s: float = ANSWER_TIMEOUT_S
+) -> list[bytes]:
+    """The server's reply to each request; ClusterError if one is missing."""
+    at = urlsplit(url)
+    found: dict[int, bytes] = {}
+    try:
+        with (
+            socket.create_connection((at.hostname, at.port), timeout_s) as connection,
+            connection.makefile("rb") as answers,
+        ):
+            connection.sendall(b'CONNECT {"verbose":false,"headers":true}\r\nSUB _INBOX.q.* 1\r\n')
+            for first in range(0, len(questions), ASKED_AT_ONCE):
+                batch = questions[first : first + ASKED_AT_ONCE]
+                lines = [
+                    b"PUB %b _INBOX.q.%d %d\r\n%b\r\n" % (subject.encode(), number, len(body), body)
+                    for number, (subject, body) in enumerate(batch, first)
+                ]
+                connection.sendall(b"".join(lines))
+                while len(found) < first + len(batch):
+                    number, reply = _read_reply(answers)
+                    found[number] = reply
+    except OSError as problem:
+        raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+    except ValueError as problem:
+        raise RefusedError(f"{url} reported an error: {problem}") from problem
+    return [found[number] for number in range(len(questions))]
+
+
+def _read_reply(answers: BinaryIO) -> tuple[int, bytes]:
+    """The next reply, with the number of its request."""
+    while True:
+        words = answers.readline().split()
+        if not words:
+            raise ConnectionError("the server closed the connection")
+        if words[0] == b"-ERR":
+            raise ValueError(b" ".join(words[1:]).decode())
+        if words[0] in {b"MSG", b"HMSG"}:
+            data = answers.read(int(words[-1]) + 2)[:-2]
+            # Data of an HMSG begin with headers.
+            body = data[int(words[-2]) :] if words[0] == b"HMSG" else data
+            return int(words[1].rpartition(b".")[2]), body
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    return NatsCluster(engine, spec, context)

@@ -1,0 +1,240 @@
+"""PostgreSQL on this machine, with a Patroni beside each server, and one etcd for all.
+
+Patroni starts the servers, writes ``synchronous_standby_names``, notices a lost primary, and
+promotes a standby. k=0 is ``synchronous_mode: off``; any other k is ``synchronous_node_count``.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import httpx
+import psutil
+
+from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.base.programs import (
+    find_program,
+    give,
+    reachable,
+    reachable_script,
+    version_of,
+)
+from orchestration.engines.etcd import ETCD
+from orchestration.engines.etcd import cluster as etcd
+from orchestration.engines.patroni import runbook
+from orchestration.engines.polling import wait_until
+from orchestration.engines.postgres import POSTGRES
+from orchestration.engines.postgres.cluster import (
+    CREATE,
+    PARAMETERS,
+    SETTING,
+    TABLE,
+    USER,
+    PostgresCluster,
+    PostgresServers,
+    free_shared_memory,
+    quorum_of,
+)
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.system import processes
+from orchestration.system.network import HOST, free_ports
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
+    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.status import ClusterInfo
+
+# The shortest times that Patroni allows, in s; it comes with 30, 10, 10 and 300. With the last one
+# above 0 it would start a crashed primary again, and promote no standby.
+TIMES = {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "primary_start_timeout": 0}
+ANSWER_TIMEOUT_S = 5.0
+SYNCHRONOUS = {"sync_standby", "quorum_standby"}  # roles of members
+
+
+class PatroniCluster(PostgresServers, ElectingServers):
+    """Each node is a Patroni and its server; the first one leads at first."""
+
+    refuses_root = True
+    unset = ("PATRONI", "ETCD_")
+    _server = Path()
+    _etcd: processes.Child | None = None
+
+    def launch(self, ports: Sequence[int]) -> None:
+        self._script, self._variables = reachable_script(self.program, self.account, self.home)
+        self._server = reachable(find_program(POSTGRES.program), self.account, self.home).resolve()
+        self._api_ports = free_ports(len(ports))
+        store = self._start_etcd()
+        for index, port in enumerate(ports):
+            path = self.home / f"{self.name_of(index)}.yml"
+            path.touch(mode=0o600)
+            path.write_text(json.dumps(self._config(index, port, store)), encoding="utf-8")
+            give(path, self.account)
+            url = f"postgresql://{USER}@{HOST}:{port}/postgres"
+            self.spawn([*self._script, path], url, None, **self._variables)
+
+    def _start_etcd(self) -> str:
+        """Start etcd, and return where members reach it."""
+        port, peer_port = free_ports(2)
+        peers = {"etcd": f"http://{HOST}:{peer_port}"}
+        options = etcd.options_of(self.home / "etcd", port, peer_port, peers)
+        with self.context.held():
+            self._etcd = processes.spawn(
+                [str(find_program(ETCD.program)), *options],
+                self._environment({}),
+                self.log_of("etcd"),
+                self.context.cores,
+            )
+        url = f"http://{HOST}:{port}"
+        wait_until(
+            lambda: self._call("GET", f"{url}/health")["health"] == "true", "etcd is not ready"
+        )
+        # A password keeps other users out: settings in etcd can make Patroni run any command.
+        self._call("POST", f"{url}/v3/auth/user/add", {"name": "root", "password": self.secret})
+        self._call("POST", f"{url}/v3/auth/user/grant", {"user": "root", "role": "root"})
+        self._call("POST", f"{url}/v3/auth/enable", {})
+        return self.address_of(None, port)
+
+    def _config(self, index: int, port: int, store: str) -> dict[str, Any]:
+        login, api_port = {"username": USER, "password": self.secret}, self._api_ports[index]
+        quorum = runbook.parameters(self.policy(0))
+        parameters = PARAMETERS | quorum["postgresql"]["parameters"]
+        bootstrap = {
+            "dcs": {**TIMES, **quorum, "postgresql": {"parameters": parameters}},
+            "initdb": [{"encoding": "UTF8"}, {"locale": "C"}, {"auth": "scram-sha-256"}, "no-sync"],
+        }
+        return {
+            "scope": "quorumeter",
+            "name": self.name_of(index),
+            **({} if index else {"bootstrap": bootstrap}),
+            # As a proxy, so that Patroni does not ask etcd for its own address.
+            "etcd3": {**login, "username": "root", "hosts": [store], "use_proxies": True},
+            "restapi": {
+                "listen": f"{HOST}:{api_port}",
+                "connect_address": self.address_of(index, api_port),
+                "authentication": login,
+            },
+            "postgresql": {
+                "listen": f"{HOST}:{port}",
+                "connect_address": self.address_of(index, port),
+                "bin_dir": str(self._server.parent),
+                "data_dir": str(self.home / self.name_of(index)),
+                "pgpass": str(self.home / f"{self.name_of(index)}.pgpass"),
+                "authentication": {"superuser": login, "replication": login},
+                "pg_hba": [
+                    f"host {to} all {HOST}/32 scram-sha-256" for to in ("all", "replication")
+                ],
+                "basebackup": [{"checkpoint": "fast"}, "no-sync"],
+                # An old primary may have writes that no other has: then it gets a new copy.
+                "remove_data_directory_on_diverged_timelines": True,
+            },
+            "tags": {"sync_priority": self.spec.followers + 1 - index},
+            # With access to /dev/watchdog, a frozen Patroni would reboot this machine.
+            "watchdog": {"mode": "off"},
+        }
+
+    def pid_file_of(self, index: int) -> Path:
+        return self.home / self.name_of(index) / "postmaster.pid"
+
+    def rejoin(self, index: int) -> None:
+        self.spawn(self._commands[index], self.nodes[index].url, index, **self._variables)
+
+    def remove(self, folder: Path) -> None:
+        free_shared_memory(self, self._server, folder)
+        super().remove(folder)
+
+    def leads(self, url: str) -> bool:
+        return not self._ask(url, "SELECT pg_is_in_recovery()")[0][0]
+
+    def is_ready(self) -> bool:
+        """Whether all standbys stream from the primary, and both Patroni and commits know of k."""
+        members = self._api("GET", "cluster")["members"]
+        leaders = [one["name"] for one in members if one["role"] == "leader"]
+        if not leaders:
+            return False
+        self.lead(self.nodes[self.index_of(leaders[0])].url)
+        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+        followers = self.spec.followers
+        if self._ask(self.leader_url, streaming)[0][0] < followers:
+            return False
+        if self._ask(self.leader_url, f"SELECT to_regclass('{TABLE}')")[0][0] is None:
+            self._ask(self.leader_url, CREATE)
+        is_quorum = runbook.parameters(self.policy(self._k))["synchronous_mode"] == "quorum"
+        counting = followers if is_quorum else self._k
+        return (
+            sum(one["state"] == "streaming" for one in members) == followers
+            and sum(one["role"] in SYNCHRONOUS for one in members) == counting
+            and quorum_of(self._ask(self.leader_url, f"SHOW {SETTING}")[0][0]) == self._k
+        )
+
+    def set_quorum(self, k: int) -> None:
+        super().set_quorum(k)
+        self._api("PATCH", "config", runbook.parameters(self.policy(k)))
+        wait_until(self._has_applied_quorum, f"Patroni has not applied k={k}")
+
+    def _has_applied_quorum(self) -> bool:
+        if not self.is_degraded():
+            return self.is_ready()
+        # Patroni lowers k to the number of standbys that it can see.
+        ((setting,),) = self._ask(self.leader_url, f"SHOW {SETTING}")
+        return min(self._k, self.healthy_followers()) <= quorum_of(setting) <= self._k
+
+    def info(self) -> ClusterInfo:
+        found = super().info()
+        return found._replace(version=f"{found.version}, postgres {version_of(self._server)}")
+
+    def stop(self) -> None:
+        """End the agents first, which would start their servers again."""
+        close_all(self._connections)
+        for node in self.nodes:
+            if node.process is not None and (agent := processes.find(node.process)) is not None:
+                with suppress(psutil.NoSuchProcess):
+                    processes.freeze([agent])
+                    processes.kill(processes.family(agent))  # with a pg_basebackup, for example
+        servers = [server for node in self.nodes if (server := node.server)]
+        processes.stop(servers, PostgresCluster.ask_to_end)
+        if self._etcd is not None:
+            self._etcd.kill()
+            self._etcd.wait()
+            self._etcd = None
+        super().stop()
+
+    def _api(self, method: str, path: str, document: object = None) -> dict[str, Any]:
+        """Call the Patroni that leads, as far as we know."""
+        url = f"http://{HOST}:{self._api_ports[self._leader]}/{path}"
+        return self._call(method, url, document, auth=(USER, self.secret))
+
+    def _call(
+        self, method: str, url: str, document: object = None, auth: tuple[str, str] | None = None
+    ) -> dict[str, Any]:
+        try:
+            answer = httpx.request(
+                method,
+                url,
+                json=document,
+                auth=auth,
+                timeout=ANSWER_TIMEOUT_S,
+                trust_env=False,
+                verify=False,  # noqa: S501 - plain HTTP; else each call reads the certificates
+            )
+            return dict(answer.raise_for_status().json())
+        except httpx.HTTPStatusError as problem:
+            reply = problem.response
+            raise RefusedError(
+                f"{url} reported an error (HTTP {reply.status_code}): {reply.text.strip()}"
+            ) from problem
+        except httpx.HTTPError as problem:
+            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+        except ValueError as problem:
+            raise RefusedError(f"{url} sent a response that is not JSON: {problem}") from problem
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    return PatroniCluster(engine, spec, context)

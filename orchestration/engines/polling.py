@@ -1,0 +1,29 @@
+"""Waits for a cluster to reach a state."""
+
+import time
+from collections.abc import Callable
+
+from orchestration.errors import ClusterError
+from orchestration.text import exact
+
+POLL_S = 0.02
+
+
+def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 30.0) -> None:
+    """Return once a condition holds; if it raises `ClusterError`, it is tried again.
+
+    Raises:
+        ClusterError: It did not hold in time. The message contains ``problem``, a clause such as
+            "node1 is not ready".
+    """
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        last_error = ""
+        try:
+            if condition():
+                return
+        except ClusterError as error:
+            last_error = f" Last error: {error}"
+        if time.monotonic() > deadline_s:
+            raise ClusterError(f"Timed out after {exact(timeout_s)} s: {problem}.{last_error}")
+        time.sleep(POLL_S)

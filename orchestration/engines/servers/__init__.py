@@ -1,1 +1,0 @@
-"""What the engines with servers of other vendors share."""

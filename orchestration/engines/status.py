@@ -1,0 +1,165 @@
+"""What a running cluster reports about itself, as typed values."""
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import StrEnum
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+import psutil
+
+from orchestration.analysis.links import Link
+from orchestration.system import processes
+from orchestration.system.processes import ProcessMark
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """A node on which faults can act.
+
+    Attributes:
+        process: None if the node runs in a container or was not started here.
+        data_dir: None if the data is only in memory, or its folder is unknown.
+        has_one_thread: whether the main thread of its process does all the work.
+        pid_file: names the server, if ``process`` is an agent that starts one and outlives it.
+        unplug_signal: cuts the node off and freezes it in one step; None if it has no such signal.
+    """
+
+    node_id: str
+    url: str
+    process: ProcessMark | None
+    data_dir: Path | None = field(default=None, kw_only=True)
+    has_one_thread: bool = field(default=True, kw_only=True)
+    pid_file: Path | None = field(default=None, kw_only=True)
+    unplug_signal: int | None = field(default=None, kw_only=True)
+
+    @property
+    def server(self) -> ProcessMark | None:
+        """The process that serves clients now."""
+        if self.pid_file is None:
+            return self.process
+        with suppress(psutil.NoSuchProcess):
+            if found := processes.server_of(self.pid_file):
+                return processes.mark(found.pid)
+        return None
+
+
+class Quorum(NamedTuple):
+    """How many followers have to acknowledge a write, of how many, and whether k cannot change."""
+
+    k: int
+    followers: int
+    is_fixed: bool = False
+
+
+class ClusterInfo(NamedTuple):
+    """What the nodes of a cluster say about it, for reports.
+
+    Attributes:
+        ack: when nodes acknowledge a write, such as memory or fsync.
+        delay_ms: the range of the injected link delays; None if links are what they are.
+        delay_model: whether an entry may overtake another one on its link.
+        version: the engine's name and version; empty for the built-in store.
+        program: the path of the server's program; empty for the built-in store and existing
+            clusters.
+        relay_ms: what the relay that injects the delays itself adds to a round trip; None without
+            a relay.
+        links: one for each follower, where they differ.
+        follower_names: the names of an existing cluster's followers that count, if it has names.
+        left_out_names: its other followers, if they can acknowledge writes all the same.
+    """
+
+    ack: str
+    delay_ms: tuple[float, float] | None = (0.0, 0.0)
+    delay_model: str = "independent"
+    version: str = ""
+    program: str = ""
+    relay_ms: float | None = None
+    links: tuple[Link, ...] = ()
+    follower_names: tuple[str, ...] = ()
+    left_out_names: tuple[str, ...] = ()
+
+
+class NodeState(StrEnum):
+    UP = "up"
+    JOINING = "joining"  # it is running, but its acknowledgments do not count yet
+    FROZEN = "frozen"
+    KILLED = "killed"
+    PARTITIONED = "partitioned"
+    UNREACHABLE = "unreachable"
+
+
+class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """One node at one moment.
+
+    Attributes:
+        url: empty for a follower that only the leader knows, by name.
+        position: its position in the log, in `Engine.lag_unit`; None if that is unknown.
+        lag: how far a follower is behind the leader, in the same unit.
+        detail: why it is not up, as a clause; empty if there is nothing to add.
+    """
+
+    name: str
+    url: str
+    state: NodeState
+    is_leader: bool = False
+    position: int | None = None
+    lag: int | None = None
+    detail: str = ""
+
+
+class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """A cluster at one moment.
+
+    Attributes:
+        leader_url: empty if no leader is reachable.
+        quorum: the last known one, if no leader is reachable.
+    """
+
+    leader_url: str
+    quorum: Quorum
+    nodes: tuple[NodeStatus, ...]
+
+
+class Promotion(NamedTuple):
+    """The result of a failover.
+
+    Attributes:
+        leader_url: the URL of the new leader.
+        is_forced: whether no reachable follower was guaranteed to have every acknowledged write.
+    """
+
+    leader_url: str
+    is_forced: bool = False
+
+
+class Written(NamedTuple):
+    """How many writes a leader has counted since it started.
+
+    Attributes:
+        start: identifies this start of the leader.
+        writes: in the engine's own unit: the built-in store counts a batch as one, and PostgreSQL
+            counts rows.
+    """
+
+    start: str
+    writes: int
+
+    def since(self, earlier: "Written") -> int | None:
+        """How many writes came since then; None if the leader restarted or was replaced."""
+        return self.writes - earlier.writes if self.start == earlier.start else None
+
+
+class FollowerPosition(NamedTuple):
+    """A follower's log position; None if the follower is not connected to its leader."""
+
+    name: str
+    position: int | None
+
+
+class Positions(NamedTuple):
+    """The log positions of all replicas, in entries or in bytes."""
+
+    leader: int
+    followers: tuple[FollowerPosition, ...]

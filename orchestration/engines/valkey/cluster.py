@@ -1,0 +1,394 @@
+"""Valkey and Redis: a local cluster, or an existing one.
+
+Replication is asynchronous: to wait for k replicas, a client sends ``WAIT k`` after its write. So
+the load generator needs k, and the servers do not. WAIT returns how many replicas have the write;
+the primary keeps the write even if they are too few.
+
+At a steady rate of 30 or 100 writes/s the median of a WAIT can be the time between two writes, but
+not at 10/s: it seems that the replica's TCP delays an acknowledgment until the next write comes, or
+for 40 ms. Plain sockets show the same (Valkey 9.1, Linux 6.18).
+"""
+
+from __future__ import annotations
+
+import secrets
+import shlex
+import socket
+from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar
+from urllib.parse import unquote, urlsplit
+
+from msgspec.structs import replace
+
+from orchestration.engines.base.attached import AttachedServers, Replica
+from orchestration.engines.base.local import LocalServers, check_rule, choose, promoted
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
+from orchestration.engines.valkey import runbook
+from orchestration.errors import ClusterError, RefusedError, UsageError
+from orchestration.load.contract.workload import PREFIX
+from orchestration.system.network import HOST
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+    from pathlib import Path
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.status import Promotion
+
+ANSWER_TIMEOUT_S = 5.0
+DEFAULT_PORT = 6379
+SCAN_KEYS = 1_000
+# The last logical database that servers have by default.
+DATABASE = 15
+# The first version whose INFO and REPLCONF have all that we need.
+OLDEST = 7
+# The load generator's write commands, as INFO names them.
+WRITE_COMMANDS = ("set", "del")
+SETTINGS = {
+    "bind": HOST,
+    "save": "",
+    # A replica gets its first copy at once, and not through a file.
+    "repl-diskless-sync-delay": "0",
+    "repl-diskless-load": "on-empty-db",
+    # Else a primary waits at its end for replicas that have ended, too.
+    "shutdown-timeout": "0",
+}
+# The field of INFO that a promotion compares, if it is not the number of bytes received.
+OFFSETS = {"most-applied": "slave_repl_offset"}
+
+
+class ValkeyServers(Cluster):
+    """Commands for local and attached Valkey and Redis."""
+
+    secret: str
+    pattern: ClassVar[str] = "*"
+    """Which keys `contents` and `_scan` return."""
+
+    def written(self) -> Written:
+        """Successful write commands."""
+        info = self._info(self.leader_url)
+        return Written(info["run_id"], sum(_succeeded(info, name) for name in WRITE_COMMANDS))
+
+    def check(self) -> None:
+        self._ask(self.leader_url, "PING")
+
+    def contents(self, url: str) -> Mapping[str, str]:
+        found: dict[str, str] = {}
+        for names in self._scan(url):
+            values = self._ask(url, "MGET", *names)
+            found |= {
+                name.removeprefix(PREFIX): value.decode(errors="replace")
+                for name, value in zip(names, values, strict=True)
+                if value is not None
+            }
+        return found
+
+    def _scan(self, url: str) -> Iterator[list[str]]:
+        """The names of all keys that match the `pattern`, in batches."""
+        options = ("MATCH", self.pattern, "COUNT", str(SCAN_KEYS))
+        cursor = b""
+        while cursor != b"0":
+            cursor, keys = self._ask(url, "SCAN", cursor.decode() or "0", *options)
+            if keys:
+                yield [key.decode(errors="replace") for key in keys]
+
+    def _info(self, url: str) -> dict[str, str]:
+        # With several sections, servers before 7.0 fail, but `quorum` has to read their version.
+        lines = self._ask(url, "INFO", "all").decode().splitlines()
+        return dict(line.split(":", 1) for line in lines if ":" in line)
+
+    def _ask(self, url: str, *words: str) -> Any:
+        return ask(url, *words, secret=self.secret)
+
+
+class ValkeyCluster(ValkeyServers, LocalServers):
+    _sent_to: int | None = None
+    """The position that all replicas have to reach for `is_ready`."""
+
+    def launch(self, ports: Sequence[int]) -> None:
+        self._sent_to = None
+        for index, port in enumerate(ports):
+            leader = ["--replicaof", HOST, str(self.link_to_leader(index, ports[0]))]
+            url = f"{self.engine.name}://{HOST}:{port}"
+            if self.spec.ack == "waitaof":
+                url += "?wait=aof"  # has the load generator's client send WAITAOF
+            self.spawn([*self._command(index, port), *(leader if index else ())], url)
+
+    def _command(self, index: int, port: int) -> list[str | Path]:
+        options = SETTINGS | {"port": str(port), "dir": str(self._folder_of(index).resolve())}
+        options |= runbook.parameters(self.policy(0))
+        words = [word for name, value in options.items() for word in (f"--{name}", value)]
+        return [self.program, *words]
+
+    def rejoin(self, index: int) -> None:
+        """Start a server as a replica; it copies its primary's data."""
+        url = self.nodes[index].url
+        leader = str(self.link_to_leader(index, urlsplit(self.leader_url).port or 0))
+        command = self._command(index, urlsplit(url).port or 0)
+        self.spawn([*command, "--replicaof", HOST, leader], url, index=index)
+        self._sent_to = None
+
+    def is_ready(self) -> bool:
+        """Whether the primary streams writes to all replicas.
+
+        It begins to stream a second after it has copied its data to a replica, and the first WAIT
+        would take that second. So this waits until a message without a subscriber has arrived.
+        """
+        leader, followers = self.positions()
+        if any(position is None for _, position in followers):
+            return False
+        if self._sent_to is None:
+            ask(self.leader_url, "PUBLISH", "quorumeter", "")
+            self._sent_to = leader + 1
+        return all((position or 0) >= self._sent_to for _, position in followers)
+
+    def positions(self) -> Positions:
+        """Bytes of the replication stream that each server has applied."""
+        leader = int(self._info(self.leader_url)["master_repl_offset"])
+        return Positions(leader, tuple(self._position(url) for url in self.follower_urls))
+
+    def promote(self, rule: str) -> Promotion:
+        check_rule(rule, self.engine.promotes)
+        offsets: dict[str, int] = {}
+        for url in self.follower_urls:
+            try:
+                offsets[url] = int(self._info(url)[OFFSETS.get(rule, runbook.RECEIVED)])
+            except (ClusterError, KeyError):
+                continue  # the replica does not answer, or has no primary
+        chosen = choose(rule, offsets, self.quorum(), "replica")
+        ask(chosen, "REPLICAOF", "NO", "ONE")
+        self.lead(chosen)
+        port = urlsplit(chosen).port or 0
+        for index, node in enumerate(self.nodes):
+            if node.url in offsets.keys() - {chosen}:
+                ask(node.url, "REPLICAOF", HOST, str(self.link_to_leader(index, port)))
+        self._sent_to = None
+        return promoted(chosen, offsets, self.quorum())
+
+    def _position(self, url: str) -> FollowerPosition:
+        name = next(node.node_id for node in self.nodes if node.url == url)
+        try:
+            info = self._info(url)
+        except ClusterError:
+            return FollowerPosition(name, None)
+        is_connected = info.get("master_link_status") == "up"
+        return FollowerPosition(name, int(info["slave_repl_offset"]) if is_connected else None)
+
+    def _folder_of(self, index: int) -> Path:
+        """A server's working folder."""
+        if not runbook.parameters(self.policy(0)):
+            return self.folder
+        folder = self.home / str(index)
+        folder.mkdir(exist_ok=True)
+        return folder
+
+
+class AttachedValkey(ValkeyServers, AttachedServers):
+    """An existing deployment; clients send k, so no setting is changed."""
+
+    pattern = f"{PREFIX}*"
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        super().__init__(engine, spec, context)
+        url, follower_urls = self.location.url, self.location.follower_urls
+        if any(urlsplit(each).username for each in (url, *follower_urls)) and not context.secret:
+            # Not repeated: valkey-cli reads a single word before the @ as the password.
+            raise UsageError(
+                "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD. "
+                "If the text before the @ is the password, also remove it from the URL."
+            )
+        self.location = replace(
+            self.location,
+            url=_with_database(url),
+            follower_urls=tuple(map(_with_database, follower_urls)),
+        )
+
+    @property
+    def place(self) -> str:
+        return (
+            f"the keys with the prefix {PREFIX} in database "
+            f"{urlsplit(self.leader_url).path.strip('/')}"
+        )
+
+    def has_place(self) -> bool:
+        return any(self._scan(self.leader_url))
+
+    def make_place(self) -> None: ...
+
+    def remove_place(self) -> None:
+        """Delete keys by name."""
+        for names in self._scan(self.leader_url):
+            self._ask(self.leader_url, "DEL", *names)
+
+    def examine(self) -> None:
+        """Try each command on a key that does not exist, and check the free memory."""
+        none = f"{PREFIX}{secrets.token_hex(8)}"
+        on_key = ("SET", none, "", "XX"), ("GET", none), ("MGET", none), ("DEL", none)
+        for command in (*on_key, ("ROLE",), ("WAIT", "0", "1"), ("PING",)):
+            self._ask(self.leader_url, *command)
+        info = self._info(self.leader_url)
+        most, used = int(info.get("maxmemory", 0)), int(info.get("used_memory", 0))
+        if most and used + self.context.planned_bytes > most:
+            raise ClusterError(
+                f"{self.leader_url} uses {used:,} of {most:,} bytes of memory (maxmemory), "
+                f"and the load would add up to {self.context.planned_bytes:,} bytes. The server "
+                "could then evict other keys or reject writes. Reduce the load, or increase "
+                "maxmemory."
+            )
+
+    def by_hand(self, setting: Mapping[str, str]) -> str:
+        del setting
+        client = f"{self.engine.name}-cli -u {shlex.quote(self.leader_url)}"
+        return f"{client} --scan --pattern '{PREFIX}*' | xargs {client} DEL"
+
+    def quorum(self) -> Quorum:
+        """The number of connected replicas; k is 0, since clients send it."""
+        info = self._info(urlsplit(self.leader_url)._replace(path="").geturl())  # without SELECT
+        if "sentinel" in {info.get("redis_mode"), info.get("server_mode")}:
+            raise ClusterError(f"{self.leader_url} is a Sentinel. Use the URL of the primary.")
+        version = info.get("redis_version", "")
+        if int(version.partition(".")[0] or OLDEST) < OLDEST:
+            raise ClusterError(
+                f"{self.leader_url} runs version {version}, but {OLDEST}.0 or later is required."
+            )
+        if info.get("cluster_enabled") == "1":
+            raise ClusterError(
+                f"{self.leader_url} runs in cluster mode, which is not supported. Use a "
+                "standalone primary with replicas."
+            )
+        if info["role"] != "master":
+            where = f"{info['master_host']}:{info['master_port']}"
+            raise ClusterError(
+                f"{self.leader_url} is a replica. Use the URL of its primary, {where}."
+            )
+        return Quorum(0, len(self.positions().followers))
+
+    def replicas(self) -> list[Replica]:
+        """Only a replica knows its priority, so that is known for those in ``follower_urls``."""
+        unfit = set()
+        for url in self.follower_urls:
+            if self._info(url).get("slave_priority") == "0":
+                parts = urlsplit(url)
+                addresses = socket.getaddrinfo(parts.hostname, parts.port or DEFAULT_PORT)
+                unfit |= {f"{address[0]!s}:{address[1]!s}" for *_, address in addresses}
+        why = "its replica-priority is 0, so Sentinel never promotes it"
+        names = map(_name_of, _replicas(self._info(self.leader_url)))
+        return [Replica(name, why if name in unfit else "") for name in names]
+
+    def caveats(self) -> list[str]:
+        return [
+            (
+                "WAIT accepts an acknowledgment from any replica, even one that is never "
+                "promoted (replica-priority 0). The priority is checked only for replicas "
+                "that you pass with --follower."
+            )
+        ]
+
+    def ack(self) -> str:
+        """From the settings of the append-only file, if readable."""
+        try:
+            found = self._ask(self.leader_url, "CONFIG", "GET", "append*")
+        except ClusterError:
+            return "unknown"
+        settings = dict(zip(found[::2], found[1::2], strict=True))
+        is_synced = (settings[b"appendonly"], settings[b"appendfsync"]) == (b"yes", b"always")
+        return "fsync" if is_synced else "memory"
+
+    def positions(self) -> Positions:
+        """Bytes of the replication stream; the primary knows the positions of its replicas."""
+        info = self._info(self.leader_url)
+        counted = self.counted()
+        followers = [
+            FollowerPosition(_name_of(replica), int(replica["offset"]))
+            for replica in _replicas(info)
+            if _name_of(replica) in counted
+        ]
+        return Positions(int(info["master_repl_offset"]), tuple(followers))
+
+
+def _replicas(info: Mapping[str, str]) -> list[dict[str, str]]:
+    """The replicas that the primary lists, without clients that only read the stream (port 0)."""
+    lines = [info[f"slave{index}"] for index in range(int(info["connected_slaves"]))]
+    found = [dict(part.split("=", 1) for part in line.split(",")) for line in lines]
+    return [one for one in found if one["port"] != "0"]
+
+
+def _name_of(replica: Mapping[str, str]) -> str:
+    return f"{replica['ip']}:{replica['port']}"
+
+
+def _with_database(url: str) -> str:
+    """The URL with the number of a logical database, by default `DATABASE`."""
+    parts = urlsplit(url)
+    return url if parts.path.strip("/") else parts._replace(path=f"/{DATABASE}").geturl()
+
+
+def _succeeded(info: Mapping[str, str], command: str) -> int:
+    """Successful calls of a command, from INFO: 5 for "calls=7,usec=9,…,failed_calls=2"."""
+    parts = info.get(f"cmdstat_{command}", "calls=0").split(",")
+    counts = {name: int(float(count)) for name, _, count in (part.partition("=") for part in parts)}
+    return counts["calls"] - counts.get("failed_calls", 0)
+
+
+def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
+    return (AttachedValkey if spec.attached else ValkeyCluster)(engine, spec, context)
+
+
+def ask(url: str, *words: str, secret: str = "") -> Any:
+    """The server's answer to one command."""
+    return ask_all(url, [words], secret=secret)[-1]
+
+
+def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") -> list[Any]:
+    """Send commands on one connection; each answer is bytes, an int, None, or a list of these.
+
+    Raises:
+        ClusterError: The server does not answer, or answers with an error.
+    """
+    address = urlsplit(url)
+    user = [unquote(address.username)] if address.username else []
+    opening = [("AUTH", *user, secret)] if secret else []
+    if database := address.path.strip("/"):
+        opening.append(("SELECT", database))
+    try:
+        with (
+            socket.create_connection(
+                (address.hostname, address.port or DEFAULT_PORT), timeout=ANSWER_TIMEOUT_S
+            ) as connection,
+            connection.makefile("rb") as answer,
+        ):
+            answers = []
+            for command in (*opening, *commands):
+                connection.sendall(_encoded(*command))
+                answers.append(_read(answer))
+            return answers[len(opening) :]
+    except OSError as problem:
+        raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+    except ValueError as problem:
+        raise RefusedError(f"{commands[-1][0]} failed on {url}: {problem}") from problem
+
+
+def _encoded(*words: str) -> bytes:
+    parts = [b"$%d\r\n%s\r\n" % (len(word), word) for word in map(str.encode, words)]
+    return b"*%d\r\n" % len(words) + b"".join(parts)
+
+
+def _read(answer: BinaryIO) -> Any:
+    """Read one value of the protocol RESP2."""
+    line = answer.readline()
+    kind, rest = line[:1], line[1:].removesuffix(b"\r\n")
+    if kind == b"+":
+        return rest
+    if kind == b":":
+        return int(rest)
+    if kind == b"$":
+        return None if rest == b"-1" else answer.read(int(rest) + 2)[:-2]
+    if rest.startswith(b"NOAUTH"):
+        raise ValueError("the server requires a password (set QUORUMETER_PASSWORD)")
+    if kind == b"*":
+        return [_read(answer) for _ in range(int(rest))]
+    if not line:
+        raise ConnectionError("the server closed the connection")
+    raise ValueError(rest.decode(errors="replace"))

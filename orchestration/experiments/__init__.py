@@ -1,1 +1,0 @@
-"""What can be measured: a folder for each kind of run."""

@@ -1,1 +1,0 @@
-"""The former location of `orchestration.histories.files`, kept for released programs."""

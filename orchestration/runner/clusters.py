@@ -1,0 +1,179 @@
+"""The clusters of a run: their password, the owner's consent, and several of them side by side."""
+
+import os
+import secrets
+import stat
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
+from pathlib import Path
+from shlex import quote
+from typing import NamedTuple
+
+import click
+
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.links import followers_of
+from orchestration.config.target import PASSWORD_VARIABLE, engines_of
+from orchestration.engines.base.attached import AttachedServers
+from orchestration.engines.capabilities import WarnsOwner, positions_of
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.lifecycle import inspect_cluster
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.registry import find
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import Positions
+from orchestration.errors import ClusterError, UsageError
+from orchestration.system.terminal import print_note, tell
+
+
+class ResolvedCluster(NamedTuple):
+    """A complete spec, and k if it is an existing cluster on which k cannot be changed."""
+
+    spec: ClusterSpec
+    fixed_quorum: int | None = None
+
+
+def resolve_cluster(
+    request: ClusterRequest, *, default_delay_ms: tuple[float, float] | None = None
+) -> ResolvedCluster:
+    """Return the request's cluster. An existing one is asked for its engine and its followers."""
+    spec = request.to_spec(default_delay_ms=default_delay_ms) if _is_unambiguous(request) else None
+    spec = spec or _identified(request).to_spec()
+    if spec.attached is None:
+        return ResolvedCluster(spec)
+    with inspect_cluster(spec, _context_of(spec, request)) as cluster:
+        quorum = cluster.quorum()
+    spec = replace(spec, followers=followers_of(spec.links, quorum.followers, 0))
+    return ResolvedCluster(spec, quorum.k if quorum.is_fixed else None)
+
+
+def _is_unambiguous(request: ClusterRequest) -> bool:
+    return request.attach_url is None or len(engines_of(request.attach_url)) <= 1
+
+
+def _identified(request: ClusterRequest) -> ClusterRequest:
+    """Return the request with the engine that runs at its URL, whose scheme several engines use."""
+    spec = replace(request, settings=()).to_spec()
+    with inspect_cluster(spec, _context_of(spec, request)) as cluster:
+        engine = cluster.identify() if isinstance(cluster, AttachedServers) else find(spec.engine)
+    return replace(request, engine=engine.name)
+
+
+def _context_of(spec: ClusterSpec, request: ClusterRequest) -> ClusterContext:
+    return ClusterContext(secret=password_of(spec, request.password_file), say=print_note)
+
+
+def ask_consent(spec: ClusterSpec, request: ClusterRequest, *, planned_bytes: int = 0) -> None:
+    """Explain what a run changes in an existing cluster, and ask for confirmation."""
+    if spec.attached is None:
+        return
+    context = replace(_context_of(spec, request), planned_bytes=planned_bytes)
+    with inspect_cluster(spec, context) as cluster:
+        warning = cluster.warning() if isinstance(cluster, WarnsOwner) else ""
+    confirm(warning, is_confirmed=request.is_confirmed)
+
+
+def confirm(warning: str, *, is_confirmed: bool) -> None:
+    """Print the warning, and ask for confirmation unless it was given by an option."""
+    if not warning:
+        return
+    tell(warning)
+    if is_confirmed:
+        return
+    if not sys.stdin.isatty():
+        raise UsageError(
+            "Cannot ask for confirmation because stdin is not a terminal. Pass --yes to confirm."
+        )
+    if not click.confirm("Continue?", err=True):
+        raise UsageError("Canceled. Nothing was changed.")
+
+
+def password_of(spec: ClusterSpec, password_file: Path | None = None) -> str:
+    """Return the password for a cluster; empty if it needs none, or none is known.
+
+    Raises:
+        UsageError: The password file cannot be read, or other users can read it.
+    """
+    engine = find(spec.engine)
+    if spec.place == "local":
+        # Other users of this machine must not get into the servers, and through them into files.
+        return secrets.token_hex(16) if engine.has_password else ""
+    if engine.token_variable:
+        return ""
+    if password_file is not None:
+        return _read_password(password_file)
+    names = [PASSWORD_VARIABLE, engine.password_variable or PASSWORD_VARIABLE]
+    return next(filter(None, map(os.environ.get, names)), "")
+
+
+def _read_password(path: Path) -> str:
+    try:
+        mode = path.stat().st_mode
+        if os.name == "posix" and mode & (stat.S_IRWXG | stat.S_IRWXO):
+            raise UsageError(
+                f"--password-file {path} is accessible to other users. Restrict it with: "
+                f"chmod 600 {quote(str(path))}"
+            )
+        return path.read_text(encoding="utf-8").strip()
+    except OSError as problem:
+        raise UsageError(f"--password-file {path} cannot be read: {problem.strerror}.") from problem
+    except UnicodeDecodeError:
+        # Python's message would quote a byte of the password.
+        raise UsageError(f"--password-file {path} cannot be read: it is not UTF-8 text.") from None
+
+
+class ClusterGroup:
+    """The clusters of a run: one for each acknowledgment level and each number of members.
+
+    All run at the same time, so that their trials can take turns. Those that are not being measured
+    only exchange heartbeats.
+
+    Args:
+        openers: for each spec, `open_cluster` with its arguments.
+    """
+
+    def __init__(
+        self, openers: Mapping[ClusterSpec, Callable[[], AbstractContextManager[Cluster]]]
+    ) -> None:
+        self._openers = dict(openers)
+        self._clusters: dict[ClusterSpec, Cluster] = {}
+        self._stacks: list[ExitStack] = []
+        self._used = next(iter(openers))
+
+    def __iter__(self) -> Iterator[ClusterSpec]:
+        return iter(self._openers)
+
+    @property
+    def used(self) -> Cluster:
+        """The cluster that is being measured."""
+        return self._clusters[self._used]
+
+    def use(self, spec: ClusterSpec) -> Cluster:
+        """Make this cluster the one that is being measured."""
+        self._used = spec
+        return self.used
+
+    def positions(self) -> Positions | None:
+        return positions_of(self._clusters.get(self._used))
+
+    def start(self) -> None:
+        for spec, open_cluster in self._openers.items():
+            self._stacks.append(stack := ExitStack())
+            self._clusters[spec] = stack.enter_context(open_cluster())
+
+    def stop(self) -> None:
+        """Stop all clusters, even if one of them fails to stop.
+
+        Raises:
+            ClusterError: The message combines those of all clusters that failed to stop.
+        """
+        problems = []
+        for stack in self._stacks:
+            try:
+                stack.close()
+            except ClusterError as problem:
+                problems.append(str(problem))
+        if problems:
+            raise ClusterError(" ".join(problems))

@@ -1,0 +1,245 @@
+"""The progress of a run on stderr: live on a terminal, in lines elsewhere, or not at all."""
+
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from rich.console import Console, Group, RenderableType
+from rich.live import Live
+from rich.progress import BarColumn, MofNCompleteColumn, TextColumn
+from rich.progress import Progress as Bar
+from rich.text import Text
+
+from orchestration.config.limits import format_duration
+from orchestration.config.scenario import BURN_IN, PlannedTrial
+from orchestration.engines.status import Positions
+from orchestration.errors import ClusterError
+from orchestration.load.contract.results import TimelineRow
+from orchestration.text import ABSENT, count, fixed, ms
+
+REFRESH_PER_S = 4
+# The planned pace weighs as much as this many finished steps, so that one slow first step does not
+# multiply the estimate.
+PLANNED_STEPS_WEIGHT = 3
+
+
+def announcement(what: str, expected_s: float, *, at_most: bool = False) -> str:
+    """Return the sentence with which a run says how long it will take."""
+    bound = "up to" if at_most else "about"
+    return f"Measuring {what} will take {bound} {format_duration(expected_s)}."
+
+
+class Progress:
+    """Prints a line for each trial, for logs and pipes. Without a console it prints nothing."""
+
+    def __init__(
+        self, console: Console | None = None, *, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._console = console or Console(quiet=True)
+        self._clock = clock
+        self._total = self._done = self._done_before = 0
+        self._expected_s: float | None = None
+        self._is_upper_bound = False
+        self._started_at = self._last_step_at = clock()
+
+    def say(self, text: str, *, is_result: bool = False) -> None:
+        """Print a text. Only results are wrapped, since other texts may have commands to paste."""
+        soft_wrap = not (is_result and self._console.is_terminal)
+        self._console.print(text, markup=False, emoji=False, highlight=False, soft_wrap=soft_wrap)
+
+    def announce(self, what: str, expected_s: float, *, at_most: bool = False) -> None:
+        """Say how long it will take to measure ``what``, such as "30 trials"."""
+        self.say(announcement(what, expected_s, at_most=at_most))
+
+    @contextmanager
+    def running(
+        self, total: int, expected_s: float | None = None, *, done: int = 0, at_most: bool = False
+    ) -> Iterator[None]:
+        """Track the steps of a run: its trials or faults.
+
+        Args:
+            expected_s: how long the remaining steps should take.
+            done: how many steps were finished before the run was resumed.
+            at_most: whether the run may end before ``total`` steps.
+        """
+        self._total, self._done, self._done_before = total, done, done
+        self._expected_s, self._is_upper_bound = expected_s, at_most
+        self._started_at = self._last_step_at = self._clock()
+        yield
+
+    def time_left(self) -> str:
+        """Return "about 3 min left", or "" if there is no estimate or no step is left."""
+        steps, seconds = self._done - self._done_before, self._last_step_at - self._started_at
+        remaining = self._total - self._done
+        if remaining <= 0:
+            return ""
+        if self._expected_s is not None:
+            seconds += PLANNED_STEPS_WEIGHT * self._expected_s / (self._total - self._done_before)
+            steps += PLANNED_STEPS_WEIGHT
+        if not steps:
+            return ""
+        step_s = seconds / steps
+        in_step_s = min(self._clock() - self._last_step_at, step_s)
+        left = format_duration(max(remaining * step_s - in_step_s, 1.0))
+        return f"{'up to' if self._is_upper_bound else 'about'} {left} left"
+
+    def show(self, text: str, *, advance: int = 0) -> None:
+        """Show the current step on a live view, and add ``advance`` to the finished steps."""
+        del text
+        self._reach(self._done + advance)
+
+    def trial_started(self, trial: PlannedTrial, index: int) -> None:
+        """``index`` counts from 0."""
+        del trial
+        self._reach(index)
+
+    def row(self, row: TimelineRow) -> None:
+        """Show the last second of the running trial."""
+
+    def comparing(self) -> None:
+        """Show that the load has ended and the replica check is running."""
+
+    def trial_ended(self, trial: PlannedTrial, row: Mapping[str, Any]) -> None:
+        self._reach(self._done + 1)
+        line = f"[{self._done}/{self._total}] {describe_trial(trial, row)}"
+        self.say(f"{line}{self._line_end()}", is_result=True)
+
+    def trial_set_aside(self, trial: PlannedTrial, row: Mapping[str, Any]) -> None:
+        """Print the result of a discarded trial: a burn-in, or a distorted attempt."""
+        what = "not counted" if trial.attempt == BURN_IN else "will be repeated"
+        self.say(f"[{what}] {describe_trial(trial, row)}", is_result=True)
+
+    def _reach(self, done: int) -> None:
+        if done != self._done:
+            self._done, self._last_step_at = done, self._clock()
+
+    def _line_end(self) -> str:
+        return f"  ({left})" if (left := self.time_left()) else ""
+
+
+class LiveProgress(Progress):
+    """Prints a line for each finished trial, and below them a live view of the running one.
+
+    Args:
+        console: a terminal on stderr.
+        ask_positions: called once per second while a trial runs.
+    """
+
+    def __init__(
+        self,
+        console: Console,
+        ask_positions: Callable[[], Positions | None],
+        *,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        super().__init__(console, clock=clock)
+        self._ask_positions = ask_positions
+        self._bar = Bar(
+            TextColumn("{task.description}"),
+            BarColumn(bar_width=24),
+            MofNCompleteColumn(),
+            TextColumn("{task.fields[left]}"),
+            console=console,
+        )
+        self._task = self._bar.add_task("", total=None, left="")
+        self._load = Text("")
+        self._replicas = Text("")
+
+    @contextmanager
+    def running(
+        self, total: int, expected_s: float | None = None, *, done: int = 0, at_most: bool = False
+    ) -> Iterator[None]:
+        self._bar.update(self._task, total=total)
+        live = Live(
+            get_renderable=self._render,
+            console=self._console,
+            refresh_per_second=REFRESH_PER_S,
+            transient=True,
+        )
+        with super().running(total, expected_s, done=done, at_most=at_most), live:
+            yield
+
+    def show(self, text: str, *, advance: int = 0) -> None:
+        super().show(text, advance=advance)
+        self._bar.update(self._task, description=text)
+
+    def trial_started(self, trial: PlannedTrial, index: int) -> None:
+        super().trial_started(trial, index)
+        self.show(f"{_block(trial)}, k={trial.k} {trial.ack}".rstrip())
+        self._load = Text("warming up", style="dim")
+
+    def row(self, row: TimelineRow) -> None:
+        self._load = Text(describe_row(row))
+        try:
+            self._replicas = Text(describe_positions(self._ask_positions()), style="dim")
+        except ClusterError as problem:
+            self._replicas = Text(str(problem), style="red")
+
+    def comparing(self) -> None:
+        self._load = Text("checking the replicas", style="dim")
+
+    def _line_end(self) -> str:
+        return ""  # the bar shows the time remaining
+
+    def _render(self) -> RenderableType:
+        self._bar.update(self._task, completed=self._done, left=self.time_left())
+        return Group(self._bar, *filter(None, (self._load, self._replicas)))
+
+
+def describe_trial(trial: PlannedTrial, row: Mapping[str, Any]) -> str:
+    """Return a trial's rate and latency, and what went wrong if anything did."""
+    response_ms = row["response_ms"]
+    parts = [
+        f"{_block(trial)} k={trial.k}{'' if trial.ack in {'', 'memory'} else f' {trial.ack}'}",
+        f"{fixed(row['achieved_rate'], 1)}/s",
+        f"p50 {_ms(response_ms['p50'])}",
+        f"p99 {_ms(response_ms['p99'])}",
+    ]
+    if errors := sum(row["errors"].values()):
+        parts.append(count(errors, "error"))
+    if row["stamp"] != "ok":
+        parts.append(f"{row['stamp']}: {row['reason']}")
+    return "  ".join(parts)
+
+
+def _block(trial: PlannedTrial) -> str:
+    return "burn-in" if trial.attempt == BURN_IN else f"block {trial.block + 1}"
+
+
+def describe_row(row: TimelineRow) -> str:
+    return (
+        f"{row.t_s:5.1f} s   {row.ok:,} ok   p50 {_ms(row.response_p50_ms)}   "
+        f"p99 {_ms(row.response_p99_ms)}   {count(row.errors, 'error')}   "
+        f"{row.in_flight:,} in flight"
+    )
+
+
+def describe_positions(positions: Positions | None) -> str:
+    """Return the replication lag of each follower, or "" if it is unknown."""
+    if positions is None:
+        return ""
+    lags = [
+        f"{name} {'disconnected' if position is None else f'{positions.leader - position:,}'}"
+        for name, position in positions.followers
+    ]
+    return f"log position {positions.leader:,}, replication lag: {', '.join(lags) or 'none'}"
+
+
+def make_progress(
+    console: Console,
+    ask_positions: Callable[[], Positions | None] = lambda: None,
+    *,
+    is_quiet: bool,
+) -> Progress:
+    """Return a silent progress if quiet, a live one on a terminal, and lines elsewhere."""
+    if is_quiet:
+        return Progress()
+    # `is_terminal` is also true for a log file in CI with FORCE_COLOR.
+    is_live = console.is_terminal and console.file.isatty()
+    return LiveProgress(console, ask_positions) if is_live else Progress(console)
+
+
+def _ms(value: float | None) -> str:
+    return ABSENT if value is None or math.isnan(value) else ms(value)

@@ -1,0 +1,705 @@
+"""Advice on a write quorum: prices and losses joined, and held to what a user demands."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+import shutil
+import tempfile
+from dataclasses import replace
+from functools import cache
+from itertools import combinations
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from matplotlib.text import Text
+from msgspec import structs
+from rich.console import Console
+
+from orchestration.cli.main import run as run_command
+from orchestration.commands.advise import report as advise_report
+from orchestration.commands.advise.command import run
+from orchestration.commands.advise.report import document
+from orchestration.commands.advise.results import Conditions, advise, parse
+from orchestration.commands.chaos import report as chaos_report
+from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
+from orchestration.commands.saturate.report import read as read_search
+from orchestration.config.links import parse_links
+from orchestration.engines.engine import Manual
+from orchestration.engines.registry import find
+from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.errors import UsageError
+from orchestration.findings.cells import cells_of
+from orchestration.report.media import print_document, render_markdown
+from orchestration.runs.records import read_run
+from orchestration.text import ABSENT
+from tests.orchestration.commands.test_chaos import cluster, lost_leader, run_of
+from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
+from tests.orchestration.report.simulated import sweep, write_run
+from tests.orchestration.report.simulated_search import goal, limited, queue, rows
+from tests.orchestration.report.simulated_search import write_run as write_search
+
+
+@cache
+def measured(followers=5):
+    """A sweep of k = 0 to 3 as its folder has it."""
+    with tempfile.TemporaryDirectory() as folder:
+        rows = sweep(range(4), n=followers)
+        return read_run(write_run(Path(folder), rows, followers=followers))
+
+
+def losses(faults, *, losing_at_0=True, **plan):
+    return summarise(run_with_losses(faults, losing_at_0=losing_at_0, **plan))
+
+
+def run_with_losses(faults, *, losing_at_0=True, **plan):
+    """A run with faults at k = 0 to 3, of which only k = 0 loses writes."""
+    rounds, parts = [], []
+    for k in range(4):
+        lost = ["once-a-1"] * 5 if losing_at_0 and k == 0 else []
+        rounds += [lost_leader(number, k=k, part=k, lost=lost) for number in range(faults)]
+        parts.append(cluster(k=k, part=k))
+    run = run_of(rounds, *parts)
+    run.manifest.plan = replace(run.manifest.plan, quorums=(0, 1, 2, 3), **plan)
+    return run
+
+
+KNOWN: dict[str, Any] = {"failures_per_year": 2.0, "writes_per_s": None, "requirements": ()}
+
+
+def advice(require="", faults=60, **known):
+    """Of a sweep and of such a run."""
+    conditions = Conditions(
+        failures_per_year=known.get("failures_per_year", 2.0),
+        writes_per_s=known.get("writes_per_s"),
+        requirements=parse(require, "--require") if require else (),
+    )
+    return advise([measured()], [losses(faults)], conditions)
+
+
+def columns(found):
+    return [column for table in advise_report.tables(found) for column in table.columns]
+
+
+def test_without_a_demand_the_smallest_k_that_lost_nothing_is_taken():
+    """With its price beside what it buys, and the bound of a zero."""
+    found = advice()
+    assert found.chosen == {"kv": 1}
+    sentence = advise_report.sentence(found)
+    assert sentence.startswith("Use k=1. This is the smallest measured write quorum that prevents")
+    assert "It adds 13.4 ms to median latency compared with k=0." in sentence
+    assert "0 of 60 failovers lost data (95% upper bound: 4.9% per failover)" in sentence
+
+
+def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
+    """It costs no more than itself, also where the machine had no free core for it."""
+    with tempfile.TemporaryDirectory() as folder:
+        busy = {"stamp": "machine-bound", "reason": "no free core"}
+        rows = [row | (busy if row["k"] == 0 else {}) for row in sweep(range(4))]
+        run = read_run(write_run(Path(folder), rows))
+    page = document(advise([run], [losses(60)], Conditions(**KNOWN)), "")
+    texts = [text.get_text() for text in page.charts[0].draw().findobj(Text)]
+    assert {"k=0", "k=1", "k=2", "k=3"} <= {*texts}
+    prices = {column.heading: column.texts for column in page.tables[0].columns}["added p50 (ms)"]
+    assert prices[0].strip("+0.") == ""
+
+
+def test_few_faults_are_no_yes():
+    """What did not happen in three faults may happen in the fourth."""
+    for faults, tone in ((10, "doubtful"), (60, "good")):
+        (judgement,) = document(advice(faults=faults), "").judgements
+        assert (judgement.text, judgement.tone) == (f"0 of {faults}", tone)
+    few = advice(faults=3)
+    assert not few.chosen
+    assert any("--resume FOLDER --kills 6" in why for one in few.options for why in one.why)
+
+
+def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
+    """A dash would leave open which of the two it is."""
+    found = advise([measured()], [losses(60)], Conditions(**KNOWN))
+    prices = {column.heading: column.texts for column in columns(found)}["added p50 (ms)"]
+    assert prices[0].strip("0.") == ""
+    unpriced = [
+        structs.replace(one, price=None, added_ms=None) if one.k == 2 else one
+        for one in found.options
+    ]
+    prices = {
+        column.heading: column.texts for column in columns(structs.replace(found, options=unpriced))
+    }["added p50 (ms)"]
+    assert prices[2] == "not measured"
+
+
+def test_demand_that_costs_allow_is_met_by_the_smallest_k():
+    """Here one that only the quicker ones meet, and only larger k are safe enough for."""
+    p99 = {cell.k: cell.response_ms.p99 or 0.0 for cell in cells_of(measured().rows, "memory")}
+    between = (p99[2] + p99[3]) / 2
+    found = advice(f"p99<{between:.1f}ms and further_losses>=1")
+    assert found.chosen == {"kv": 2}
+    assert [one.answer for one in found.options] == ["missed", "missed", "met", "missed"]
+    assert advice("p99<0.001ms").chosen == {}
+    assert advise_report.sentence(advice("p99<0.001ms")) == "No k meets p99<0.001ms."
+
+
+def test_too_few_faults_leave_a_demand_open_and_say_how_many_would_do():
+    """Two failures a year, and at most one loss in ten years: 5% of them."""
+    demand = "loss_events/yr<0.1"
+    open_ = advice(demand, faults=10)
+    assert open_.chosen == {}
+    assert [one.answer for one in open_.options] == ["missed", "unknown", "unknown", "unknown"]
+    more = "so run `quorumeter chaos --resume FOLDER --kills 49`"
+    assert more in open_.options[1].why[0]
+    assert advice(demand, faults=59).chosen == {"kv": 1}
+
+
+def test_lost_writes_are_scaled_to_the_users_rate_and_marked():
+    """Five were lost at 200 writes/s."""
+    first = advice(writes_per_s=2_000.0).options[0]
+    assert (first.writes_lost, first.is_scaled) == ((75.0, 75.0), True)
+    assert advice().options[0].writes_lost == (7.5, 7.5)
+    page = document(advice(writes_per_s=2_000.0), "")
+    assert any(
+        "(scaled to your rate)" in text
+        for table in page.tables
+        for row in table.rows
+        for text in row
+    )
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "rate>=3",
+        "rate>=3ms",
+        "p99<3/s",
+        "p98<3ms",
+        "p99<3",
+        "loss_events/yr<3ms",
+        "p99=3ms",
+        "",
+        "p99<80ms or mean<3ms",
+    ],
+)
+def test_demand_that_cannot_be_read_is_refused_with_an_example(text):
+    """What it measures is named too."""
+    with pytest.raises(UsageError, match="p99<80ms and loss_events/yr"):
+        parse(text, "--require")
+
+
+def test_memo_has_its_sections_in_order_and_no_table_has_more_than_five_columns():
+    memo = memo_of(advice())
+    assert [*memo.sections] == [
+        *("Recommendation", "Configuration", "Verification", "Added latency", "Data loss (RPO)"),
+        *("Downtime (RTO)", "Failover", "Rollback", "Not tested", "How to repeat", "Evidence"),
+    ]
+    assert "power failures" in memo["Not tested"]
+    page = document(with_rates("loss_events/yr<0.1"), "")
+    assert max(len(table.columns) for table in page.tables) == 5
+
+
+def test_losses_that_no_fault_explains_are_no_small_risk():
+    """And a run that was violated otherwise keeps no promise either."""
+    for changes in ({"lost_unseen": ["once-a-9"]}, {"replicas": "mismatch"}):
+        run = run_of([lost_leader(number) for number in range(60)], cluster(**changes))
+        found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+        assert found.chosen == {}, changes
+    lost = run_of([lost_leader(number) for number in range(60)], cluster(lost_unseen=["once-a-9"]))
+    demand = KNOWN | {"requirements": parse("loss_events/yr<0.1", "--require")}
+    assert advise([measured()], [summarise(lost)], Conditions(**demand)).chosen == {}
+
+
+@pytest.mark.parametrize(("model", "chosen"), [("session", {"kv": 1}), ("linearizable", {})])
+def test_old_read_is_a_warning_where_the_store_does_not_rule_it_out(model, chosen):
+    """As MongoDB's just after an election: its writes are all there."""
+    part = cluster(model=model, verdict="violated", reason="process 3 read 1 after 2")
+    run = run_of([lost_leader(number) for number in range(60)], part)
+    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert found.chosen == chosen
+    assert any("process 3 read 1" in one for one in found.warnings) == bool(chosen)
+
+
+def test_clusters_of_another_size_are_told_apart():
+    """K of three is more than k of five."""
+    run = run_of([lost_leader()])
+    run.manifest.plan = replace(run.manifest.plan, followers=3)
+    with pytest.raises(UsageError, match="has 3 followers, but another has 5"):
+        advise([measured()], [summarise(run)], Conditions(**KNOWN))
+
+
+def test_zero_losses_at_k0_are_no_promise():
+    """No other node need have a write: on a quick link it mostly has, on the user's it may not."""
+    runs = [measured()], [losses(300, losing_at_0=False)]
+    assert advise(*runs, Conditions(**KNOWN)).chosen == {"kv": 1}
+    demand = KNOWN | {"requirements": parse("loss_events/yr<0.1", "--require")}
+    found = advise(*runs, Conditions(**demand))
+    assert (found.chosen, found.options[0].answer) == ({"kv": 1}, "unknown")
+    shown = [advise_report.loss_events(one) for one in found.options[:2]]
+    assert shown == ["depends on replication lag", "at most 0.02"]
+
+
+def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
+    """It meets a demand on latency, but nobody knows what it would lose."""
+    tried = losses(60)
+    goods = [one for one in tried.goods if one.k == 3]
+    runs = [measured()], [structs.replace(tried, goods=goods)]
+    p99 = {cell.k: cell.response_ms.p99 or 0.0 for cell in cells_of(measured().rows, "memory")}
+    demand = KNOWN | {"requirements": parse(f"p99<{(p99[0] + p99[1]) / 2:.1f}ms", "--require")}
+    found = advise(*runs, Conditions(**demand))
+    assert [one.answer for one in found.options] == ["unknown", "missed", "missed", "missed"]
+    shown = document(found, "").tables
+    assert any("not tested" in text for table in shown for row in table.rows for text in row)
+
+
+def test_larger_k_that_would_do_too_says_what_speaks_for_it():
+    """The smallest is no order: another node may be lost with a larger one."""
+    page = document(advice(), "")
+    told = [text for table in page.tables for row in table.rows for text in row]
+    assert any(text.startswith("also qualifies, and adds") for text in told)
+
+
+STORES = {
+    0: limited(9_000, 500),  # the generator ends the climb
+    1: queue(1_000),
+    2: queue(20),  # too slow at any rate
+    3: lambda *_: {"stamp": "invalid", "reason": "the load ended"},
+}
+
+
+@cache
+def searched(**manifest):
+    """A search for the highest rate of each k at which p99 < 50 ms."""
+    found = goal(STORES)
+    with tempfile.TemporaryDirectory() as folder:
+        return read_search(write_search(Path(folder), found, rows(found, STORES), **manifest))
+
+
+def with_rates(require="", **known):
+    """Advice of a sweep, a run with faults, and that search."""
+    known |= {"requirements": parse(require, "--require") if require else ()}
+    return advise([measured()], [losses(60)], Conditions(**KNOWN | known), [searched()])
+
+
+def test_highest_rates_keep_what_is_not_sure_of_them():
+    """A lower bound is marked, none is a result, and what is not known has its reason."""
+    page = document(with_rates(), "")
+    shown = {column.heading: column.texts for column in columns(with_rates())}
+    rates = shown["max writes/s (p99 < 50ms)"]
+    assert re.fullmatch(r"≥ 4\d\d", rates[0])
+    assert re.fullmatch(r"8\d\d", rates[1])
+    assert rates[2:] == ["none", ABSENT]
+    assert page.notes == ["The maximum throughput of kv at k=3 is not known: the load ended."]
+    assert not any("writes/s" in column.heading for column in columns(advice()))
+
+
+@pytest.mark.parametrize(
+    ("require", "answers"),
+    [
+        ("rate>=300/s", ["met", "met", "missed", "unknown"]),
+        ("rate>=2000/s", ["unknown", "missed", "missed", "unknown"]),
+    ],
+)
+def test_demand_on_the_rate_is_held_to_what_is_known(require, answers):
+    """A lower bound meets it or leaves it open; it never misses it."""
+    found = with_rates(require)
+    assert [one.answer for one in found.options] == answers
+    assert re.fullmatch(
+        r"rate>=\d+/s: the SLO p99 < 50ms was missed even at 2\d.\d/s", found.options[2].why[0]
+    )
+    assert found.options[3].why == [f"{require}: not known, because the load ended"]
+    (why,) = advice(require).options[0].why
+    assert why == f"{require}: not measured; run `quorumeter saturate` with this k"
+
+
+def test_k_that_does_not_sustain_the_users_rate_is_out():
+    """With what ended its climb; one that may or may not is not taken either."""
+    found = with_rates(writes_per_s=2_000.0)
+    assert (found.chosen, [one.answer for one in found.options]) == (
+        {},
+        ["missed", "missed", "missed", "unknown"],
+    )
+    assert re.fullmatch(
+        r"your 2,000 writes/s: the maximum throughput with p99 < 50ms is 8\d\d/s; "
+        r"the store missed the SLO at 9\d\d/s",
+        found.options[1].why[0],
+    )
+    assert with_rates(writes_per_s=300.0).chosen == {"kv": 1}
+    between = with_rates(writes_per_s=900.0).options[1]
+    assert between.answer == "unknown"
+    assert between.why[0].endswith("a smaller --precision to decide")
+    next_rate = found.options[1].sustained.next_rate if found.options[1].sustained else None
+    assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
+    none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
+    assert advise_report.sentence(none) == "No k meets p99<0.001ms and sustains 2,000 writes/s."
+    assert document(none, "").judgements[0].text == "no"
+
+
+def test_k_whose_rate_was_not_searched_is_not_sure_to_sustain_the_users(tmp_path):
+    """Another one that fails does not make it better."""
+    only_2 = goal([2])
+    search = read_search(write_search(tmp_path, only_2, rows(only_2, STORES)))
+    conditions = Conditions(**KNOWN | {"writes_per_s": 100.0})
+    found = advise([measured()], [losses(60)], conditions, [search])
+    assert found.options[1].answer == "unknown"
+    assert "run `quorumeter saturate` with this k" in found.options[1].why[0]
+
+
+def with_rows(**changes):
+    search = searched()
+    changed = [structs.replace(row, **changes) for row in search.run.rows]
+    return search._replace(run=structs.replace(search.run, rows=changed))
+
+
+def test_search_that_does_not_fit_is_treated_like_other_runs():
+    """Other followers are refused, another acknowledgment is left out, other delays are told."""
+    known = [measured()], [losses(60)], Conditions(**KNOWN)
+    with pytest.raises(UsageError, match="has 3 followers, but another has 5"):
+        advise(*known, [searched(followers=3)])
+    found = advise(*known, [with_rows(ack="fsync")])
+    assert [one.sustained for one in found.options] == [None] * 4
+    assert "is ignored, because it used --ack fsync" in found.warnings[0]
+    assert "0 to 7 ms" in advise(*known, [with_rows(delay_ms=(0.0, 7.0))]).warnings[0]
+
+
+def test_second_search_of_an_engine_is_refused(tmp_path):
+    """Its rates may be at another objective; so is one that counts reads as well."""
+    found = goal([1])
+    paths = [
+        write_search(tmp_path / name, found, rows(found, STORES), **changes)
+        for name, changes in (("a", {}), ("b", {}), ("mixed", {"scenario": {"workload": "mixed"}}))
+    ]
+    for folders, problem in (
+        (paths[:2], "Pass only the one with your SLO"),
+        (paths[2:], "a workload with reads"),
+    ):
+        with pytest.raises(UsageError, match=problem):
+            run(folders, tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+
+
+def write_losses(folder, count=1, **plan):
+    """A run at k=1 that lost nothing, as its folder has it."""
+    folder.mkdir(parents=True)
+    faults = run_of([lost_leader(number) for number in range(count)])
+    faults.manifest.run = folder.name
+    faults.manifest.plan = replace(faults.manifest.plan, **plan)
+    manifest = msgspec.to_builtins(faults.manifest) | {"kind": "chaos"}
+    (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest))
+    for one in faults.rounds:
+        append(folder / ROUNDS_FILE, one)
+    append(folder / PARTS_FILE, faults.parts[0])
+
+
+def test_k_whose_price_is_not_known_is_half_an_answer(tmp_path, capsys):
+    """Unless the user demands something else, and that is met."""
+    busy = {"stamp": "machine-bound", "reason": "no free core"}
+    rows = [row | (busy if row["k"] == 1 else {}) for row in sweep(range(4))]
+    write_run(tmp_path / "writes" / "1", rows)
+    write_losses(tmp_path / "chaos" / "1", 60)
+    assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True) == 2
+    told = capsys.readouterr().err
+    assert "Use k=1." in told
+    assert "Its added latency is not known" in told
+    demand = KNOWN | {"requirements": parse("further_losses>=0", "--require")}
+    assert run([], tmp_path, Conditions(**demand), is_quiet=True, is_json=False) == 0
+    assert "Its added latency is not known" in " ".join(capsys.readouterr().out.split())
+
+
+SPECIAL: tuple[dict[str, Any], ...] = (
+    {"followers": 3},
+    {"ack": "fsync"},
+    {"rule": "most-received"},
+    {"is_aimed": True},
+)
+
+
+def test_run_with_too_few_faults_is_named_with_its_folder(tmp_path, capsys):
+    write_run(tmp_path / "writes" / "1", sweep(range(4)))
+    write_losses(tmp_path / "chaos" / "1", 3)
+    run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+    assert f"--resume {tmp_path / 'chaos' / '1'} --kills 6" in capsys.readouterr().out
+
+
+def test_newest_usual_run_with_faults_is_joined(tmp_path, capsys):
+    """One that does not fit the sweep, or lost leaders in an unusual way, does not hide it."""
+    write_run(tmp_path / "writes" / "1", sweep(range(4)))
+    for number, plan in enumerate(({}, {}, *SPECIAL)):
+        write_losses(tmp_path / "chaos" / str(number), **plan)
+    run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+    found = json.loads(capsys.readouterr().out)
+    assert (found["runs"][1:], found["warnings"]) == (["1"], [])
+
+
+def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, capsys):
+    """Those of nodes that acknowledge from elsewhere cannot be joined with others."""
+    path = write_run(tmp_path / "writes" / "1", sweep(range(4)))
+    write_losses(tmp_path / "aimed", is_aimed=True, rule="most-received")
+    known = Conditions(**KNOWN)
+    run([path, tmp_path / "aimed"], tmp_path, known, is_quiet=True, is_json=True)
+    (warning,) = json.loads(capsys.readouterr().out)["warnings"]
+    assert "(--after-ack --rule most-received)" in warning
+    other = structs.replace(losses(3), ack="fsync", goods=losses(3).goods[:1])
+    with pytest.raises(UsageError, match="with the same --ack"):
+        advise([], [structs.replace(losses(3), goods=losses(3).goods[1:]), other], known)
+
+
+def test_newest_search_is_joined_unasked(tmp_path, capsys):
+    """Like the newest sweep and run with faults; one with other followers does not fit."""
+    write_run(tmp_path / "writes" / "1", sweep(range(4)))
+    write_losses(tmp_path / "chaos" / "1")
+    found = goal([1])
+    for name, changes in (("1", {}), ("2", {"followers": 3})):
+        write_search(tmp_path / "saturate" / name, found, rows(found, STORES), **changes)
+    run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+    options = json.loads(capsys.readouterr().out)["options"]
+    assert [one["k"] for one in options if one["sustained"]] == [1]
+
+
+def test_shipped_example_is_not_joined_with_runs_of_the_user(tmp_path, capsys):
+    shutil.copytree(Path(__file__).parents[3] / "reports" / "example", tmp_path / "example")
+    write_run(tmp_path / "writes" / "1", sweep(range(4)), followers=4)
+    write_losses(tmp_path / "chaos" / "1", followers=4)
+    run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
+    assert not any(one["sustained"] for one in json.loads(capsys.readouterr().out)["options"])
+
+
+def test_a_loss_is_told_for_each_kind_of_fault():
+    """A leader that is cut off goes on acknowledging, and costs a thousand times as much."""
+    rounds = [lost_leader(number, k=0, lost=["once-a"] * 6) for number in range(3)]
+    rounds += [
+        lost_leader(number, k=0, fault="isolate", lost=["once-a"] * 2_000) for number in (3, 4)
+    ]
+    run = run_of(rounds, cluster(k=0))
+    run.manifest.plan = replace(run.manifest.plan, quorums=(0,))
+    summary = summarise(run)
+    shown = {
+        column.heading: column.texts[0]
+        for column in columns(advise([], [summary], Conditions(**KNOWN)))
+    }
+    assert (
+        shown["writes lost"] == "crash: median 9, max 9; network partition: median 3,000, max 3,000"
+    )
+    assert "network partition: split brain" in shown["write downtime"]
+    assert "loss events per year" not in shown
+
+
+def test_a_violation_of_k_0_alone_is_no_bad_news():
+    (judgement,) = chaos_report.document(run_with_losses(10), losses(10)).judgements
+    assert judgement.text == "data loss at k=0 (expected), none observed at k=1-3"
+    assert losses(10).verdict == "violated"
+
+
+def test_each_server_waits_for_the_standbys_outside_its_own_zone():
+    memo = memo_for("postgres", followers=3, zones="abc")
+    pastes = memo.pastes("Configuration")
+    assert [(text, code.splitlines()[0].partition(" = ")[2]) for text, code in pastes] == [
+        ("Run this on `primary` and `standby1`.", """'ANY 1 ("standby2", "standby3")';"""),
+        (
+            "Run this on `standby2` and `standby3`.",
+            """'ANY 1 ("primary", "standby1", "standby2", "standby3")';""",
+        ),
+    ]
+    assert "`application_name`" in memo["Configuration"]
+    assert "survives the failure of zone a, which contains" in memo["Data loss (RPO)"]
+    assert "Both standbys outside the primary's zone must be reachable" in memo["Failover"]
+
+
+def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
+    """Not that of k=1, at which the leader's neighbour answers."""
+    found = advice_for("postgres", followers=3, zones="abc")
+    assert "those of k=2" in memo_of(found)["Added latency"]
+    assert f"It adds about {found.options[2].added_ms:.1f} ms" in advise_report.sentence(found)
+    unmeasured = structs.replace(found, options=found.options[:2])
+    assert "latency is not known" in memo_of(unmeasured)["Added latency"]
+
+
+@pytest.mark.parametrize(
+    ("engine", "default", "line"),
+    [
+        ("postgres", "fsync", "synchronous_commit = 'on'"),
+        ("patroni", "fsync", 'synchronous_commit: "on"'),
+        ("mysql", "fsync", "innodb_flush_log_at_trx_commit = 1"),
+        ("mariadb", "fsync", "innodb_flush_log_at_trx_commit = 1"),
+        ("mongodb", "majority", "w=majority"),
+    ],
+)
+def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, default, line):
+    memo = memo_for(engine, ack="memory")
+    assert line in memo["Configuration"]
+    (commands,) = memo.code("Measured with weaker durability")
+    assert commands.splitlines() == [
+        f"quorumeter sweep --engine {engine} --ack {default}",
+        f"quorumeter chaos --engine={engine} --ack {default}",
+    ]
+    for command in commands.splitlines():
+        assert run_command([*command.split()[1:], "--dry-run"]) == 0
+    assert "Measured with weaker durability" not in memo_for(engine, ack=default).sections
+
+
+def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
+    found = advice_for("postgres")
+    limit = f"about {1_000 / found.options[1].price.cost_ms.mean:.0f} commits per second"
+    assert limit in memo_of(found)["Added latency"]
+    assert "row" not in memo_for("valkey")["Added latency"]
+
+
+def test_memo_says_which_settings_the_failovers_did_not_have():
+    found = advice_for("postgres", settings=["synchronous_standbys=FIRST"])
+    assert "= 'FIRST 1 (" in memo_of(found)["Configuration"]
+    assert "`wal_sender_timeout`" in memo_of(found)["Downtime (RTO)"]
+    assert "FIRST" not in memo_of(found)["Not tested"]
+    found.fault_settings.clear()
+    assert "failovers with `synchronous_standbys=FIRST`" in memo_of(found)["Not tested"]
+
+
+def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
+    trials = sweep(range(2))
+    trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
+    found = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
+    assert next(one for one in columns(found) if "p99" in one.heading).texts[1] == "not significant"
+    assert "--kills 60`" in memo_of(found)["Data loss (RPO)"]
+    assert "p99 latency is not statistically significant" in memo_of(found)["Added latency"]
+
+
+def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
+    """The first k that leaves the leader's zone is chosen, although k=1 has lost nothing here."""
+    found = advice_for("kv", followers=3, zones="abc")
+    assert memo_of(found).code("Configuration")[0] == "WRITE_QUORUM=2"
+    assert "every acknowledged write outside the leader's zone" in advise_report.sentence(found)
+    assert found.options[1].why == [
+        "all copies of a write can be in zone a, so a failure of that zone can lose it"
+    ]
+
+
+def test_memo_says_under_which_leaders_the_zone_guarantee_ends():
+    memo = memo_for("kv", followers=4, zones="abbb")
+    assert (
+        "no longer holds after a failover to `follower2`, `follower3` or" in memo["Data loss (RPO)"]
+    )
+    assert "If zone b fails, too few nodes remain for k=2" in memo["Downtime (RTO)"]
+
+
+@pytest.mark.parametrize(
+    ("zones", "engine", "k"),
+    [
+        ("abc", "mariadb", 1),  # it has no larger k, and the memo says what may be lost
+        ("aaa", "kv", 1),  # no k leaves the zone
+        (["", "", ""], "kv", 1),
+        ("aabc", "kv", 3),
+        ("abc", "postgres", 1),  # it names a follower elsewhere
+    ],
+)
+def test_a_larger_k_is_chosen_only_where_it_helps(zones, engine, k):
+    found = advice_for(engine, followers=len(zones), zones=zones)
+    assert found.chosen == {engine: k}
+    if engine == "mariadb":
+        assert "can be lost in a failure of zone a" in memo_of(found)["Data loss (RPO)"]
+
+
+@given(st.lists(st.sampled_from(["a", "b", "c", ""]), min_size=2, max_size=6), st.data())
+def test_guarantees_hold_for_every_set_of_followers_that_can_acknowledge(zones, data):
+    leader, *followers = names = [f"n{number}" for number in range(len(zones))]
+    policy = Policy(
+        engine=find(data.draw(st.sampled_from(["postgres", "valkey"]))),
+        k=data.draw(st.integers(1, len(followers))),
+        followers=len(followers),
+        ack="fsync",
+        zones=dict(zip(names, zones, strict=True)),
+    )
+    candidates = policy.wait.among or followers
+    quorums = [set(nodes) for nodes in combinations(candidates, policy.k)]
+    in_zone = {name for name in followers if policy.zones[name] == zones[0] != ""}
+    assert policy.survives_zone_of(leader) == all(quorum - in_zone for quorum in quorums)
+
+    def always_has_every_write(number):
+        return all(quorum & {*up} for quorum in quorums for up in combinations(candidates, number))
+
+    assert always_has_every_write(policy.needed_for_failover)
+    assert not always_has_every_write(policy.needed_for_failover - 1)
+
+
+def test_memo_claims_no_more_than_was_seen_or_follows():
+    """Without zones it says when they matter; k=1 keeps nothing if a follower is lost as well."""
+    text = memo_of(advice())["Data loss (RPO)"]
+    assert "survives the failure of the leader. The runs named no zones." in text
+    assert "any failover can lose" in memo_of(advice("p50<5ms"))["Data loss (RPO)"]
+    assert "together with 1 follower" in memo_of(advice("further_losses>=1"))["Data loss (RPO)"]
+
+
+def test_engine_without_a_runbook_is_advised_from_its_manual():
+    assert memo_for("etcd").code("Configuration") == ["members: 3"]
+
+
+def test_derived_engine_keeps_its_own_manual_or_inherits_the_runbook():
+    def configuration(engine):
+        return (
+            runbook_of(Policy(engine=engine, k=1, followers=2, ack="fsync")).configuration[0].code
+        )
+
+    derived = replace(find("mysql"), name="mine")
+    assert configuration(derived) == configuration(find("mysql"))
+    assert configuration(replace(derived, manual=Manual(setting="mine = {k}"))) == "mine = 1"
+
+
+def test_zones_that_only_chaos_names_count():
+    run = run_of([lost_leader(number, fault="zone") for number in range(60)], cluster(k=1))
+    links = parse_links("a=1,b=2,b=2,c=3,c=3", "--delay")
+    run.manifest.plan = replace(run.manifest.plan, quorums=(1,), links=links)
+    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert found.options[1].why == [
+        "all copies of a write can be in zone a, so a failure of that zone can lose it"
+    ]
+
+
+def test_without_a_decision_there_is_no_setting():
+    """The page names the run that is missing."""
+    for found in (advice(faults=3), advise([measured()], [], Conditions(**KNOWN))):
+        assert "Configuration" not in memo_of(found).sections
+        assert "`quorumeter chaos" in render_markdown(document(found, ""), has_charts=False)
+
+
+def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
+    """Also where it is narrow."""
+    output = io.StringIO()
+    print_document(Console(file=output, width=60), document(advice(), ""))
+    assert len(re.findall(r"\(\d+\.\d\b", output.getvalue())) >= 6
+    assert "\nWRITE_QUORUM=1\n" in output.getvalue()
+
+
+def with_rounds(rounds, k, require=""):
+    run = run_of(rounds, cluster(k=k))
+    run.manifest.plan = replace(run.manifest.plan, quorums=(k,))
+    requirements = parse(require, "--require") if require else ()
+    conditions = Conditions(**KNOWN | {"requirements": requirements})
+    return advise([measured()], [summarise(run)], conditions)
+
+
+def test_page_shows_zone_failures_and_forced_promotions():
+    rounds = [lost_leader(n, k=2, fault="zone", is_refused=n < 15) for n in range(60)]
+    found = with_rounds(rounds, 2)
+    shown = [text.get_text() for text in advise_report.draw_frontier(found, "").findobj(Text)]
+    assert any("include zone failures" in text for text in shown)
+    assert "k=2: 25% forced" in shown
+    assert {column.heading: column.texts for column in columns(found)}["forced promotions"][
+        2
+    ] == "15 of 60"
+    memo = memo_of(found)
+    assert "60 followed a zone failure, and 0 of those lost data" in memo["Data loss (RPO)"]
+    assert "zone failures" not in memo["Not tested"]
+
+
+def test_blocked_writes_are_not_reported_as_a_downtime():
+    rounds = [lost_leader(number, fault="zone", is_blocked=True) for number in range(60)]
+    downtime = memo_of(with_rounds(rounds, 1))["Downtime (RTO)"]
+    assert downtime.strip().startswith("After a zone failure, writes did not resume until")
+    required = with_rounds(rounds, 1, "outage<60s")
+    assert required.options[1].why == ["outage<60s: writes did not resume without an operator"]
+
+
+def test_added_p99_is_not_reported_without_a_valid_p99_of_the_baseline():
+    example = read_run(Path(__file__).parents[3] / "reports" / "example")
+    advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
+    assert "no valid p99 at k=0" in memo_of(advised)["Added latency"]
+    assert not any("p99" in column.heading for column in columns(advised))

@@ -1,0 +1,550 @@
+"""What a run with faults plans, and what is concluded from what it saw."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+import threading
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.analysis.links import same_links
+from orchestration.commands.chaos import results as chaos_results
+from orchestration.commands.chaos.campaign import Campaign, Clients, Stage, Writes
+from orchestration.commands.chaos.plan import (
+    MOST_KILLS,
+    ROUND_S,
+    Attached,
+    ChaosPlan,
+    check_place,
+    make_attached_plan,
+    make_plan,
+)
+from orchestration.commands.chaos.report import conclude, document, files
+from orchestration.commands.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
+from orchestration.config.links import parse_links
+from orchestration.engines.etcd import ETCD
+from orchestration.engines.faults import FAULTS, MEANINGS
+from orchestration.engines.registry import ENGINES, find
+from orchestration.engines.status import ClusterInfo, Node, Quorum
+from orchestration.errors import ExitCode, UsageError
+from orchestration.histories.operation import Kind, Operation, Outcome
+from orchestration.load.contract.clients import ClientsPlan
+from orchestration.runs.folder import RunFolder
+from orchestration.system.interrupt import SignalGuard
+from tests.orchestration.requests import chaos_request
+
+MS = 1_000_000
+
+
+def lost_leader(number=0, **changes):
+    """A fault that hit writes under way, and cost none."""
+    known: dict[str, Any] = {
+        "k": 1,
+        "part": 0,
+        "fault": "crash",
+        "node": "leader",
+        "began_ns": 1_000 * MS * number,
+        "led_ns": 1_000 * MS * number + 50 * MS,
+        "whole_ns": 1_000 * MS * number + 900 * MS,
+        "checked": 100,
+        "lost": [],
+        "survived": 1,
+        "vanished": 2,
+        "in_flight": 3,
+        "recent": 200,
+        "outage_ms": 70.0,
+    }
+    return Round(**known | changes)
+
+
+def cluster(**changes):
+    """What is known of a cluster that kept its promises."""
+    known: dict[str, Any] = {
+        "part": 0,
+        "k": 1,
+        "seed": 1,
+        "history": "histories/k1-0.jsonl.gz",
+        "operations": 2_000,
+        "acknowledged": 1_000,
+        "lost_unseen": [],
+        "model": "linearizable",
+        "verdict": "valid",
+        "reason": "",
+        "witness": [],
+        "reads": 900,
+        "stale": None,
+        "replicas": "match",
+        "unknown": 0,
+        "timeline": {"crash": [100.0] * 59},
+    }
+    return Part(**known | changes)
+
+
+def run_of(rounds, *parts):
+    """A run at k=1."""
+    plan = make_plan(chaos_request(quorums="1"), fresh_seed=1)
+    manifest = ChaosManifest(run="chaos/20261223T120000Z", plan=plan, status="complete")
+    return ChaosRun(manifest=manifest, rounds=rounds, parts=list(parts or (cluster(),)))
+
+
+def table_of(run, heading):
+    (table,) = (table for table in document(run, summarise(run)).tables if table.heading == heading)
+    return table
+
+
+def test_junit_tells_runs_apart_by_their_settings():
+    """The class name stays the same. The number of faults and the seed are no difference."""
+
+    def settings_of(**options):
+        run = run_of([lost_leader()])
+        run.manifest.plan = make_plan(chaos_request(quorums="1", **options), fresh_seed=1)
+        xml = files(run, summarise(run))["junit.xml"].decode()
+        assert 'classname="quorumeter.chaos.quorums"' in xml
+        return re.findall('name="settings" value="(.*?)"', xml)[0]
+
+    assert settings_of() == settings_of(kills=3, seed=5) == ""
+    assert settings_of(engine="valkey") == "engine=valkey"
+    several = [{}, {"rule": "most-received"}, {"followers": 3}, {"ack": "fsync"}]
+    assert len({settings_of(**options) for options in several}) == len(several)
+
+
+def test_seed_gives_the_same_faults_again():
+    """And those of a run that is resumed are others."""
+    plan = make_plan(chaos_request(kills=20), fresh_seed=7)
+    assert plan == make_plan(chaos_request(kills=20, seed=7), fresh_seed=8)
+    assert plan.strikes(1, 0, 6) == plan.strikes(1, 0, 6)
+    assert plan.strikes(1, 0, 6) != plan.strikes(1, 4, 6)
+    assert [one.fault for one in plan.strikes(1, 0, 6)][:4] == ["crash", "isolate"] * 2
+
+
+@given(kills=st.integers(1, 200))
+def test_many_faults_are_spread_over_several_clusters(kills):
+    """Each k gets all of them, and no cluster grows without end."""
+    clusters = make_plan(chaos_request(quorums="1,3", kills=kills), fresh_seed=7).clusters()
+    assert all(0 < each <= MOST_KILLS for _, each in clusters)
+    assert [sum(each for at, each in clusters if at == k) for k in (1, 3)] == [kills, kills]
+
+
+@pytest.mark.parametrize(
+    ("request_", "hint"),
+    [
+        (
+            chaos_request(engine="fixed"),
+            "Use --engine with kv, valkey, redis, postgres, etcd, nats",
+        ),
+        (chaos_request(engine="mysql", promoter="patroni"), "patroni works only with postgres"),
+        (
+            chaos_request(engine="patroni", settings=("synchronous_mode=no",)),
+            "quorum, quorum-strict, on or strict",
+        ),
+        (
+            chaos_request(engine="postgres", faults="crash-server"),
+            "pause, zone, long-isolate and silent-follower.$",
+        ),
+        (chaos_request(engine="mongodb", followers=1), "Set --followers to 2 or more"),
+        (chaos_request(engine="mongodb", followers=2, further=1), "at most 0"),
+        (chaos_request(engine="mongodb", ack="majority", quorums="1"), "--k must be 3"),
+        (chaos_request(engine="etcd", quorums="1"), "always a majority of the members"),
+        (chaos_request(engine="etcd", followers=3), "an even number of followers"),
+        (chaos_request(engine="plain", links=same_links(1, (0.0, 5.0))), "not supported for plain"),
+        (
+            chaos_request(engine="plain", faults="isolate"),
+            "accepts crash, pause and silent-follower.$",
+        ),
+        (chaos_request(engine="mariadb", quorums="0-2"), "at most 1 replica"),
+        (chaos_request(faults="crash,flood"), "'flood' is not available.* crash, isolate, pause"),
+        (chaos_request(engine="mongodb", followers=7), "at most 6 voting"),
+        (chaos_request(followers=0), "Set --followers to 1 or more"),
+        (chaos_request(engine="plain", lagging=1), "partitions, which are not supported for plain"),
+        (chaos_request(faults="wipe"), "It requires --ack fsync"),
+        (chaos_request(followers=3, quorums="2", lagging=2), "at most 1 follower can lag"),
+        (chaos_request(quorums="3", further=1, lagging=2), "at most 1 follower can lag"),
+        (chaos_request(engine="valkey", links=same_links(1, (0.0, 0.0)), lagging=1), "--delay"),
+        (
+            chaos_request(engine="valkey", links=same_links(1, (0.0, 0.0)), faults="isolate"),
+            "--delay",
+        ),
+        (chaos_request(ack="apply"), "Use memory or fsync"),
+        (chaos_request(rule="luck"), "--rule luck. Use quorum.* most-received"),
+        (chaos_request(followers=3, quorums="4"), "0-3"),
+        (
+            chaos_request(quorums="2-3", further=5),
+            "take down 5 followers .* at most 4 .*lower --follower-failures",
+        ),
+        (chaos_request(engine="etcd", further=2), "take down 2 followers .* at most 1"),
+        (
+            chaos_request(faults="zone", links=parse_links("a=1,a=2", "--delay")),
+            "at most 1 down. To fix this, put fewer followers in the leader's zone or add",
+        ),
+    ],
+)
+def test_what_is_not_possible_is_refused_before_anything_starts(request_, hint, monkeypatch):
+    """With what is possible. Engines of users may lack delays, or a way to replace the leader."""
+    monkeypatch.setitem(ENGINES, "plain", dataclasses.replace(ETCD, name="plain", delay_ms=None))
+    monkeypatch.setitem(ENGINES, "fixed", dataclasses.replace(ETCD, name="fixed", promotes=()))
+    with pytest.raises(UsageError, match=hint):
+        make_plan(request_, fresh_seed=1)
+
+
+ATTACHED = Attached(url="http://a", follower_urls=(), nodes=("f1", "f2", "l"), leader="l")
+
+
+@pytest.mark.parametrize(
+    ("options", "hint"),
+    [
+        ({"attach_url": None, "allowed": "l"}, "with --attach"),
+        ({"attach_url": None, "reached_urls": ("http://b",)}, "with --attach"),
+        ({"attach_url": "postgresql://u@a/b"}, "an existing postgres cluster"),
+        ({"engine": "valkey"}, "an existing valkey cluster"),
+        ({"followers": 3}, "--followers cannot be used with --attach"),
+        ({"ack": "fsync"}, "--ack cannot be used with --attach"),
+        ({"links": same_links(1, (0.0, 0.0))}, "--delay cannot be used with --attach"),
+        ({"faults": "crash"}, "--faults crash cannot .*--lagging"),
+        ({"further": 1}, "--follower-failures cannot .*--lagging"),
+    ],
+)
+def test_what_a_running_cluster_cannot_suffer_is_refused(options, hint):
+    """Before it is asked anything."""
+    check_place(chaos_request(attach_url="http://a", faults="isolate", lagging=1, is_aimed=True))
+    with pytest.raises(UsageError, match=hint):
+        check_place(chaos_request(**{"attach_url": "http://a", **options}))
+
+
+@pytest.mark.parametrize(
+    ("allowed", "hint"),
+    [
+        (
+            None,
+            "not include f1, f2 and l. .* any node can become the leader.* --allow-faults f1,f2,l",
+        ),
+        ("l, f1", "not include f2. "),
+        ("l,f1,f2,f3", "'f3', which is not in the cluster. Its nodes are f1, f2 and l"),
+    ],
+)
+def test_faults_have_to_be_allowed_on_all_nodes(allowed, hint):
+    """The message has what to type."""
+    request = chaos_request(attach_url="http://a", allowed=allowed)
+    with pytest.raises(UsageError, match=hint):
+        make_attached_plan(request, ATTACHED, Quorum(1, 2), ClusterInfo("memory"), fresh_seed=1)
+
+
+def test_running_cluster_is_tried_as_it_is():
+    """With its own k, followers, acknowledgments and delays."""
+    request = chaos_request(attach_url="http://a", allowed="l,f1,f2", lagging=1)
+    facts = ClusterInfo("fsync", (3.0, 4.0))
+    plan = make_attached_plan(request, ATTACHED, Quorum(1, 2), facts, fresh_seed=1)
+    assert (plan.quorums, plan.followers, plan.ack, plan.delay_ms) == ((1,), 2, "fsync", (3.0, 4.0))
+    assert plan.faults == ("isolate",)
+    with pytest.raises(UsageError, match="0-2"):
+        make_attached_plan(
+            replace(request, quorums="3"), ATTACHED, Quorum(1, 2), facts, fresh_seed=1
+        )
+
+
+def test_lost_zone_takes_the_followers_in_it():
+    """Each fault on a new cluster, whose leader is the one that the links are given for."""
+    links = parse_links("a=10:20,b=40:60,a=10:20,c=40:60", "--delay")
+    request = chaos_request(links=links, quorums="0-3", kills=3, faults="crash,zone", further=1)
+    plan = make_plan(request, fresh_seed=3)
+    assert plan.clusters() == [(k, 1) for k in range(4) for _ in range(3)]
+    strikes = [plan.strikes(k, part, 1)[0] for part, (k, _) in enumerate(plan.clusters())]
+    assert [one.fault for one in strikes] == ["crash", "zone", "crash"] * 4
+    zones = [one.followers for one in strikes if one.fault == "zone"]
+    assert all(one[:2] == (0, 2) and {*one[2:]} < {1, 3} and len(one) == 3 for one in zones)
+    assert plan.most_taken == 3
+
+
+def test_forecast_of_a_lost_zone_follows_from_its_links():
+    """At k=1 a write is in the zone alone from 15 ms on until 46.7 ms, on average."""
+    links = parse_links("a=10:20,b=40:60,c=40:60", "--delay")
+    plan = make_plan(chaos_request(links=links, quorums="0-2", faults="zone"), fresh_seed=3)
+    assert [plan.forecast_ms(k) for k in plan.quorums] == pytest.approx([46.67, 31.67, 0], abs=0.01)
+    alone = make_plan(chaos_request(faults="zone", links=same_links(1, (0, 60))), fresh_seed=3)
+    assert alone.forecast_ms(0) == pytest.approx(10, abs=0.1)  # the first of five
+    assert alone.forecast_ms(1) == 0
+    run = run_of([lost_leader(fault="zone", lost=["a"] * 4)], cluster(timeline={}))
+    run.manifest.plan, run.manifest.forecast_ms = plan, {1: 30.0}
+    # Two thirds of 200 writes/s are checked.
+    assert table_of(run, "Lost writes per zone failure").rows == [("1", "4.0", "4.0")]
+
+
+def test_followers_that_lag_are_others_than_those_that_crash():
+    """Else fewer nodes would lack writes than was asked for."""
+    request = chaos_request(followers=5, quorums="2", further=1, lagging=2, kills=24)
+    plan = make_plan(request, fresh_seed=3)
+    strikes = plan.strikes(2, 0, 24)
+    chosen = {(*strike.followers, *strike.lagging) for strike in strikes}
+    assert all(len({*numbers}) == 3 for numbers in chosen)
+    assert {number for numbers in chosen for number in numbers} == {*range(5)}
+
+
+@pytest.mark.parametrize(("late_ms", "verdict"), [(0.4, "valid"), (40.0, "unknown")])
+def test_aims_that_were_not_met_leave_the_verdict_unknown(late_ms, verdict):
+    """In more than half of the tries; what was under way does not matter then."""
+    rounds = [lost_leader(number, aim_ms=late_ms, in_flight=0) for number in range(6)]
+    (goods,) = summarise(run_of([*rounds, *(lost_leader(9, aim_ms=0.4),) * 5])).goods
+    assert goods.verdict == verdict
+    assert (goods.faults, goods.idle) == ((11, 0) if verdict == "valid" else (5, 6))
+    assert goods.why == (
+        []
+        if verdict == "valid"
+        else ["only 5 of 11 faults occurred within 5 ms of an acknowledgment"]
+    )
+
+
+@pytest.mark.parametrize(("followers", "k"), [(None, 2), (2, 1), (4, 2)])
+def test_members_that_choose_their_leader_have_one_write_quorum(followers, k):
+    """A majority, less the leader; and who leads next is up to them."""
+    plan = make_plan(chaos_request(engine="etcd", followers=followers), fresh_seed=1)
+    assert (plan.quorums, plan.rule, plan.faults) == ((k,), "own", ("crash", "isolate"))
+
+
+def test_only_those_that_are_promoted_have_to_be_noticed_first():
+    """The outage of members that choose by themselves is all of it."""
+    promoted = run_of([lost_leader()])
+    chosen = run_of([lost_leader()])
+    chosen.manifest.plan = make_plan(chaos_request(engine="etcd", followers=2), fresh_seed=1)
+    captions = [table_of(run, "Write downtime (RTO)").caption([]) for run in (promoted, chosen)]
+    assert ["to detect a failure" in caption for caption in captions] == [True, False]
+
+
+def test_no_loss_is_told_with_its_bound():
+    """None of 300 may still be 1%."""
+    summary = summarise(run_of([lost_leader(number) for number in range(300)]))
+    (goods,) = summary.goods
+    assert (summary.verdict, goods.losing, goods.faults) == ("valid", 0, 300)
+    assert goods.losing_share_at_most == pytest.approx(0.00994, abs=1e-5)
+    assert chaos_results.losses_in_words(goods) == "0 of 300 (at most 0.99%)"
+    assert "0.99%" in summary.sentence
+    assert conclude(summary) == (ExitCode.OK, "")
+
+
+@pytest.mark.parametrize("idle", [{"in_flight": 0}, {"recent": 0}])
+def test_faults_that_hit_no_writes_leave_the_verdict_unknown(idle):
+    """What was not tried is not proved."""
+    rounds = [lost_leader(number, **idle) for number in range(6)] + [lost_leader(9)]
+    summary = summarise(run_of(rounds))
+    assert (summary.verdict, summary.goods[0].faults, summary.goods[0].idle) == ("unknown", 1, 6)
+    assert conclude(summary)[0] is ExitCode.UNKNOWN
+    none = summarise(run_of(rounds[:6]))
+    assert (
+        none.sentence
+        == "The result is unknown, because no fault occurred while writes were in flight."
+    )
+    assert chaos_results.losses_in_words(none.goods[0]) == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("rounds", "part", "why"),
+    [
+        ([lost_leader(lost=["once-a-1", "once-a-2"])], {}, "1 of 1 fault caused data loss"),
+        # A write that an idle moment's fault has cost counts all the same.
+        ([lost_leader(lost=["once-a-1"], in_flight=0)], {}, "1 of 1 fault caused data loss"),
+        ([lost_leader()], {"lost_unseen": ["once-a-7"]}, "found 1 lost write that"),
+        ([lost_leader()], {"replicas": "mismatch"}, "the replicas held different data"),
+        (
+            [lost_leader()],
+            {"verdict": "violated", "reason": "process 3 read 1 after 2 had replaced it"},
+            "process 3 read 1",
+        ),
+    ],
+)
+def test_broken_promise_is_a_violation(rounds, part, why):
+    """Whichever way it shows."""
+    run = run_of(rounds, cluster(**part))
+    summary = summarise(run)
+    assert summary.verdict == "violated"
+    assert why in summary.goods[0].why[0]
+    code, reason = conclude(summary)
+    assert code is ExitCode.VIOLATED
+    assert (why if not summary.goods[0].lost else "Failovers lost data at k=1") in reason
+    assert b"<failure" in files(run, summary)["junit.xml"]
+    assert summary.goods[0].losing or why in document(run, summary).notes[0]
+
+
+def test_loss_that_no_fault_showed_is_not_told_as_none_of_them():
+    run = run_of([lost_leader()], cluster(lost_unseen=["once-a-7"]))
+    assert "at k=1 (1 write missing at the end)" in summarise(run).sentence
+
+
+def test_run_that_lacks_a_write_quorum_is_not_valid():
+    """It was stopped before it had tried all."""
+    run = run_of([lost_leader()])
+    run.manifest.plan = make_plan(chaos_request(quorums="1,2"), fresh_seed=1)
+    assert summarise(run).verdict == "unknown"
+
+
+def write(start_ms, end_ms, outcome=Outcome.OK):
+    return Operation(
+        process=1,
+        kind=Kind.WRITE,
+        outcome=outcome,
+        start_ns=start_ms * MS,
+        end_ns=end_ms * MS,
+        key="once-a",
+        value="a",
+    )
+
+
+def test_outage_is_the_longest_time_without_an_acknowledged_write():
+    """From the last one before the fault on; what failed does not end it."""
+    writes = Writes(
+        [
+            write(0, 10),
+            write(980, 1_005, Outcome.UNKNOWN),
+            write(900, 990),
+            write(1_100, 1_110, Outcome.FAILED),
+            write(1_200, 1_300),
+            write(1_300, 1_310),
+        ]
+    )
+    found = writes.measure(lost_leader(1))
+    assert found.outage_ms == pytest.approx(310.0)
+    assert (found.in_flight, found.recent) == (1, 2)
+
+
+@pytest.mark.parametrize("whole_since_ms", [0, 600])
+def test_rate_before_a_fault_is_that_of_the_time_with_load(whole_since_ms):
+    """Forecasts and yearly losses are scaled by it."""
+    ends_ms = [*[100] * bool(whole_since_ms), *range(700, 1_000, 2)]
+    writes = Writes([write(end_ms - 5, end_ms) for end_ms in ends_ms])
+    found = writes.measure(lost_leader(1), whole_since_ms * MS)
+    assert found.writes_per_s == pytest.approx(500, rel=0.01)
+
+
+@pytest.mark.parametrize(("end_ms", "late"), [(1_040, 0), (1_060, 1)])
+def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms, late):
+    found = Writes([write(990, end_ms)]).measure(lost_leader(1, lost=["once-a"]))
+    run = run_of([found], cluster())
+    notes = " ".join(document(run, summarise(run)).notes)
+    assert (found.lost_late, "the old leader acknowledged 1 of" in notes) == (late, bool(late))
+
+
+def test_promoter_is_the_engine_that_has_it():
+    plan = make_plan(chaos_request(engine="postgres", promoter="patroni"), fresh_seed=1)
+    assert (plan.engine, plan.rule) == ("patroni", "own")
+
+
+def test_settings_of_an_engine_reach_its_clusters(tmp_path):
+    request = chaos_request(engine="patroni", settings=("synchronous_mode=on",))
+    stage = Stage(
+        make_plan(request, fresh_seed=1), RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard()
+    )
+    assert stage.plan.cluster.settings == {"synchronous_mode": "on"}
+
+
+def test_each_fault_has_its_words_and_its_time():
+    assert [*chaos_results.FAULT_NAMES] == [*MEANINGS] == [*ROUND_S] == [*FAULTS]
+
+
+def test_writes_around_a_fault_count_where_they_were_acknowledged():
+    writes = Writes([write(0, 1_250), write(910, 920), write(920, 950), write(1_390, 1_400)])
+    rounds = [lost_leader(1)]
+    assert writes.timeline(rounds, "crash")[9:15] == [20, 0, 0, 10, 0, None]
+    assert writes.response_ms(rounds, "crash")["p50"][9:13] == [20, None, None, 1_250]
+
+
+def test_chart_of_faults_shows_the_end_of_a_long_outage():
+    slow = lost_leader(1, led_ns=23_000_000_000)
+    writes = Writes([write(at_ms - 10, at_ms) for at_ms in range(23_050, 30_000, 100)])
+    lines = writes.timeline([slow], "crash"), [0.0] * 59
+    parts = [cluster(part=part, timeline={"crash": line}) for part, line in enumerate(lines)]
+    run = run_of([slow], *parts)
+    (chart,) = document(run, summarise(run)).charts
+    at_s, rate = chart.draw().axes[0].lines[0].get_xydata()[-1]
+    assert (at_s > 23, rate) == (True, 10)
+
+
+def test_chart_of_faults_ends_with_its_data():
+    run = run_of([lost_leader()], cluster(timeline={"crash": [100.0] * 20 + [None] * 39}))
+    (chart,) = document(run, summarise(run)).charts
+    assert not chart.is_empty
+    (axes,) = chart.draw().axes
+    assert axes.get_xlim() == pytest.approx((-1, 1))
+
+
+def test_plan_of_a_run_survives_its_manifest():
+    """`--resume` goes on with it."""
+    import msgspec  # noqa: PLC0415 - for this test alone
+
+    plan = make_plan(chaos_request(engine="valkey", kills=3), fresh_seed=5)
+    assert msgspec.json.decode(msgspec.json.encode(plan), type=ChaosPlan) == plan
+
+
+@pytest.mark.parametrize(
+    ("engine", "followers", "losses"),
+    [
+        ("kv", 5, [0, 0, 1, 1, 1, 1]),
+        ("kv", 4, [0, 0, 1, 1, 1]),
+        ("kv", 2, [0, 0, 0]),
+        ("valkey", 3, [0, 0, 1, 2]),
+    ],
+)
+def test_followers_that_may_be_lost_with_the_leader_are_those_of_the_table(
+    engine, followers, losses
+):
+    """Whoever leads: it may be an elector, as docs/store/semantics.md says."""
+    found = [find(engine).failures_without_force(followers, k) for k in range(followers + 1)]
+    assert found == losses
+
+
+def test_contradictions_of_several_clusters_are_told_once():
+    """Many faults are spread over several; the first witness is enough to read."""
+    parts = [
+        cluster(part=number, verdict="violated", reason=f"reason {number}") for number in (0, 1)
+    ]
+    (goods,) = summarise(run_of([lost_leader()], *parts)).goods
+    assert (goods.verdict, goods.why) == ("violated", ["reason 0"])
+
+
+def test_clients_whose_order_was_interrupted_keep_nobody_waiting(tmp_path, monkeypatch):
+    """Ctrl-C may come while the time limit of their answer begins; the tool ends all the same."""
+    plan = ClientsPlan(
+        engine="kv",
+        write_quorum=None,
+        group="a",
+        clients=1,
+        rate_per_s=1.0,
+        keys=1,
+        seed=1,
+        is_linearizable=False,
+        is_idempotent=True,
+        history=str(tmp_path / "history.jsonl"),
+    )
+    clients = Clients(plan, tmp_path / "log", "")
+
+    def start(timer):
+        threading.Thread.start(timer)
+        raise KeyboardInterrupt
+
+    try:
+        monkeypatch.setattr(threading.Timer, "start", start)
+        with pytest.raises(KeyboardInterrupt):
+            clients.look()
+        monkeypatch.undo()
+        timers = [one for one in threading.enumerate() if isinstance(one, threading.Timer)]
+        assert all(one.finished.is_set() for one in timers)
+    finally:
+        clients.kill()
+
+
+def test_followers_that_lag_when_a_run_is_stopped_are_reached_again(tmp_path, monkeypatch):
+    """No leader is lost yet at that moment, and the replicas are still to be compared."""
+    run = RunFolder(tmp_path, tmp_path.parent)
+    plan = make_plan(chaos_request(quorums="1", lagging=1), fresh_seed=1)
+    campaign = Campaign(Stage(plan, run, 0, 1, SignalGuard()))
+    calls: list[tuple[str, bool]] = []
+
+    def isolate(node_id, *, is_on):
+        calls.append((node_id, is_on))
+
+    monkeypatch.setattr(campaign._cluster, "isolate", isolate)
+    monkeypatch.setattr(campaign._cluster, "is_whole", lambda: calls[-1][1] is False)
+    campaign._cut_off([Node("follower1", "http://f1", None)])
+    campaign.heal()
+    assert calls == [("follower1", True), ("follower1", False)]

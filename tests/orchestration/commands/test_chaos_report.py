@@ -1,0 +1,301 @@
+"""The report of a chaos run agrees with itself, also after an interrupt, in the engine's words."""
+
+import json
+import re
+from itertools import combinations
+
+import pytest
+from matplotlib.text import Text
+from msgspec.structs import asdict, replace
+
+from orchestration.analysis.links import Link
+from orchestration.cli.main import run as run_command
+from orchestration.commands.chaos import command, results
+from orchestration.commands.chaos.campaign import FinalState, Stage, judge_part
+from orchestration.commands.chaos.plan import ChaosRequest, make_plan
+from orchestration.commands.chaos.report import document
+from orchestration.commands.chaos.results import _completed, summarise
+from orchestration.config.links import parse_links
+from orchestration.engines.faults import FAULTS
+from orchestration.engines.registry import ENGINES, find
+from orchestration.histories.files import write_history
+from orchestration.report.charts import style
+from orchestration.report.document import Curves
+from orchestration.report.media import render_html, render_markdown
+from orchestration.runs.folder import RunFolder
+from orchestration.system.interrupt import SignalGuard
+from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader, run_of, table_of
+from tests.orchestration.histories.small import did
+from tests.orchestration.requests import chaos_request
+
+MAIN = "Data loss (RPO)"
+
+
+def planned(run, **options):
+    run.manifest.plan = make_plan(chaos_request(**{"quorums": "1", **options}), fresh_seed=1)
+    return run
+
+
+def first_row(run, heading=MAIN):
+    return {column.heading: column.texts[0] for column in table_of(run, heading).columns}
+
+
+def notes_of(run):
+    return " ".join(document(run, summarise(run)).notes)
+
+
+def interrupted(number, fault="isolate"):
+    return lost_leader(number, fault=fault, is_interrupted=True, is_blocked=False)
+
+
+def checked(tmp_path, rounds, *lost_at_ms):
+    """Return a run in which the writes that were acknowledged at these times are missing."""
+    (tmp_path / results.HISTORIES).mkdir()
+    kept_at_ms = [*range(100, 4_000, 100)]
+    writes = [
+        did("write", "v", max(at_ms - 150, 0) * MS, at_ms * MS, key=f"once-{at_ms}")
+        for at_ms in (*kept_at_ms, *lost_at_ms)
+    ]
+    write_history(tmp_path / "clients.jsonl", writes)
+    plan = make_plan(chaos_request(quorums="1"), fresh_seed=1)
+    stage = Stage(plan, RunFolder(path=tmp_path, root=tmp_path), 0, 1, SignalGuard())
+    state = FinalState({f"once-{at_ms}": "v" for at_ms in kept_at_ms}, "match", "")
+    return run_of(*judge_part(stage, rounds, [str(tmp_path / "clients.jsonl")], state))
+
+
+@pytest.mark.parametrize(
+    ("rounds", "lost_at_ms", "failovers", "lost"),
+    [
+        ([lost_leader(1), interrupted(2)], (2_050, 2_150), "1 of 2", 2),
+        ([lost_leader(1), interrupted(2, "crash")], (1_950,), "1 of 2", 1),
+        ([lost_leader(1, lost=["once-1050"]), interrupted(2)], (1_050, 2_050), "2 of 2", 2),
+        ([lost_leader(1, lost=["once-1050"]), interrupted(2)], (1_050,), "1 of 1", 1),
+        ([lost_leader(1), interrupted(2)], (), "0 of 1", 0),
+        ([interrupted(1)], (1_050,), "1 of 1", 1),
+        ([interrupted(1)], (), "unknown", 0),
+        # Either fault may have lost a write that is older than both.
+        ([lost_leader(1), interrupted(2)], (550,), "unknown", 1),
+        ([lost_leader(1), interrupted(2)], (550, 2_050), "at least 1 of 2", 2),
+        # Earlier versions did not record an interrupted fault.
+        ([lost_leader(1)], (2_050, 2_150), "unknown", 2),
+    ],
+)
+def test_lost_writes_never_stand_beside_zero_failovers_with_data_loss(
+    rounds, lost_at_ms, failovers, lost, tmp_path
+):
+    run = checked(tmp_path, rounds, *lost_at_ms)
+    row = first_row(run)
+    assert row["failovers with data loss"] == failovers
+    assert row["lost writes"].startswith(f"{lost} of ")
+    assert (row["95% upper bound"] == "unknown") == (not failovers[0].isdigit())
+    assert results.losses_in_words(summarise(run).goods[0]).startswith(failovers)
+    assert ("stopped during a fault" in notes_of(run)) == rounds[-1].is_interrupted
+    assert all(chart.draw() for chart in document(run, summarise(run)).charts)
+
+
+def test_interrupted_fault_has_no_downtime():
+    stopped = replace(interrupted(2, "crash"), lost=["once-a"], outage_ms=9_000.0)
+    run = run_of([lost_leader(1), stopped])
+    assert first_row(run, "Write downtime (RTO)")["downtime (crash)"] == "0.07 s"
+
+
+def test_unfinished_run_names_the_write_quorums_without_results():
+    run = planned(run_of([lost_leader()]), quorums="1-3")
+    run.manifest.status = "interrupted"
+    missing = document(run, summarise(run)).missing
+    assert missing == "The run was interrupted. There are no results for k=2 or k=3."
+
+
+def test_forced_promotions_are_in_the_main_table_unless_the_cluster_elects():
+    rounds = [lost_leader(1, is_refused=True), lost_leader(2), lost_leader(3)]
+    assert first_row(run_of(rounds))["forced promotions"] == "1 of 3"
+    elected = planned(run_of(rounds), engine="etcd", followers=2, quorums=None)
+    assert "forced promotions" not in first_row(elected)
+
+
+def test_fault_that_is_not_counted_has_a_reason(tmp_path):
+    run = run_of([lost_leader(1), lost_leader(2, in_flight=0)])
+    reason = "1 fault that did not occur while writes were in flight"
+    assert first_row(run)["failovers with data loss"] == "0 of 1"
+    assert reason in notes_of(run)
+    stage = Stage(run.manifest.plan, RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard())
+    assert reason in command._describe_part(stage, run.rounds, run.parts[0])
+
+
+def test_stale_reads_beside_a_valid_verdict_are_explained():
+    run = run_of([lost_leader()], cluster(model="session", stale=6))
+    row = first_row(run, "Reads and writes")
+    assert (row["read consistency"], row["stale reads"]) == ("session-consistent", "6")
+    assert "does not affect the verdict" in table_of(run, "Reads and writes").caption([])
+
+
+@pytest.mark.parametrize(
+    ("lost_at", "part_at_0", "is_expected"),
+    [
+        ({0}, {}, True),
+        ({0, 1}, {}, False),
+        ({1}, {}, False),
+        (set(), {"replicas": "mismatch"}, False),
+    ],
+)
+def test_only_a_loss_without_a_guarantee_is_expected(lost_at, part_at_0, is_expected):
+    rounds = [lost_leader(k=k, part=k, lost=["once-a"] * (k in lost_at)) for k in range(3)]
+    parts = [cluster(k=0, **part_at_0), cluster(k=1, part=1), cluster(k=2, part=2)]
+    summary = summarise(planned(run_of(rounds, *parts), quorums="0-2"))
+    assert (summary.verdict, summary.is_loss_expected) == ("violated", is_expected)
+    assert ("(expected)" in results.verdict_in_words(summary)) == is_expected
+
+
+def test_no_observed_loss_without_a_guarantee_is_not_presented_as_safe():
+    rounds = [lost_leader(k=k, part=k, fault="zone") for k in (1, 2)]
+    links = parse_links("eu-central-1a=1,eu-central-1b=2,eu-central-1c=3", "--delay")
+    run = run_of(rounds, *(cluster(k=k, part=k, timeline={}) for k in (1, 2)))
+    planned(run, quorums="1,2", links=links, faults="zone")
+    page = document(run, summarise(run))
+    assert "Data loss is still possible at k=1, because" in page.sentence
+    assert page.judgements[0].tone == "doubtful"
+
+
+WRITE, NEWER = did("write", 1, 0, 1), did("write", 2, 2, 3)
+OLD_READ, EMPTY_READ = did("read", 1, 4, 5), did("read", None, 4, 5)
+
+
+@pytest.mark.parametrize(
+    ("model", "witness", "ending"),
+    [
+        ("session", [OLD_READ], "no client had written 1"),
+        ("session", [NEWER, OLD_READ], "older than its own earlier write (2)"),
+        ("linearizable", [WRITE, NEWER, OLD_READ], "overwritten with 2"),
+    ],
+)
+@pytest.mark.parametrize("has_loss", [False, True])
+def test_stored_violations_are_described_in_current_words(stored, model, witness, ending, has_loss):
+    drawn = [WRITE, EMPTY_READ] if has_loss else witness
+    contradiction = results.Contradiction(sentence="old words", witness=drawn, operations=drawn)
+    part = cluster(model=model, witness=[*map(asdict, witness)], contradiction=contradiction)
+    results.append(stored / results.PARTS_FILE, replace(part, reason="old words"))
+    (part,) = results.read(stored).parts
+    assert part.reason.endswith(ending)
+    assert part.contradiction is not None
+    assert part.contradiction.sentence.endswith("but then lost" if has_loss else ending)
+
+
+def test_violations_are_folded_numbered_and_timed():
+    witness = [did("write", 1, 0, 2 * MS), did("read", None, 5 * MS, 6 * MS)]
+    part = cluster(verdict="violated", reason="a reason", witness=[*map(asdict, witness)])
+    run = run_of([lost_leader()], part, part)
+    rows = table_of(run, "Consistency violations").rows
+    assert [(number, start) for number, _, start, *_ in rows] == [
+        ("1", "0.0"),
+        ("1", "5.0"),
+        ("2", "0.0"),
+        ("2", "5.0"),
+    ]
+    assert "read no value" not in render_markdown(document(run, summarise(run)), has_charts=False)
+
+
+@pytest.mark.parametrize("name", [name for name, engine in ENGINES.items() if engine.promotes])
+def test_page_uses_the_nouns_of_its_engine_and_correct_plurals(name):
+    engine = find(name)
+    quorums = None if engine.axis == "size" else "1"
+    rounds = [lost_leader(node="node1", lost=["once-a"], lost_late=1, is_blocked=True)]
+    run = planned(run_of(rounds), engine=name, followers=2, quorums=quorums, lagging=1)
+    page = document(run, summarise(run))
+    html = render_html(page, {chart.name: "<svg></svg>" for chart in page.charts})
+    text = re.sub(r"<(script|style).*?</\1>|<.*?>", " ", html, flags=re.DOTALL)
+    foreign = {"leader", "follower"} - {engine.leader_noun, engine.follower_noun}
+    assert not [noun for noun in foreign if noun in text.lower()]
+    assert not re.findall(r"(?<![\d,.=])1 (?:fault|failover|write|follower|standby|replica)s", text)
+
+
+def test_downtimes_fit_a_table_cell():
+    rounds = [
+        lost_leader(k=0),
+        lost_leader(k=0, fault="isolate", lost=["once-a"]),
+        lost_leader(k=0, fault="zone", is_blocked=True),
+    ]
+    (outcome,) = summarise(planned(run_of(rounds, cluster(k=0)), quorums="0")).goods
+    assert results.downtimes_in_words(outcome, find("kv")) == (
+        "crash: 0.07 s; network partition: split brain; zone failure: until repaired"
+    )
+
+
+def with_faults(faults, ks):
+    rounds = [lost_leader(k=k, part=k, fault=fault) for k in ks for fault in faults]
+    lines = {fault: [1_200.0] * 59 for fault in faults}
+    latencies = dict.fromkeys(faults, dict.fromkeys(("p50", "p95", "p99"), [1.0] * 59))
+    parts = [cluster(k=k, part=k, timeline=lines, response_ms=latencies) for k in ks]
+    return planned(run_of(rounds, *parts), followers=20, quorums=",".join(map(str, ks)))
+
+
+def test_each_k_has_one_color_in_all_charts():
+    run = with_faults(["crash", "pause"], [1, 3])
+    page = document(run, summarise(run))
+    panels = page.charts[0].draw().axes
+    drawn = [{line.get_label(): line.get_color() for line in axes.lines} for axes in panels]
+    interactive = [block.colours for block in page.blocks if isinstance(block, Curves)]
+    assert drawn == interactive == [drawn[0]] * 2
+    assert len({*drawn[0].values()}) == 2
+
+
+@pytest.mark.parametrize(("faults", "ks"), [(1, 1), (3, 4), (5, 8), (9, 21)])
+def test_labels_of_the_throughput_chart_do_not_overlap(faults, ks):
+    run = with_faults(FAULTS[:faults], range(ks))
+    figure = document(run, summarise(run)).charts[0].draw()
+    with style():
+        figure.canvas.draw()
+        areas = [part.get_tightbbox() for part in (*figure.axes, *figure.legends)]
+    assert not [pair for pair in combinations(areas, 2) if pair[0].overlaps(pair[1])]
+    assert {f"k={k}" for k in range(ks)} <= {text.get_text() for text in figure.findobj(Text)}
+
+
+def test_leader_alone_in_its_zone_gets_a_new_cluster_for_each_fault():
+    """After a failover, the leader would share its zone with all followers."""
+    link = Link(((0.0, 1.0), (1.0, 2.0)), zone="eu-central-1b", leader_zone="eu-central-1a")
+    request = chaos_request(links=(link, link), quorums="0,1", kills=2, faults="zone")
+    plan = make_plan(request, fresh_seed=1)
+    assert plan.clusters() == [(0, 1), (0, 1), (1, 1), (1, 1)]
+    assert plan.strikes(1, 2, 1)[0].followers == ()
+    assert [plan.keeps_writes(k) for k in plan.quorums] == [False, True]
+
+
+@pytest.mark.parametrize(("further", "smallest"), [(0, 3), (1, 4)])
+def test_zone_failure_is_survived_by_more_copies_than_it_takes_down(further, smallest):
+    links = parse_links("a=1,a=1,b=2,b=2,c=3", "--delay")
+    plan = make_plan(chaos_request(links=links, faults="zone", further=further), fresh_seed=1)
+    assert [k for k in range(6) if plan.keeps_writes(k)] == [*range(smallest, 6)]
+
+
+@pytest.fixture
+def stored(tmp_path):
+    """The folder of a run on this machine that has no faults yet."""
+    folder = RunFolder(tmp_path / "chaos" / "20260101T000000Z", tmp_path)
+    folder.path.mkdir(parents=True)
+    command._write(folder, command.make_manifest(folder, make_plan(ChaosRequest(), fresh_seed=1)))
+    return folder.path
+
+
+@pytest.mark.parametrize(
+    ("part", "changes", "code"),
+    [
+        ("machine", {}, 0),
+        ("versions", {"quorumeter": "0.1.0"}, 0),
+        ("machine", {"machine_id": "another"}, 64),
+        ("versions", {"python": "3.0.0"}, 64),
+    ],
+)
+def test_resume_refuses_another_machine_or_other_versions(stored, part, changes, code, monkeypatch):
+    started = []
+    monkeypatch.setattr(command, "_carry_out", lambda *arguments: started.append(arguments) or 0)
+    manifest = json.loads((stored / "manifest.json").read_text())
+    manifest[part] |= changes
+    (stored / "manifest.json").write_text(json.dumps(manifest))
+    assert run_command(["chaos", "--resume", str(stored)]) == code
+    assert bool(started) == (code == 0)
+
+
+@pytest.mark.parametrize(("engine", "is_blocked"), [("kv", False), ("postgres", True)])
+def test_old_run_with_too_few_followers_is_blocked_unless_k_was_lowered(engine, is_blocked):
+    """Version 0.2.0 did not record it. The built-in store lowers k in a promotion."""
+    plan = make_plan(chaos_request(engine=engine, followers=2, quorums="2"), fresh_seed=1)
+    assert _completed(lost_leader(k=2, is_blocked=None), plan).is_blocked is is_blocked

@@ -1,0 +1,157 @@
+"""The charts, as text of their SVG: what they say, not where each pixel lies."""
+
+import re
+from itertools import pairwise
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec import structs
+
+from orchestration.analysis.links import Link
+from orchestration.commands.sweep import charts as sweep_charts
+from orchestration.commands.sweep.results import summarise
+from orchestration.report import charts as report_charts
+from orchestration.report import sections
+from orchestration.runs.records import Run, TrialSecond
+from tests.orchestration.report import simulated
+
+
+def texts(run, draw):
+    """Return all texts of a chart in the order of drawing."""
+    svg = report_charts.to_svg(draw(run, summarise(run))).decode()
+    return [re.sub("<.*?>", "", t).strip() for t in re.findall(r"<text.*?</text>", svg, re.DOTALL)]
+
+
+def test_grey_bands_hold_all_k_at_once(make_run):
+    """Each is as wide as it takes for chance to leave all five within, in 95% of sweeps."""
+    run = make_run(simulated.sweep())
+    summary = summarise(run)
+    bands = sweep_charts.draw_quorums(run, summary).axes[1].collections
+    halves = [band.get_paths()[0].get_extents().y1 for band in bands]
+    errors = [cell.theory_mean_error_ms or 0.0 for cell in summary.cells]
+    assert halves == pytest.approx([2.5758 * error for error in errors], abs=1e-3)
+
+
+def in_zones(make_run, zones, acks=("memory",)):
+    """Return a sweep of every k, with followers in these zones from the nearest to the farthest."""
+    run = make_run(
+        [
+            row | {"ack": ack}
+            for ack in acks
+            for row in simulated.sweep(range(len(zones) + 1), n=len(zones), trials=1)
+        ],
+        followers=len(zones),
+    )
+    links = tuple(Link(((0.0, float(at)), (1.0, 99.0)), zone=zone) for at, zone in enumerate(zones))
+    return Run(run.manifest, [structs.replace(row, links=links) for row in run.rows])
+
+
+@pytest.mark.parametrize(("zones", "last_unsafe_k"), [("aab", 2), ("abb", 1), ("aaa", 3)])
+def test_chart_shades_each_k_that_can_lose_data_with_the_leaders_zone(
+    make_run, zones, last_unsafe_k
+):
+    run = in_zones(make_run, zones)
+    (shade,) = sweep_charts.draw_quorums(run, summarise(run)).axes[0].patches
+    assert last_unsafe_k < shade.get_x() + shade.get_width() < last_unsafe_k + 1
+    shown = texts(run, sweep_charts.draw_quorums)
+    assert "Shaded: a failure of the leader's zone can lose data" in shown
+
+
+@pytest.mark.parametrize("acks", [("memory",), ("memory", "fsync")])
+@pytest.mark.parametrize(
+    "zones",
+    [
+        ["eu-central-1a", "eu-central-1b", "eu-central-1c", "us-east-1a"],
+        [f"northamerica-northeast1-{letter}" for letter in "abcde"],
+        ["australiasoutheast", "germanywestcentral", "x" * 200],
+        [f"ap-southeast-2{letter}" for letter in "abcdefghi"],
+    ],
+)
+def test_zone_names_do_not_overlap(make_run, zones, acks):
+    """Level names keep their distance, and slanted ones are at least a line apart."""
+    run = in_zones(make_run, zones, acks)
+    figure = sweep_charts.draw_quorums(run, summarise(run))
+    axes = figure.axes[-1]
+    names = axes.get_xticklabels(minor=True)
+    assert len(names) == len(zones) + 1
+    (left, _), (right, _) = axes.transData.transform([(0, 0), (1, 0)])
+    for name, following in pairwise(names):
+        if angle := name.get_rotation():
+            line_height = name.get_fontsize() * figure.dpi / 72
+            assert (right - left) * np.sin(np.radians(angle)) > line_height
+        else:
+            assert not name.get_window_extent().overlaps(following.get_window_extent())
+
+
+def test_a_k_has_the_same_color_in_the_spectrum_and_over_time(make_run):
+    run = make_run(simulated.sweep([0, 2, 5], trials=1))
+    seconds = [TrialSecond("block0", k, 1.0, 9, 1.0, 2.0) for k in (0, 2, 5)]
+    over_time = sections.over_time(structs.replace(run, timeline=seconds))
+    lines = sweep_charts.draw_spectrum(run, summarise(run)).axes[0].lines
+    assert list(dict.fromkeys(line.get_color() for line in lines)) == [*over_time.colours.values()]
+
+
+def test_spectrum_curve_is_the_share_of_values_at_or_below():
+    """Each point of the curve agrees with counting the recorded values, to three digits."""
+    values = np.random.default_rng(5).exponential(20, 500)
+    share, latency = report_charts.curve_of(simulated.histogram_of(values))
+    for point, value in zip(share, latency, strict=True):
+        assert point == pytest.approx(np.mean(values <= value), abs=1e-9)
+    assert share[-1] <= 1 - report_charts.SAMPLES_BEYOND / 500
+
+
+@pytest.mark.parametrize("draw", [sweep_charts.draw_quorums, sweep_charts.draw_spectrum])
+def test_chart_is_the_same_each_time(make_run, draw):
+    """Drawing a run again gives the same bytes, without a date."""
+    run = make_run(simulated.sweep(trials=1))
+    summary = summarise(run)
+    first, second = (report_charts.to_svg(draw(run, summary)) for _ in range(2))
+    assert first == second
+    assert b"dc:date" not in first
+
+
+@pytest.mark.parametrize("draw", [sweep_charts.draw_quorums, sweep_charts.draw_spectrum])
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [],
+        simulated.sweep([2], trials=1, writes=3),
+        simulated.sweep(range(21), n=20, trials=1, writes=50),
+        simulated.sweep(delay_ms=(0.0, 0.0), cost_ms=0.05, trials=2, writes=50),
+        simulated.sweep(delay_ms=None, trials=2, writes=50),
+        simulated.sweep(stamp="invalid", reason="x", trials=1, writes=50),
+        simulated.sweep(trials=1, writes=50, operations={}),
+    ],
+    ids=["nothing", "three writes", "twenty", "tiny", "no theory", "invalid", "no histograms"],
+)
+def test_chart_is_drawn_from_hostile_data(make_run, draw, rows):
+    """Nothing, little, much, and broken data give a picture with a title and no warning."""
+    run = make_run(rows)
+    assert report_charts.to_png(draw(run, summarise(run))).startswith(b"\x89PNG")
+
+
+def test_text_of_users_is_no_formula(make_run):
+    """A machine's or a run's name with dollars is drawn as it is, and is no error of a parser."""
+    run = make_run(simulated.sweep([1], trials=1), machine={"cpu": "A$B_{x$ CPU \\frac"})
+    assert any("A$B_{x$ CPU \\frac" in text for text in texts(run, sweep_charts.draw_quorums))
+
+
+def test_long_title_is_shrunk_into_the_figure(make_run):
+    """The longest finding still ends before the right edge."""
+    run = make_run(simulated.sweep(delay_ms=(0.0, 0.0)))
+    figure = sweep_charts.draw_quorums(run, summarise(run))
+    title = figure.texts[0].get_window_extent()
+    assert title.x1 <= figure.bbox.width
+
+
+@given(st.lists(st.floats(0, 1), max_size=30), st.floats(0.001, 0.2))
+def test_spread_labels_keep_apart_in_order(positions, gap):
+    """Labels stay in range and order, and apart by the gap or by all the room there is."""
+    placed = report_charts.spread(positions, gap, 0.0, 1.0)
+    order = sorted(range(len(positions)), key=lambda i: positions[i])
+    in_order = [placed[i] for i in order]
+    wanted = min(gap, 1 / max(1, len(positions) - 1))
+    assert all(b - a >= wanted - 1e-9 for a, b in pairwise(in_order))
+    assert all(-1e-9 <= place <= 1 + 1e-9 for place in placed)

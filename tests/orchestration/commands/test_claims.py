@@ -1,0 +1,139 @@
+"""Over random layouts, no command states a guarantee that the brute-force enumeration refutes.
+
+The claims are read from the sentences and tables that users see.
+"""
+
+import random
+import re
+from types import SimpleNamespace
+
+import pytest
+
+from orchestration.analysis.guarantees import Layout
+from orchestration.analysis.links import Link, zones_of_nodes
+from orchestration.commands import predict
+from orchestration.commands.advise import memo
+from orchestration.commands.sweep.protection import protection
+from orchestration.commands.web.view import Card, State, View
+from orchestration.commands.web.wording import status_of
+from orchestration.engines.registry import find
+from orchestration.engines.runbook import runbook_of
+from tests.orchestration.analysis import enumeration
+
+LAYOUTS = 1_000
+
+
+def random_case(source):
+    """Constant delays are the hard case: they make the expected loss zero without a guarantee."""
+    leader_zone = source.choice("abc")
+    zones = source.choices(["", "a", "b", "c"], k=source.randint(1, 5))
+    delays_ms = source.choices([1.0, 5.0], k=len(zones))
+    links = tuple(
+        Link(((0.0, ms), (1.0, ms)), zone=zone, leader_zone=leader_zone)
+        for zone, ms in zip(zones, delays_ms, strict=True)
+    )
+    engine = find(source.choice(["kv", "postgres", "valkey", "mongodb"]))
+    layout = Layout(zones, leader_zone, needs_majority=engine.needs_majority)
+    return SimpleNamespace(
+        links=links, engine=engine, layout=layout, k=source.randint(1, len(zones))
+    )
+
+
+@pytest.fixture(scope="module")
+def cases():
+    source = random.Random(0)
+    return [random_case(source) for _ in range(LAYOUTS)]
+
+
+def number_in(pattern, text):
+    match = re.search(pattern, text)
+    return int(match[1]) if match else 0
+
+
+def keeps_leader_zone(layout, k):
+    return enumeration.keeps_writes(layout, k, enumeration.nodes_in(layout, layout.leader_zone))
+
+
+def blocking_zones(layout, k):
+    return {
+        zone
+        for zone in layout.named_zones
+        if not enumeration.accepts_writes(layout, k, enumeration.nodes_in(layout, zone))
+    }
+
+
+def zones_in(pattern, text):
+    return {zone for names in re.findall(pattern, text) for zone in re.findall(r"\b[abc]\b", names)}
+
+
+def test_predict(cases, monkeypatch):
+    # The worst case for the wording, and much faster than the simulation.
+    monkeypatch.setattr(predict, "exposed_ms", lambda *_: 0.0)
+    monkeypatch.setattr(predict, "shares_of_last_answer", lambda links, *_: [1.0] * len(links))
+    for case in cases:
+        layout, k = Layout(case.layout.zones, case.layout.leader_zone), case.k
+        assumed = predict.Assumptions(
+            links=case.links, delay_model="independent", writes_per_s=100, outages=1, outage_s=60
+        )
+        page = predict.document([predict.predict(assumed, k)], assumed)
+        cells = {column.heading: column.texts[0] for t in page.tables for column in t.columns}
+        survived = enumeration.failures_without_loss(layout, k)
+        assert (cells["leader and 1 follower fail"] == "none") == (survived >= 2)
+        is_kept = cells[f"zone {layout.leader_zone} fails"] == "none"
+        assert is_kept == keeps_leader_zone(layout, k)
+        assert zones_in(".+", cells["blocked by failure of zone"]) == blocking_zones(layout, k)
+        if least := number_in(r"requires at least k=(\d)", page.sentence):
+            assert keeps_leader_zone(layout, least)
+
+
+def test_sweep_headline(cases):
+    for case in cases:
+        layout, k = case.layout, case.k
+        trial = SimpleNamespace(
+            links=case.links, followers=len(case.links), k=k, engine_settings=()
+        )
+        durability, availability, warnings = protection(trial, "fsync", case.engine)
+        survived = 1 + number_in(r"failure of the \w+ and (\d)", durability)
+        assert survived == enumeration.failures_without_loss(layout, k)
+        assert ("survive the failure of zone" in durability) == keeps_leader_zone(layout, k)
+        spare = number_in(r"up to (\d)", availability)
+        assert spare == enumeration.failures_without_blocking(layout, k)
+        warned = zones_in(r"failure of zone (.*?)(?: leaves|,) too few", " ".join(warnings))
+        assert warned == blocking_zones(layout, k)
+
+
+def test_memo(cases):
+    for case in cases:
+        name, k = case.engine.name, case.k
+        option = SimpleNamespace(engine=name, k=k, followers=len(case.links), price=None)
+        zones = {name: zones_of_nodes(case.links)}
+        advice = SimpleNamespace(zones=zones, follower_names={}, settings={}, left_out_names={})
+        policy = memo.policy_of(option, advice)
+        _, *followers = policy.zones
+        layout = Layout(
+            [policy.zones[follower] for follower in followers],
+            case.layout.leader_zone,
+            frozenset(map(followers.index, policy.wait.among)) or None,
+            case.engine.needs_majority,
+        )
+        text = " ".join(
+            [*memo._guarantees(policy), *memo._availability(policy, runbook_of(policy))]
+        )
+        survived = 1 + number_in(r"together with (\d)", text)
+        assert survived == enumeration.failures_without_loss(layout, k)
+        assert ("It also survives the failure of zone" in text) == keeps_leader_zone(layout, k)
+        assert number_in(r"up to (\d)", text) == enumeration.failures_without_blocking(layout, k)
+        assert zones_in(r"If zone (.*?) fails, too few", text) >= blocking_zones(layout, k)
+
+
+def test_live_page(cases):
+    for case in cases:
+        layout, k = case.layout, case.k
+        zones = [layout.leader_zone, *layout.zones]
+        cards = [Card(f"n{i}", State.UP, not i, zone) for i, zone in enumerate(zones)]
+        view = View(cards, k=k, delays="1", choices={}, longest_delay_ms=5, committed=0, epoch=1)
+        text = " ".join(status_of(view, case.engine)[1].values())
+        assert 1 + number_in(r"plus (\d)", text) == enumeration.failures_without_loss(layout, k)
+        assert ("It also survives" in text) == keeps_leader_zone(layout, k)
+        spare = number_in(r"up to (\d)", text) or "keep their quorum" in text
+        assert spare == enumeration.failures_without_blocking(layout, k)

@@ -1,0 +1,243 @@
+"""``quorumeter compare`` from its command line to its exit code."""
+
+import json
+
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.commands.compare.results import FIGURES, NoiseFloor
+from orchestration.runs.folder import to_json
+from tests.orchestration.report import simulated, simulated_search
+
+pytestmark = pytest.mark.usefixtures("no_charts")
+
+
+@pytest.fixture
+def base(tmp_path):
+    """The folder of a run, in a root as a sweep leaves it."""
+    return simulated.write_run(tmp_path / "reports" / "writes" / "1", simulated.sweep([1, 3], 5))
+
+
+@pytest.fixture
+def slower(tmp_path):
+    """The folder of a run whose delays are longer by two thirds."""
+    rows = simulated.sweep([1, 3], 5, delay_ms=(0.0, 166.0), seed=2)
+    return simulated.write_run(tmp_path / "reports" / "writes" / "2", rows, run="writes/2")
+
+
+def store_floor(path, **changes):
+    """Writes a noise floor of runs that scatter by 300%, which hides any change."""
+    deviation = {3: dict.fromkeys(FIGURES, 3.0)}
+    floor = NoiseFloor(
+        created_at="2025-06-01T12:00:00.000Z",
+        machine=simulated.manifest()["machine"],
+        seed=1,
+        runs=[f"writes/{number}" for number in range(10)],
+        conditions={"trials": 5, "acks": ["memory"], "rate_per_s": 100.0, "workload": "mixed"},
+        deviation=deviation,
+    )
+    content = json.loads(to_json(floor)) | changes
+    path.write_text(json.dumps(content), encoding="utf-8")
+    return path
+
+
+def told(capsys):
+    """What was printed, without line breaks."""
+    return " ".join(capsys.readouterr().out.split())
+
+
+def test_comparison_is_printed_with_its_sentence(base, slower, capsys):
+    """What changed, that the delays differ; without a gate the exit code is 0."""
+    assert run(["compare", str(base), str(slower)]) == 0
+    text = told(capsys)
+    assert "The runs differ in link delay: 0 to 100 ms in BASE, 0 to 166 ms in NEW." in text
+    assert "% higher in NEW" in text
+
+
+def test_json_is_the_comparison_and_nothing_else(base, slower, capsys):
+    """Data on stdout can be read by a program."""
+    assert run(["compare", str(base), str(slower), "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert found["schema"] == 2
+    assert found["cells"][1]["figures"]["p50"]["verdict"] == "slower"
+
+
+@pytest.mark.parametrize("margin", [[], ["--margin", "0.1%"], ["--margin", "90%"]])
+def test_json_claims_no_change_only_within_a_calibrated_margin(base, margin, capsys):
+    """A wide interval around zero does not show that nothing changed."""
+    assert run(["compare", str(base), str(base), "--json", *margin]) == 0
+    cells = json.loads(capsys.readouterr().out)["cells"]
+    metrics = [metric for cell in cells for metric in cell["figures"].values()]
+    assert {(metric["verdict"], metric["finding"]) for metric in metrics} == {
+        ("within noise", "within noise")
+    }
+
+
+@pytest.mark.parametrize("deviation", [0.001, 0.05, 0.3])
+@pytest.mark.parametrize("margin", [None, 1, 20, 80])
+def test_no_change_in_json_has_its_whole_interval_within_the_margin(
+    base, slower, deviation, margin, capsys
+):
+    store_floor(
+        base.parents[1] / "noise_floor.json", deviation={"3": dict.fromkeys(FIGURES, deviation)}
+    )
+    option = ["--margin", f"{margin}%"] if margin else []
+    assert run(["compare", str(base), str(slower), "--json", *option]) == 0
+    for cell in json.loads(capsys.readouterr().out)["cells"]:
+        for metric in cell["figures"].values():
+            widest = max(map(abs, metric["change_percent"]))
+            assert metric["verdict"] != "no change" or widest <= (margin or -1)
+            assert metric["verdict"] == metric["finding"]
+
+
+@pytest.mark.usefixtures("no_charts")
+def test_labels_of_the_runs_are_shown(base, tmp_path, capsys):
+    new = simulated.write_run(tmp_path / "new", simulated.sweep([1, 3], 5), label="*fast* disks")
+    assert run(["compare", str(base), str(new), "--out", str(tmp_path / "out")]) == 0
+    assert "*fast* disks" in told(capsys)
+    assert "*fast* disks" in (tmp_path / "out" / "comparison.html").read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    ("swapped", "gate", "code"), [(False, [], 0), (False, ["-"], 99), (True, ["-"], 0)]
+)
+def test_gate_fails_for_what_got_worse_and_not_for_what_got_better(
+    base, slower, *, swapped, gate, code
+):
+    """99 with --fail-on-regression, if anything is slower or a rate lower."""
+    runs = [str(slower), str(base)] if swapped else [str(base), str(slower)]
+    assert run(["compare", *runs, *["--fail-on-regression" for _ in gate]]) == code
+
+
+def test_gate_does_not_pass_on_what_it_cannot_see(base, tmp_path):
+    """A store that is so slow that its cell is saturated has no figures that could be worse."""
+    rows = simulated.sweep([1, 3], 5, stamp="saturated", reason="dropped")
+    new = simulated.write_run(tmp_path / "reports" / "writes" / "2", rows)
+    assert run(["compare", str(base), str(new), "--fail-on-regression"]) == 2
+    assert run(["compare", str(base), str(new)]) == 0
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [],
+        simulated.sweep([1, 3], 5, stamp="saturated", reason="dropped"),
+        simulated.sweep([1], 5, stamp="invalid") + simulated.sweep([3], 5),
+        simulated.sweep([1, 3], 5, writes=0, response_ms={}, achieved_rate=None),
+    ],
+    ids=["no rows", "saturated", "one cell invalid", "nothing recorded"],
+)
+def test_gate_does_not_pass_without_a_base_to_hold_against(base, tmp_path, rows):
+    """Where BASE has no figures nothing got worse, and nothing is known: 2."""
+    blank = simulated.write_run(tmp_path / "reports" / "writes" / "0", rows)
+    assert run(["compare", str(blank), str(base), "--fail-on-regression"]) == 2
+    assert run(["compare", str(blank), str(base)]) == 0
+
+
+def test_gate_passes_on_what_is_unclear(tmp_path, capsys):
+    """More than chance, but less than a restart may change: the gate lets that pass."""
+    folders = [
+        simulated.write_run(tmp_path / str(rate), simulated.sweep([1], 2, achieved_rate=rate))
+        for rate in (100.0, 95.0)
+    ]
+    assert run(["compare", *map(str, folders), "--fail-on-regression"]) == 0
+    assert "The result is unclear for 1 of them" in told(capsys)
+
+
+def test_change_within_the_margin_passes_a_gate(base, slower, tmp_path):
+    """Two thirds slower is no change to somebody who says that 80% do not matter."""
+    calm = store_floor(tmp_path / "calm.json", deviation={"3": dict.fromkeys(FIGURES, 0.001)})
+    gate = ["compare", str(base), str(slower), "--fail-on-regression", "--noise", str(calm)]
+    assert run(gate) == 99
+    assert run([*gate, "--margin", "50%"]) == 99
+    assert run([*gate, "--margin", "80%"]) == run([*gate, "--margin", "80"]) == 0
+
+
+@pytest.mark.parametrize("margin", ["300%", "0", "x", "-5%"])
+def test_margin_that_is_no_percentage_is_refused(base, margin, capsys):
+    """64, with the option's name and what it takes."""
+    assert run(["compare", str(base), str(base), "--margin", margin]) == 64
+    assert "--margin" in capsys.readouterr().err
+
+
+def test_out_receives_the_files(base, slower, tmp_path, capsys):
+    """The page, the chart twice, the numbers; where they are is said on stderr."""
+    out = tmp_path / "new" / "folder"
+    assert run(["compare", str(base), str(slower), "--out", str(out)]) == 0
+    names = sorted(path.name for path in out.iterdir())
+    assert names == [
+        *(f"comparison.{kind}" for kind in ("html", "json", "md", "png", "svg")),
+        *("percentile_spectra.png", "percentile_spectra.svg"),
+    ]
+    assert str(out / "comparison.md") in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("missing", [0, 1])
+def test_folder_that_is_no_run_is_a_usage_error(base, tmp_path, missing, capsys):
+    """64, with what a run's folder looks like."""
+    runs = [str(base), str(base)]
+    runs[missing] = str(tmp_path)
+    assert run(["compare", *runs]) == 64
+    assert "manifest.json" in capsys.readouterr().err
+
+
+def test_path_that_is_a_file_is_a_usage_error(base, capsys):
+    """64 and a sentence where a file of the run is named instead of its folder."""
+    assert run(["compare", str(base), str(base / "trials.jsonl")]) == 64
+    assert "trials.jsonl" in capsys.readouterr().err
+
+
+def test_saturation_run_is_refused(base, tmp_path, capsys):
+    """Its cells have the rates that it found: 64, on either side."""
+    found = simulated_search.goal()
+    searched = simulated_search.write_run(tmp_path / "search", found, [])
+    for runs in ((base, searched), (searched, base)):
+        assert run(["compare", *map(str, runs)]) == 64
+        assert f"{searched} is a run of quorumeter saturate" in capsys.readouterr().err
+
+
+def test_calibration_in_the_root_is_found_and_named(base, slower, capsys):
+    """It hides the change; its settings that are not those of the runs are told."""
+    path = store_floor(base.parents[1] / "noise_floor.json")
+    assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 0
+    (note,) = json.loads(capsys.readouterr().out)["notes"]
+    assert note == (
+        f"The noise floor comes from `{path}`, measured in 10 runs on 2025-06-01. The calibration "
+        "used different settings (trials per configuration: 5 in the calibration, 3 in NEW; "
+        "workload: mixed in the calibration, writes in NEW)."
+    )
+
+
+def test_calibration_that_is_named_wins_over_the_one_in_the_root(base, slower, tmp_path):
+    """--noise says which."""
+    store_floor(base.parents[1] / "noise_floor.json")
+    calm = store_floor(tmp_path / "calm.json", deviation={"3": {"mean": 0.0001}})
+    gate = ["compare", str(base), str(slower), "--fail-on-regression"]
+    assert run(gate) == 0
+    assert run([*gate, "--noise", str(calm)]) == 99
+
+
+def test_calibration_of_another_machine_is_left_out_or_refused(base, slower, capsys):
+    """One that lies there is no floor here, with a note; one that was named is an error.
+
+    It is enough that one of the two runs is not its machine's.
+    """
+    moved = json.loads((slower / "manifest.json").read_bytes())
+    moved["machine"]["cores"] = 64
+    (slower / "manifest.json").write_text(json.dumps(moved))
+    path = store_floor(base.parents[1] / "noise_floor.json")
+    gate = ["compare", str(base), str(slower), "--fail-on-regression"]
+    assert run(gate) == 99
+    assert "it was not measured on the machine of both runs" in told(capsys)
+    assert run([*gate, "--noise", str(path)]) == 64
+    assert "calibrate` on that machine" in capsys.readouterr().err
+
+
+def test_damaged_calibration_is_left_out_or_refused(base, slower, capsys):
+    """The comparison goes on without it; one that was named is an error."""
+    path = base.parents[1] / "noise_floor.json"
+    path.write_text("{")
+    assert run(["compare", str(base), str(slower)]) == 0
+    assert "is not a noise floor file" in told(capsys)
+    assert run(["compare", str(base), str(slower), "--noise", str(path)]) == 64
+    assert "Run quorumeter calibrate again" in capsys.readouterr().err

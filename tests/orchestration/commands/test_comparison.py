@@ -1,0 +1,475 @@
+"""Two runs held against each other: what is paired, judged, refused, and said."""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import Any
+
+import msgspec
+import pytest
+
+from orchestration.analysis.stats import STATISTICS, Calibrated, change
+from orchestration.commands.compare.results import (
+    FIGURES,
+    SHAPES,
+    SPREAD,
+    TAIL,
+    Comparison,
+    NoiseFloor,
+    compare,
+    read_noise_floor,
+    settings_that_differ,
+    trials_by_cell,
+)
+from orchestration.findings.validity import RATE
+from orchestration.runs.folder import to_json
+from orchestration.runs.records import UnreadableRunError, read_run
+from tests.orchestration.report import simulated
+
+
+@pytest.fixture
+def make(tmp_path):
+    """Return a function that writes rows as a run of a name and reads them again."""
+
+    def write(name, rows, **manifest):
+        folder = tmp_path / "writes" / name
+        return read_run(simulated.write_run(folder, rows, run=f"writes/{name}", **manifest))
+
+    return write
+
+
+def changed(rows, k, **changes):
+    """Return the rows, with some fields of those at one k replaced."""
+    return [row | (changes if row["k"] == k else {}) for row in rows]
+
+
+def scaled(rows, factor):
+    """Return the rows of a store that is slower by a factor."""
+    return [
+        row
+        | {
+            part: {name: factor * value for name, value in row[part].items()}
+            for part in ("response_ms", "service_ms")
+        }
+        for row in rows
+    ]
+
+
+def verdicts(comparison, k):
+    """Return the verdict of each figure at a k."""
+    (cell,) = [cell for cell in comparison.cells if cell.k == k]
+    return {name: figure.verdict for name, figure in cell.figures.items()}
+
+
+def test_floor_of_another_machine_of_the_same_type_is_not_its_own():
+    """Processor, cores and memory are alike of two virtual machines; their ids are not."""
+    machine = {"cpu": "c", "cores": 2, "memory_gib": 8.0, "machine_id": "a1", "cpu_quota": None}
+    floor = NoiseFloor(created_at="", machine=machine, seed=1, runs=[], conditions={}, deviation={})
+    assert floor.is_of(machine)
+    assert not floor.is_of(machine | {"machine_id": "b2"})
+    assert not floor.is_of(machine | {"cpu_quota": 0.5})
+    unnamed = machine | {"machine_id": None}
+    assert msgspec.structs.replace(floor, machine=unnamed).is_of(
+        unnamed
+    )  # as far as anybody can tell
+
+
+def test_slower_store_is_called_slower_and_the_other_way_round(make):
+    """Latencies a third higher are slower, a third lower faster, the rate is as it was."""
+    rows = simulated.sweep([2, 3], trials=5)
+    base, new = make("base", rows), make("new", scaled(simulated.sweep([2, 3], 5, seed=2), 1.33))
+    latencies = dict.fromkeys(STATISTICS, "slower")
+    others = dict.fromkeys((*SHAPES, RATE), "within noise")
+    assert verdicts(compare(base, new), 3) == latencies | others
+    assert set(verdicts(compare(new, base), 3).values()) == {"faster", "within noise"}
+    assert compare(base, new).has_regression
+    assert not compare(new, base).has_regression
+
+
+def test_rate_that_falls_is_lower_and_a_regression(make):
+    """A rate has its own words: less is worse."""
+    rows = simulated.sweep([1], trials=5)
+    base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=50.0))
+    assert verdicts(compare(base, new), 1)[RATE] == "lower"
+    assert compare(base, new).has_regression
+    assert verdicts(compare(new, base), 1)[RATE] == "higher"
+    assert not compare(new, base).has_regression
+
+
+def test_change_can_be_checked_by_hand(make):
+    """Base and new are the geometric means over trials that it is the ratio of."""
+    base, new = make("base", simulated.sweep([1])), make("new", simulated.sweep([1], seed=2))
+    old, later = ([row.response_ms.p95 or 0 for row in run.rows] for run in (base, new))
+    found = compare(base, new).cells[0].figures["p95"]
+    means = [math.prod(values) ** (1 / 3) for values in (old, later)]
+    assert (found.base, found.new) == pytest.approx(means)
+    expected = change(old, later)
+    assert found.change_percent == (expected.low, expected.estimate, expected.high)
+    assert expected.estimate == pytest.approx(100 * (means[1] / means[0] - 1))
+
+
+@pytest.mark.parametrize("trials", [3, 12])
+def test_without_calibration_a_floor_is_assumed_and_that_is_said(make, trials):
+    """No run knows what a restart changes, however long it is: a note says it once."""
+    base = make("base", simulated.sweep([1], trials))
+    new = make("new", simulated.sweep([1], trials, seed=2))
+    found = compare(base, new)
+    assert {figure.floor_source for _, _, figure in found.figures()} == {"assumed"}
+    assert all((figure.floor_percent or 0) > 9.99 for _, _, figure in found.figures())
+    assert sum("assumed to differ by up to 10%" in note for note in found.notes) == 1
+
+
+def floor(**deviation):
+    """Return a noise floor of ten runs that was measured at k=0, and of the mean at k=1."""
+    return NoiseFloor(
+        created_at="2025-06-01T12:00:00.000Z",
+        machine={"cpu": "Simulated CPU @ 2.0 GHz", "cores": 2, "memory_gib": 8.0},
+        seed=1,
+        runs=[f"writes/{number}" for number in range(10)],
+        conditions={"trials": 3, "acks": ["memory"]},
+        deviation={0: deviation, 1: {"mean": 0.0}},
+    )
+
+
+def test_calibrated_floor_stands_in_for_every_k(make):
+    """The k that was calibrated has its own, the others the highest; what lacks has the default."""
+    always = dict.fromkeys(STATISTICS, 5.0)
+    calm = simulated.sweep([0, 1, 5], response_ms=always, service_ms=always)
+    found = compare(make("base", calm), make("new", calm), floor(mean=0.03, p50=0.02))
+    floors = {
+        (cell.k, name): (figure.floor_percent, figure.floor_source)
+        for cell, name, figure in found.figures()
+    }
+    of_mean, of_p50 = (Calibrated(size, 10, 3).floor_percent((3, 3)) for size in (0.03, 0.02))
+    assert floors[0, "mean"] == floors[5, "mean"] == (of_mean, "calibrated")
+    assert floors[1, "mean"] == (1.0, "least")
+    assert floors[5, "p50"] == (of_p50, "calibrated")
+    assert floors[1, "p50"] == floors[0, "p99"] == (pytest.approx(10.0), "assumed")
+
+
+def test_floor_of_memory_is_none_of_fsync(make):
+    """Cells on disk keep the assumed floor, with a note; those in memory have the calibrated."""
+    rows = [row | {"ack": ack} for ack in ("memory", "fsync") for row in simulated.sweep([1])]
+    found = compare(make("base", rows), make("new", rows), floor())
+    sources = {(cell.ack, name): figure.floor_source for cell, name, figure in found.figures()}
+    assert (sources["memory", "mean"], sources["fsync", "mean"]) == ("trials", "assumed")
+    assert any("no noise floor for fsync acknowledgments" in note for note in found.notes)
+
+
+@pytest.mark.parametrize("conditions", [{}, {"trials": 0, "acks": ["memory"]}, {"trials": 3}])
+def test_noise_floor_of_unknown_trials_or_acks_is_refused(tmp_path, conditions):
+    """Whether it may be used depends on them."""
+    path = tmp_path / "noise_floor.json"
+    path.write_bytes(to_json(msgspec.structs.replace(floor(), conditions=conditions)))
+    with pytest.raises(UnreadableRunError, match="Run quorumeter calibrate again"):
+        read_noise_floor(path)
+
+
+def test_noise_floor_is_read_as_it_was_written(tmp_path):
+    """The file holds all of it, and knows its machine by its hardware."""
+    path = tmp_path / "noise_floor.json"
+    path.write_bytes(to_json(floor(mean=0.3)))
+    assert read_noise_floor(path) == floor(mean=0.3)
+    assert floor().is_of({**floor().machine, "kernel": "newer"})
+    assert not floor().is_of({**floor().machine, "cores": 4})
+
+
+@pytest.mark.parametrize("content", [None, b"", b"{}", b'{"schema": 1}', b"[1"])
+def test_file_that_is_no_noise_floor_says_what_to_do(tmp_path, content):
+    """None, an empty one, one that lacks fields, a torn one."""
+    path = tmp_path / "noise_floor.json"
+    if content is not None:
+        path.write_bytes(content)
+    with pytest.raises(UnreadableRunError, match="calibrate"):
+        read_noise_floor(path)
+
+
+@pytest.mark.parametrize("schema", [2, 4])
+def test_noise_floor_of_another_schema_is_refused(tmp_path, schema):
+    """Its numbers mean something else: up to 2 they were the largest differences of two runs."""
+    path = tmp_path / "noise_floor.json"
+    path.write_bytes(to_json(msgspec.structs.replace(floor(), schema=schema)))
+    with pytest.raises(UnreadableRunError, match=f"schema {schema}.*calibrate again"):
+        read_noise_floor(path)
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"stamp": "saturated", "reason": "9 dropped"}, "NEW has the status saturated (9 dropped)"),
+        (
+            {"stamp": "invalid"},
+            "NEW has the status invalid (a trial was rejected without a recorded reason)",
+        ),
+        (
+            {"response_ms": {}, "achieved_rate": None},
+            "NEW has no valid mean (one trial did not record it)",
+        ),
+    ],
+)
+def test_cell_that_may_not_be_quoted_is_unknown_with_the_reason(make, changes, reason):
+    """No figure of it is judged, and a gate is told that it could not see."""
+    rows = simulated.sweep([0, 1], trials=4)
+    base, new = make("base", rows), make("new", changed(rows, 1, **changes))
+    found = compare(base, new)
+    assert set(verdicts(found, 1).values()) == {"unknown"}
+    assert found.cells[1].figures["mean"].reason == reason
+    assert found.cells[1].figures["mean"].base is not None
+    assert found.has_unjudged_figures
+    assert "unknown" not in verdicts(found, 0).values()
+
+
+def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
+    """With 40 writes a trial there is no p99 in either run; that is no loss."""
+    base = make("base", simulated.sweep([1], writes=40))
+    new = make("new", simulated.sweep([1], writes=40, seed=2))
+    figure = compare(base, new).cells[0].figures["p99"]
+    assert figure.verdict == "unknown"
+    assert re.fullmatch(r"BASE, like NEW, has no valid p99 \(.*1,000 .* 40\b.*\)", figure.reason)
+    assert not compare(base, new).has_unjudged_figures
+
+
+def test_one_trial_is_quoted_but_not_judged(make):
+    """Its mean is known, a change is not."""
+    base, new = make("base", simulated.sweep([1], 1)), make("new", simulated.sweep([1], 5))
+    figure = compare(base, new).cells[0].figures["mean"]
+    assert figure.base is not None
+    assert (figure.verdict, figure.change_percent) == ("unknown", None)
+    assert figure.reason == "BASE has only one trial (a confidence interval requires 2)"
+    assert compare(base, new).has_unjudged_figures
+
+
+def test_cells_of_only_one_run_are_listed(make):
+    """What cannot be paired is not lost; one that NEW lacks leaves a gate open."""
+    base, new = make("base", simulated.sweep([0, 1])), make("new", simulated.sweep([1, 2]))
+    found = compare(base, new)
+    assert [cell.k for cell in found.cells] == [1]
+    assert [cell.k for cell in found.only_in_base] == [0]
+    assert [cell.k for cell in found.only_in_new] == [2]
+    assert found.has_unjudged_figures
+    assert not compare(new, make("both", simulated.sweep([1, 2, 3]))).has_unjudged_figures
+
+
+def test_rows_without_an_ack_take_that_of_their_manifest(make):
+    """An old run in memory is paired with the memory cells of one that measured both."""
+    rows = simulated.sweep([1])
+    both = [row | {"ack": ack} for ack in ("memory", "fsync") for row in rows]
+    found = compare(make("base", rows, ack="memory"), make("new", both, ack="mixed"))
+    assert [(cell.ack, cell.k) for cell in found.cells] == [("memory", 1)]
+    assert [cell.ack for cell in found.only_in_new] == ["fsync"]
+    assert "acknowledgment: memory in BASE, fsync and memory in NEW" in found.differences
+
+
+def test_blocks_are_taken_in_their_order(make):
+    """A run that was resumed has late rows of early blocks: each cell has them by time."""
+    rows = simulated.sweep([1, 3], trials=8)
+    cells = trials_by_cell(make("run", rows[::2] + rows[1::2]))
+    assert [[row.block for row in trials] for trials in cells.values()] == [list(range(8))] * 2
+
+
+@pytest.mark.parametrize(
+    ("rows", "manifest", "difference"),
+    [
+        ({"followers": 3}, {}, "followers: 5 in BASE, 3 in NEW"),
+        ({"delay_ms": [0, 22]}, {}, "link delay: 0 to 100 ms in BASE, 0 to 22 ms in NEW"),
+        ({"delay_model": "fifo"}, {}, "delay model: independent in BASE, fifo in NEW"),
+        ({"duration_s": 8.0}, {}, "trial duration: 10 s in BASE, 8 s in NEW"),
+        ({"operation": "read"}, {}, "operation: write in BASE, read in NEW"),
+        ({}, {"ack": "fsync"}, "acknowledgment: memory in BASE, fsync in NEW"),
+        ({}, {"scenario": {"workload": "mixed"}}, "workload: writes in BASE, mixed in NEW"),
+        ({}, {"machine": {"cores": 4}}, "cores: 2 in BASE, 4 in NEW"),
+        ({}, {"versions": {"locust": "2.1"}}, "locust: 2.0 in BASE, 2.1 in NEW"),
+    ],
+)
+def test_runs_that_are_not_alike_are_told_apart(make, rows, manifest, difference):
+    """Each condition that must be equal is named with both its values, and nothing else is."""
+    trials = simulated.sweep([1], trials=2)
+    base = make("base", trials, versions={"locust": "2.0", "quorumeter": "1"})
+    plain = {"versions": {"locust": "2.0", "quorumeter": "2"}, "seed": 99}
+    new = make("new", [row | rows for row in trials], **(plain | manifest))
+    assert compare(base, new).differences == [difference]
+
+
+def test_settings_of_one_side_alone_are_no_difference():
+    """An older version did not record them; chance and names may differ."""
+    one = {"rate_per_s": 1e6, "seed": 1, "trials": 3, "name": "a", "old": 1, "keys": None}
+    other = {"rate_per_s": 1e6 + 1, "seed": 2, "trials": 5, "name": "b", "new": 1, "keys": 10}
+    assert settings_that_differ(one, other, ("A", "B")) == [
+        "request rate: 1,000,000 per second in A, 1,000,001 per second in B",
+        "keys: none in A, 10 in B",
+    ]
+
+
+def test_link_delay_is_listed_before_the_length_of_trials():
+    """A page folds all notes but the first."""
+    base, new = ({"warmup_s": n, "duration_s": n, "delay_ms": [0, n]} for n in (1, 2))
+    assert settings_that_differ(base, new, ("A", "B"))[0].startswith("link delay")
+
+
+def test_settings_in_a_tuple_and_in_a_list_are_the_same():
+    """One side was just resolved, the other read from JSON."""
+    one, other = {"delay_ms": (0.0, 20.0)}, {"delay_ms": [0, 20]}
+    assert settings_that_differ(one, other, ("A", "B")) == []
+    assert settings_that_differ(one, {"delay_ms": [0, 22]}, ("A", "B"))
+
+
+@pytest.mark.parametrize(("ids", "known"), [("aa", True), ("a-", False), ("--", False)])
+def test_machines_without_an_id_are_not_taken_for_one(make, ids, *, known):
+    """Two containers of one image are alike in all that a run notes, on whatever hosts they ran."""
+    base, new = (
+        make(
+            str(number),
+            simulated.sweep([1], seed=number),
+            machine={"cpu": "c", "machine_id": None if id_ == "-" else id_},
+        )
+        for number, id_ in enumerate(ids)
+    )
+    told = [note for note in compare(base, new).notes if "on different machines" in note]
+    assert len(told) == (not known)
+
+
+def test_run_against_itself_says_so(make):
+    """A slip of the hand would else look like a store without any change."""
+    base = make("base", simulated.sweep([1]))
+    assert "BASE and NEW are the same run." in compare(base, base).notes
+
+
+@pytest.mark.parametrize(
+    ("ks", "changes", "words"),
+    [
+        ([], {}, "no configuration in common"),
+        ([1], {"stamp": "invalid"}, "Whether anything changed is unknown."),
+        ([1], {}, "No change was detected. 7 metrics were compared"),
+    ],
+)
+def test_sentence_says_that_nothing_changed_or_is_known(make, ks, changes, words):
+    """Nothing to compare, nothing to judge, nothing changed."""
+    rows = simulated.sweep(ks, trials=5)
+    assert words in compare(make("base", rows), make("new", changed(rows, 1, **changes))).sentence
+
+
+def test_sentence_names_the_largest_change_for_the_worse(make):
+    """What got worse comes first, latency before rate, with its interval."""
+    rows = simulated.sweep([1, 3], trials=5)
+    worse = scaled([r for r in rows if r["k"] == 3], 1.5)
+    better = scaled([r for r in rows if r["k"] == 1], 0.5)
+    base, new = make("base", rows), make("new", [*better, *worse])
+    found = compare(base, new).sentence
+    assert re.match(
+        r"The \w+ latency at k=3 is 50.0% higher in NEW \(95% CI: 4\d.\d% to 5\d", found
+    )
+    assert "14 metrics were compared: 4 got worse, and 4 improved." in found
+    assert re.match(r"The \w+ latency at k=1 is 100% higher in NEW", compare(new, base).sentence)
+
+
+def test_sentence_of_a_rate_says_what_gets_done(make):
+    """Less done is worse, more is better."""
+    rows = simulated.sweep([1], trials=5)
+    base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=49.9))
+    less, more = compare(base, new).sentence, compare(new, base).sentence
+    assert less.startswith("Throughput at k=1 is 50.0% lower in NEW (95% CI: 50.0% to 50.0%)")
+    assert more.startswith("Throughput at k=1 is 100% higher in NEW (95% CI: 100% to 100%)")
+    assert "1 got worse, and none improved." in less
+
+
+def test_sentence_counts_what_is_unclear(make):
+    """More than chance but less than a restart may change: it does not claim that all is well."""
+    rows = simulated.sweep([1], trials=3)
+    base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=95.0))
+    assert verdicts(compare(base, new), 1)[RATE] == "unclear"
+    assert compare(base, new).sentence == (
+        "No change is confirmed. 5 metrics were compared. The result is unclear for 1 of them, "
+        "where the difference is statistically significant but smaller than the noise floor."
+    )
+
+
+def uneven(make):
+    """Return two runs with the same median at k=3, whose delays lie further apart in the second."""
+    options: dict[str, Any] = {"trials": 4, "writes": 1_000, "cost_ms": 1.0}
+    base = simulated.sweep([3], delay_ms=(10.0, 20.0), **options)
+    return make("base", base), make("new", simulated.sweep([3], delay_ms=(0.0, 30.0), **options))
+
+
+def test_longer_tail_at_the_same_median_is_told_as_that(make):
+    """The sentence is about p99/p50, not about a p99 that is slower; back it is the contrary."""
+    base, new = uneven(make)
+    found = compare(base, new)
+    assert found.has_regression
+    assert verdicts(found, 3) | {"mean": "", "p95": ""} == {
+        "mean": "",
+        "p50": "within noise",
+        "p95": "",
+        "p99": "slower",
+        TAIL: "wider",
+        SPREAD: "wider",
+        RATE: "within noise",
+    }
+    words = "in NEW at k=3. The ratio of p99 to p50"
+    assert f"Latency varies more {words} rose from 1.25 to 1.7" in found.sentence
+    assert "The median stayed within the noise." in found.sentence
+    back = compare(new, base)
+    assert f"Latency varies less {words} fell from 1.7" in back.sentence
+    assert not back.has_regression
+
+
+def test_tail_of_a_store_that_is_slower_as_a_whole_is_not_the_headline(make):
+    """Where the median moved too, the sentence is about latencies."""
+    base, new = uneven(make)
+    slower = [msgspec.to_builtins(row) for row in new.rows]
+    found = compare(base, make("slower", scaled(slower, 1.5)))
+    assert verdicts(found, 3)["p50"] == "slower"
+    assert found.sentence.startswith("The p9")
+
+
+@pytest.mark.parametrize(
+    ("trials", "writes", "shapes"),
+    [(3, 1_000, set()), (4, 999, {SPREAD}), (4, 99, set()), (4, 1_000, {SPREAD, TAIL})],
+)
+def test_shape_takes_four_trials_and_ten_samples_beyond_its_percentiles(
+    make, trials, writes, shapes
+):
+    """Of either run; what has fewer is left out, and leaves no gap for a gate."""
+    few = make("few", simulated.sweep([1], trials, writes=writes))
+    many = make("many", simulated.sweep([1], 5, writes=1_000))
+    for base, new in ((few, many), (many, few)):
+        found = compare(base, new)
+        assert found.cells[0].figures.keys() & {SPREAD, TAIL} == shapes
+        assert writes < 1_000 or not found.has_unjudged_figures
+
+
+def test_run_without_histograms_has_no_spread(make):
+    """Its rows came from elsewhere: the figure is unknown, and says why."""
+    rows = simulated.sweep([1], trials=4, operations={"write": {"ok": 400}})
+    figure = compare(make("base", rows), make("new", rows)).cells[0].figures[SPREAD]
+    assert (figure.verdict, figure.base) == ("unknown", None)
+    assert figure.reason.startswith(
+        "BASE, like NEW, has no valid spread (one trial did not record it)"
+    )
+
+
+def test_margin_makes_known_figures_unchanged(make):
+    """Beside a calibration; without one no figure is, and a note says so."""
+    rows = simulated.sweep([0], trials=4)
+    base, new = make("base", rows), make("new", changed(rows, 0, achieved_rate=97.0))
+    known = floor(**dict.fromkeys(FIGURES, 0.001))
+    found = compare(base, new, known, margin_percent=60.0)
+    assert set(verdicts(found, 0).values()) == {"no change"}
+    assert found.sentence == "Nothing changed by more than 60%. 7 metrics were compared."
+    assert found.margin_percent == 60.0
+    assert not found.has_regression
+    assert verdicts(compare(base, new, known, margin_percent=1.0), 0)[RATE] == "lower"
+    assert set(verdicts(compare(base, new, known), 0).values()) == {"within noise", "lower"}
+    blind = compare(base, new, margin_percent=60.0)
+    assert "no change" not in verdicts(blind, 0).values()
+    assert any(note.startswith("`--margin` has no effect") for note in blind.notes)
+
+
+def test_json_is_what_was_found(make):
+    """The file can be read back into the same comparison, with finite numbers only."""
+    rows = changed(simulated.sweep(trials=2), 1, stamp="invalid")
+    found = compare(make("base", rows), make("new", simulated.sweep(range(4), trials=2, seed=3)))
+    assert msgspec.json.decode(to_json(found), type=Comparison) == found
+    numbers = [end for _, _, f in found.figures() for end in f.change_percent or ()]
+    assert numbers
+    assert all(map(math.isfinite, numbers))

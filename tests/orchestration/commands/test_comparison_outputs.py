@@ -1,0 +1,133 @@
+"""What approved outputs of a comparison cannot show: other widths, hostile data, its arrows."""
+
+import re
+
+import pytest
+
+from orchestration.commands.compare import report as compare_report
+from orchestration.commands.compare.command import write_comparison
+from orchestration.commands.compare.report import document
+from orchestration.commands.compare.results import compare
+from orchestration.report import charts as report_charts
+from orchestration.runs.records import read_run
+from tests.orchestration.report import simulated
+from tests.orchestration.report.media import printed
+
+
+@pytest.fixture
+def found(tmp_path):
+    """Return a function that compares rows, and gives NEW too."""
+
+    def make(base, new):
+        runs = [
+            read_run(simulated.write_run(tmp_path / name, rows, run=f"writes/{name}"))
+            for name, rows in (("base", base), ("new", new))
+        ]
+        return compare(*runs), runs[1]
+
+    return make
+
+
+def mixed():
+    """Return runs with a slower k, one that is saturated and one that is missing."""
+    base = simulated.sweep([0, 1, 3, 5], trials=5)
+    new = simulated.sweep([0, 1, 3], trials=5, delay_ms=(0.0, 130.0), seed=2)
+    return base, [
+        row | ({"stamp": "saturated", "reason": "[b]9[/b] | dropped"} if row["k"] == 0 else {})
+        for row in new
+    ]
+
+
+def shown(comparison, new, width):
+    return printed(document(comparison, new, new), width)
+
+
+@pytest.mark.parametrize(
+    ("width", "headings"),
+    [
+        (64, "quorum metric change 95% CI verdict"),
+        (80, "quorum metric change 95% CI noise floor verdict"),
+        (160, "quorum metric BASE NEW change 95% CI noise floor verdict"),
+    ],
+)
+def test_table_fits_and_keeps_change_interval_and_verdict(found, width, headings):
+    """No line is wider than the terminal; the values go first, then the floor."""
+    comparison, new = found(*mixed())
+    text = shown(comparison, new, width)
+    lines = text.splitlines()
+    assert max(len(line) for line in lines) <= width
+    assert next(line for line in lines if "metric" in line).split() == headings.split()
+    assert "…" not in text
+    assert " ".join(text.split()).endswith(comparison.sentence)
+
+
+def test_reason_of_some_figures_names_them(found):
+    """Where only p99 lacks samples, the others are judged and the note is about p99 alone."""
+    rows = simulated.sweep([1], trials=5, writes=50)
+    text = " ".join(shown(*found(rows, rows), 120).split())
+    assert "At k=1, p99 cannot be compared, because BASE, like NEW, has no valid p99 (" in text
+
+
+@pytest.mark.parametrize("trials", [2, 3])
+def test_two_trials_are_said_to_be_too_few(found, trials):
+    rows = simulated.sweep([1], trials=trials)
+    assert ("--trials 5" in shown(*found(rows, rows), 200)) == (trials == 2)
+
+
+def test_markup_in_a_reason_is_text_and_charts_are_pictures(found, tmp_path):
+    comparison, new = found(*mixed())
+    assert "NEW has the status saturated ([b]9[/b] | dropped)." in shown(comparison, new, 120)
+    write_comparison(comparison, new, new, tmp_path / "out")
+    page = (tmp_path / "out" / "comparison.md").read_text(encoding="utf-8")
+    assert r"\[b]9\[/b] \| dropped" in page
+    pictures = re.findall(r"!\[.*\]\((.*)\)", page)
+    assert len(pictures) == 2
+    assert all((tmp_path / "out" / name).read_bytes()[:4] == b"\x89PNG" for name in pictures)
+
+
+@pytest.mark.parametrize(
+    ("base", "new"),
+    [
+        ([], []),
+        (simulated.sweep(trials=1, writes=50), simulated.sweep(trials=1, writes=50)),
+        (
+            simulated.sweep(range(21), n=20, trials=2, writes=50),
+            simulated.sweep(range(21), n=20, trials=2, writes=50, cost_ms=60.0),
+        ),
+        (
+            simulated.sweep([1], trials=2, writes=50),
+            simulated.sweep([1], trials=2, writes=50, response_ms={"mean": 1e-6, "p50": 1e6}),
+        ),
+    ],
+    ids=["nothing", "one trial", "twenty", "enormous"],
+)
+def test_chart_and_table_are_made_of_hostile_data(found, base, new):
+    """Nothing, nothing judged, a crowd and changes past all measure raise no error or warning."""
+    comparison, run = found(base, new)
+    figure = compare_report.draw_changes(comparison, run)
+    assert report_charts.to_png(figure)[:4] == b"\x89PNG"
+    assert report_charts.to_svg(figure) == report_charts.to_svg(
+        compare_report.draw_changes(comparison, run)
+    )
+    assert max(len(line) for line in shown(comparison, run, 80).splitlines()) <= 80
+
+
+def test_axis_reaches_the_typical_change_and_ends_before_an_outlier(found):
+    """One cell that is twenty times slower does not make all others a line; it is an arrow."""
+    base = simulated.sweep(trials=3)
+    new = [row | ({"achieved_rate": 2_000.0} if row["k"] == 2 else {}) for row in base]
+    comparison, run = found(base, new)
+    panels = compare_report.draw_changes(comparison, run).axes
+    ((left, right),) = {panel.get_xlim() for panel in panels}
+    assert left == -100
+    assert 100 < right < 400
+    assert [line.get_marker() for line in panels[-1].lines].count(">") == 1
+
+
+def test_each_run_has_one_color_in_all_charts(found):
+    comparison, run = found(*mixed())
+    (curves,) = [block for block in document(comparison, run, run).blocks if block.kind == "curves"]
+    panel = compare_report.draw_spectra(comparison, run, run).axes[0]
+    colours = [line.get_color() for line in panel.lines]
+    assert colours == [curves.colours["BASE"], curves.colours["NEW"]]
+    assert not {*colours} & {report_charts.BLUE, report_charts.VERMILLION}

@@ -1,0 +1,204 @@
+"""Which trials of a sweep are run, and which of them count."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from typing import Any
+from unittest.mock import MagicMock
+
+import numpy as np
+import pytest
+
+from orchestration.commands.sweep.command import open_run
+from orchestration.commands.sweep.report import document
+from orchestration.commands.sweep.results import summarise
+from orchestration.config.scenario import BURN_IN, PlannedTrial, burn_ins, plan
+from orchestration.engines.replica_check import Parity
+from orchestration.runner import measuring
+from orchestration.runner.measuring import in_plan_order, is_spoilt
+from orchestration.runs.records import TrialRow, read_run
+from orchestration.system.interrupt import Interrupted
+from orchestration.trials.locust import LoadgenError
+from tests.orchestration.commands.test_sweep import (
+    SCENARIO,
+    FakeCluster,
+    carry_on,
+    good_result,
+    run_sweep,
+)
+
+pytestmark = pytest.mark.usefixtures("no_charts")
+
+LATE = {"stamp": "generator-bound", "reason": "late"}
+
+
+class Measured:
+    """As much of a measurement as a course needs; what a trial comes to is a function's answer."""
+
+    def __init__(self, scenario, outcome):
+        self.scenario = scenario
+        self.progress = MagicMock()
+        self.done: frozenset[PlannedTrial] = frozenset()
+        self.repeats: Counter[PlannedTrial] = Counter()
+        self.run_trials: list[PlannedTrial] = []
+        self.kept: list[dict[str, Any]] = []
+        self._outcome = outcome
+
+    def run(self, trial):
+        self.run_trials.append(trial)
+        place = {"scenario": "writes", "block": trial.block, "k": trial.k, "followers": 5}
+        return place | {"offered": 1, "parity": {"status": "match"}} | self._outcome(trial)
+
+    def keep(self, row):
+        self.kept.append(row)
+
+    def set_aside(self, trial, _row):
+        """Count it not."""
+        if trial.attempt != BURN_IN:
+            self.repeats[trial] += 1
+
+    def check_leader(self):
+        """It is well."""
+
+
+def carried_out(scenario, outcome):
+    """The measurement after the course of a sweep."""
+    measured = Measured(scenario, outcome)
+    in_plan_order(measured)
+    return measured
+
+
+@pytest.mark.parametrize("trials", [3, 5, 10, 20])
+def test_a_few_spoilt_trials_do_not_cost_a_k_its_latencies(trials):
+    """With 3 of 100 trials spoilt by chance, 99% of sweeps have all six k ok, however long.
+
+    If nothing were measured again, it would be 58%, 40%, 16% and 3%: 0.97 ** (6 * trials).
+    """
+    rng = np.random.default_rng(14)
+    scenario = replace(SCENARIO, followers=5, quorums=tuple(range(6)), trials=trials)
+
+    def all_are_ok():
+        measured = carried_out(scenario, lambda _: LATE if rng.random() < 0.03 else {})
+        return len(measured.kept) == 6 * trials and all("stamp" not in row for row in measured.kept)
+
+    runs = 200
+    assert sum(all_are_ok() for _ in range(runs)) >= 0.99 * runs
+
+
+def test_a_spoilt_trial_is_measured_again_at_the_end_of_its_block():
+    """What disturbed it may be over then, and it is still near to the trials it is paired with."""
+    scenario = replace(SCENARIO, followers=5, quorums=(0, 1, 2), trials=2)
+    first, second, third, *others = plan(scenario)
+    measured = carried_out(scenario, lambda trial: LATE if trial == first else {})
+    again = replace(first, attempt=2)
+    assert measured.run_trials[1:] == [first, second, third, again, *others]
+    assert again.folder != first.folder, "or its values would be those that the replicas have"
+
+
+def test_a_trial_that_is_spoilt_each_time_stays_spoilt():
+    """The last attempt counts, whatever it is; after two repeats there is no further one."""
+    scenario = replace(SCENARIO, followers=5, quorums=tuple(range(6)), trials=5)
+    bad = plan(scenario)[7]
+    measured = carried_out(
+        scenario, lambda trial: LATE if (trial.block, trial.k) == (bad.block, bad.k) else {}
+    )
+    attempts = [
+        trial.attempt for trial in measured.run_trials if trial.folder.startswith(bad.folder)
+    ]
+    assert attempts == [1, 2, 3]
+    assert [row["k"] for row in measured.kept if "stamp" in row] == [bad.k]
+
+
+def test_a_machine_that_spoils_all_trials_costs_a_fifth_more_time_at_most():
+    """It is not fit for the measurement: the report should say so, and soon."""
+    scenario = replace(SCENARIO, followers=5, quorums=tuple(range(6)), trials=5)
+    measured = carried_out(scenario, lambda _: LATE)
+    assert len(measured.kept) == 30
+    assert measured.repeats.total() == 30 * measuring.REPEATED_SHARE
+
+
+@pytest.mark.parametrize(
+    ("changes", "again"),
+    [
+        ({}, False),
+        ({"stamp": "generator-bound"}, True),
+        ({"stamp": "machine-bound"}, True),
+        ({"stamp": "invalid", "reason_code": "ended_early"}, True),
+        ({"stamp": "invalid", "reason": "Locust ended with exit code 1", "offered": 0}, True),
+        ({"stamp": "saturated"}, False),
+        ({"stamp": "invalid", "reason": "no request succeeded"}, False),
+        ({"stamp": "invalid", "errors": {"timeout": 90}}, False),
+        ({"stamp": "invalid", "reason_code": "ended_early", "parity": Parity("error")}, False),
+        ({"stamp": "generator-bound", "parity": Parity("mismatch")}, False),
+    ],
+)
+def test_only_what_the_instrument_spoilt_is_measured_again(
+    changes,
+    again,
+):
+    """A slow, failing or lost store is a result: to repeat it until it is good would flatter."""
+    values = {"scenario": "writes", "k": 1, "block": 0, "followers": 5, "offered": 1_000}
+    row = TrialRow(**values | {"parity": Parity("match")} | changes)
+    assert is_spoilt(row) is again
+
+
+def test_each_kind_of_cluster_has_a_burn_in_before_the_first_trial():
+    """The first trial after a cluster's start is slower, and would fall to one k."""
+    scenario = replace(SCENARIO, acks=("memory", "fsync"))
+    measured = carried_out(scenario, lambda _: LATE)
+    first = measured.run_trials[:3]
+    assert [trial.attempt for trial in first] == [BURN_IN, BURN_IN, 1]
+    assert {(trial.ack, trial.k) for trial in first[:2]} == {("memory", 1), ("fsync", 1)}
+    assert len(measured.kept) == 8
+    assert not burn_ins(replace(scenario, warmup_s=0.0)), "who wants no warm-up gets none"
+
+
+def flaky(*spoilt, stop=None):
+    """A load generator that fails in some of its runs, counted from 0, and is stopped in one."""
+
+    def trial(index):
+        if index == stop:
+            raise Interrupted(2)
+        if index in spoilt:
+            raise LoadgenError("Locust was killed")
+        return good_result()
+
+    return trial
+
+
+def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
+    """In a file of its own, so that no reader of a run has to leave it out; the report tells it."""
+    _, folder = run_sweep(tmp_path, FakeCluster(), flaky(0))
+    run = read_run(folder.path)
+    assert [row.attempt for row in run.set_aside] == [BURN_IN, 1]
+    assert sorted(row.attempt for row in run.rows) == [1, 1, 1, 2]
+    assert {row.stamp for row in run.rows} == {"ok"}
+    summary = summarise(run)
+    assert (summary.trials_done, summary.missing) == (4, None)
+    k = plan(SCENARIO)[0].k
+    assert document(run, summary).notes[-1] == (
+        f"1 distorted trial was discarded and repeated. At k={k}, Locust was killed."
+    )
+
+
+def test_a_run_that_goes_on_remembers_what_it_has_measured_again(tmp_path):
+    """The bounds are those of the whole run; its new cluster gets a burn-in, too."""
+    _, run = run_sweep(tmp_path, FakeCluster(), flaky(0, stop=2))
+    with (run.path / "set_aside.jsonl").open("ab") as file:
+        file.write(b'{"cut')
+    job = open_run(run.path)
+    assert (job.done, job.repeated) == (plan(SCENARIO)[1:2], plan(SCENARIO)[:1])
+    carry_on(job.run, job.manifest, FakeCluster(), flaky(0), job.done, job.repeated)
+    found = read_run(run.path)
+    assert [row.attempt for row in found.set_aside] == [BURN_IN, 1, BURN_IN]
+    assert [(row.attempt, row.stamp) for row in found.rows] == [
+        (1, "ok"),
+        (2, "invalid"),
+        (1, "ok"),
+        (1, "ok"),
+    ]
+    complete = open_run(run.path)
+    cluster = FakeCluster()
+    carry_on(complete.run, complete.manifest, cluster, flaky(), complete.done, complete.repeated)
+    assert not cluster.quorums, "nothing was missing"

@@ -1,0 +1,552 @@
+"""The price of each k from looks at a cluster: simulated, recorded, and of real servers."""
+
+import itertools
+import json
+import lzma
+import re
+import shlex
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import pairwise
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.cli.main import run
+from orchestration.commands.estimate import command, results
+from orchestration.commands.estimate.command import document
+from orchestration.commands.estimate.primary import WatchedPostgres
+from orchestration.commands.estimate.results import Activity, Waits, prices, waits
+from orchestration.commands.estimate.state import StandbyState, State, describe
+from orchestration.engines import faults
+from orchestration.engines.polling import wait_until
+from orchestration.engines.postgres import POSTGRES
+from orchestration.engines.postgres import cluster as postgres
+from tests.orchestration.clusters import cluster_of, described
+
+UNKNOWN = Activity(commits_per_s=0.0)
+RECORDED = Path(__file__).parent / "looks"
+
+
+def recorded(name):
+    """The looks of a file, whose first lines say what it has."""
+    with lzma.open(RECORDED / f"{name}.csv.xz", "rt") as file:
+        since_us, grown, *columns = np.loadtxt(file, delimiter=",", unpack=True)
+    at_s, primary = since_us.cumsum() / 1e6, grown.cumsum()
+    standbys = zip(columns[::3], columns[1::3], columns[2::3], strict=True)
+    return np.array(
+        [
+            np.transpose([at_s, primary, primary - unwritten, primary - unflushed, lag_us / 1e6])
+            for unwritten, unflushed, lag_us in standbys
+        ]
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "measured_ms"),
+    [("random-100", [18.9, 21.8, 24.3, 27.2]), ("stalls-100", [2.2, 4.9, 5.2, 8.5])],
+)
+def test_estimate_is_what_a_sweep_measured(name, measured_ms):
+    """A sweep of the recorded clusters: the p50 at k less that at k=0."""
+    found = prices(waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync", UNKNOWN)
+    estimated = [one.wait_ms["p50"] for one in found.quorums]
+    assert estimated == pytest.approx(measured_ms, rel=0.1, abs=0.5)
+
+
+def test_stalls_that_all_links_share_are_in_every_price():
+    """They stopped for 60 ms once a second, which PostgreSQL's own figures do not show."""
+    looks = recorded("stalls-100")
+    wait_ms = 1_000 * np.sort(waits(looks).wait_s, axis=0)
+    assert (np.quantile(wait_ms, 0.99, axis=1) > 50).all()
+    assert 1_000 * np.nanquantile(looks[0, :, 4], 0.99) < 20
+
+
+# --------------------------------------------------------------------------------------------------
+# A cluster of which all is known.
+
+STEP = 100  # bytes of each commit
+us = st.integers(1, 40_000)
+
+
+@st.composite
+def clusters(draw):
+    """When each commit was, when each standby had it, and when somebody looked, in us."""
+    count, standbys = draw(st.integers(1, 20)), draw(st.integers(1, 4))
+    commits = np.cumsum(draw(st.lists(us, min_size=count, max_size=count)))
+    delays = draw(
+        st.lists(st.lists(us, min_size=count, max_size=count), min_size=standbys, max_size=standbys)
+    )
+    # A log keeps its order: what is late holds up all behind it.
+    answers = np.maximum.accumulate(commits + np.array(delays), axis=1)
+    gaps = draw(st.lists(st.integers(1, 9_000), min_size=2, max_size=200))
+    until = int(answers.max()) + 1
+    looks = [0, *(at for at in np.cumsum(gaps).tolist() if at < until), until]
+    return commits, answers, [*looks, until + 2_000_000]
+
+
+def look(commits, answers, at):
+    """What a standby's row shows at a moment: its figure is the wait of the newest answer."""
+    written = (commits + answers) // 2
+    done, newest = int((answers <= at).sum()), int((answers <= at).sum()) - 1
+    wait_us = answers[newest] - commits[newest] if done else np.nan
+    if (written <= at).sum() > done:
+        wait_us = 7  # about a position that is on its way
+    row = (at / 1e6, (commits <= at).sum(), (written <= at).sum(), done, wait_us / 1e6)
+    return [row[0], *(STEP * one for one in row[1:4]), row[4]]
+
+
+@given(clusters())
+def test_every_wait_is_known_as_well_as_the_looks_allow(cluster):
+    """And exactly, where nothing else was on its way when the answer was seen."""
+    commits, answers, moments = cluster
+    looks = np.array([[look(commits, each, at) for at in moments] for each in answers])
+    found = waits(looks)
+    seen = [sum(commits <= at) for at in moments]
+    last = [now - 1 for before, now in pairwise(seen) if now > before]
+    assert found.wait_s.shape == (len(answers), len(last))
+    for standby, wait_s in enumerate(found.wait_s):
+        for commit, estimated_s in zip(last, wait_s, strict=True):
+            at, answered = int(commits[commit]), int(answers[standby][commit])
+            after = next(i for i, moment in enumerate(moments) if moment >= answered)
+            shown = next(i for i, moment in enumerate(moments) if moment >= at)
+            blind_us = moments[after] - moments[after - 1] + moments[shown] - moments[shown - 1]
+            row = looks[standby, after]
+            is_exact = row[2] == row[3] == STEP * (commit + 1)
+            allowed_s = 1e-9 if is_exact else blind_us / 2e6 + 1e-9
+            assert estimated_s == pytest.approx((answered - at) / 1e6, abs=allowed_s)
+
+
+@given(clusters())
+def test_price_is_that_of_the_kth_answer_to_each_commit(cluster):
+    """The slow way: sort the standbys at every commit."""
+    commits, answers, _ = cluster
+    answers = answers + 0.5  # at no commit's own moment
+    at_s, wait_s = commits / 1e6, (answers - commits) / 1e6
+    names = [f"s{number}" for number in range(len(answers))]
+    found = prices(Waits(10.0, at_s, wait_s, [False] * len(names)), names, "fsync", UNKNOWN)
+    for one in found.quorums:
+        kth_ms = [sorted(column)[one.k - 1] * 1_000 for column in wait_s.T]
+        assert one.wait_ms["mean"] == pytest.approx(np.mean(kth_ms), rel=0.002)
+        assert one.wait_ms["max"] == pytest.approx(max(kth_ms), rel=0.002)
+        assert one.commits_per_s_per_client == pytest.approx(1_000 / np.mean(kth_ms), rel=0.002)
+    for one, each in zip(found.standbys, answers, strict=True):
+        lacking = [int(((commits <= at) & (each > at)).sum()) for at in commits]
+        assert one.waiting_most == max(lacking)
+        assert one.waiting_mean == pytest.approx((each - commits).sum() / 1e7)
+
+
+def test_wake_up_of_the_sender_is_part_of_the_wait():
+    """PostgreSQL's figure begins 0.4 ms after the commit, and is no figure of the wait."""
+    commits = np.arange(10_000, 4_000_000, 10_000)
+    moments = np.random.default_rng(1).integers(500, 1_500, 4_000).cumsum()
+    looks = np.array([[look(commits, commits + 2_000, at) for at in moments]])
+    looks[:, :, 4] -= 0.0004
+    assert np.median(waits(looks).wait_s) == pytest.approx(0.002, abs=0.0001)
+
+
+def test_standby_without_an_answer_has_no_price():
+    """The others have one; k that need it hang."""
+    commits = np.arange(10_000, 9_000_000, 10_000)
+    moments = range(0, 10_000_000, 1_000)
+    never = np.full(len(commits), 99_000_000)
+    looks = np.array(
+        [[look(commits, one, at) for at in moments] for one in (commits + 2_000, never)]
+    )
+    found = prices(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
+    assert [one.hangs for one in found.quorums] == [False, True]
+    assert found.quorums[1].wait_ms["p50"] is None
+    assert found.sentence.startswith(
+        "At the median, a commit would wait 2.0 ms with k=1. With k=2 or more, commits would block "
+        "waiting for gone. During these 9 s, the most advanced standby lagged by up to about 1 "
+        "commit."
+    )
+    columns = {column.heading: column.texts for column in document(found).tables[0].columns}
+    assert columns["p50 (ms)"] == ["2.0", "blocks"]
+    nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
+    assert nobody.sentence.startswith("With k=1 or more, commits would block")
+
+
+@pytest.mark.parametrize(
+    ("commits_per_s", "lock_waits", "warning"),
+    [
+        (60, [1, 0], None),
+        (150, [1, 0], "Row contention: sessions were waiting for row locks in 50.0%"),
+        (150, [0, 0], "No lock wait was seen, so it is not known"),
+        (150, [], "Lock waits could not be sampled, so it is not known"),
+    ],
+)
+def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
+    """A wait of 6 ms allows 167 commits per second."""
+    timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.006), [False])
+    found = prices(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
+    assert [warning in text for text in found.warnings] == [True] * bool(warning)
+
+
+@pytest.mark.parametrize(
+    ("setting", "level", "standbys", "archivers", "words"),
+    [
+        ("", "on", "async async", "", "Commits wait for no standby"),
+        ("ANY 1 (*)", "local", "quorum quorum", "", "Commits wait for no standby"),
+        ("ANY 1 (*)", "on", "quorum quorum", "", "continue if 1 of the synchronous standbys fails"),
+        ("FIRST 1 (*)", "on", "sync async", "", "will block if one more"),
+        ("ANY 2 (*)", "on", "quorum async", "", "requires 2 synchronous standbys, but 1 is"),
+        ("ANY 1 (*)", "on", "quorum", "quorum", "other than a standby can acknowledge"),
+        ("ANY 2 (*)", "on", "quorum quorum", "quorum", "is on at least 1 standby"),
+    ],
+)
+def test_state_says_what_the_cluster_survives(setting, level, standbys, archivers, words):
+    state = State(
+        synchronous_standby_names=setting,
+        synchronous_commit=level,
+        standbys=[StandbyState(name="s", sync_state=one) for one in standbys.split()],
+        other_receivers=[StandbyState(name="a", sync_state=one) for one in archivers.split()],
+    )
+    assert words in describe(state)[-1]
+
+
+def test_state_takes_the_levels_of_other_roles_into_account():
+    def state(level, override, *standbys):
+        return State(
+            synchronous_standby_names="ANY 1 (*)",
+            synchronous_commit=level,
+            overrides=[f"{override} for role app"],
+            override_levels=[override],
+            standbys=[StandbyState(name=name, sync_state="quorum") for name in standbys],
+        )
+
+    for spelling in ("off", "LOCAL", "false", "no", "0"):
+        assert "off or local wait for no standby" in describe(state("on", spelling, "s1"))[-1]
+    assert state("local", "on").is_blocked
+
+
+@pytest.mark.parametrize(
+    ("setting", "is_by_priority"),
+    [("any 1 (a, b)", False), ("anya, b", True), ('"ANY 1", b', True), ("1 (a)", True)],
+)
+def test_standby_name_is_not_read_as_the_keyword_any(setting, is_by_priority):
+    state = State(synchronous_standby_names=setting, synchronous_commit="on", standbys=[])
+    assert state.is_by_priority == is_by_priority
+
+
+# --------------------------------------------------------------------------------------------------
+# Real servers, whose links hold back what the primary sends.
+
+SECRET = "their-own-secret"
+DELAY_MS = 20.0
+FOLLOWERS = 3
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, require_server):
+    """A primary with three standbys and k=0, which logs every statement."""
+    require_server("postgres")
+    folder = tmp_path_factory.mktemp("estimate")
+    options = {
+        "followers": FOLLOWERS,
+        "log_dir": folder / "nodes",
+        "data_dir": folder / "data",
+        "ack": "fsync",
+        "delay_ms": (DELAY_MS, DELAY_MS),
+        "secret": SECRET,
+    }
+    cluster = cluster_of("postgres", **options)
+    try:
+        cluster.start()
+        cluster._set("SET log_line_prefix = '%a|'")
+        cluster._set("SET log_statement = 'all'")
+        yield cluster
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture
+def writer(cluster):
+    """Another client, which commits all the time."""
+    import psycopg  # noqa: PLC0415 - an extra brings it
+
+    is_over = threading.Event()
+
+    def write():
+        url = f"{cluster.leader_url}?application_name=writer"
+        with psycopg.connect(url, password=SECRET, autocommit=True) as connection:
+            while not is_over.wait(0.01):
+                connection.execute("INSERT INTO quorumeter.kv VALUES (gen_random_uuid(), '')")
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    yield
+    is_over.set()
+    thread.join()
+
+
+@pytest.fixture
+def estimate(cluster, monkeypatch, capfd):
+    """Runs the command, and returns its exit code, its result, and what it said."""
+    wait_until(cluster.is_whole, "a standby is still cut off")
+
+    def estimate(*options, url=cluster.leader_url):
+        monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+        code = run(["estimate", url, "--json", "--duration", "4s", *options])
+        out, err = capfd.readouterr()
+        return code, json.loads(out) if out else None, " ".join(err.split())
+
+    return estimate
+
+
+@pytest.mark.usefixtures("writer")
+@pytest.mark.parametrize("ack", [*POSTGRES.acks])
+def test_every_k_waits_for_the_links(estimate, ack):
+    """However quick the standbys are, whatever they have to do."""
+    code, found, _ = estimate("--ack", ack)
+    assert code == 0
+    assert [one["k"] for one in found["quorums"]] == [1, 2, 3]
+    waits_ms = [one["wait_ms"]["p50"] for one in found["quorums"]]
+    assert waits_ms == sorted(waits_ms)
+    assert waits_ms[0] >= DELAY_MS
+    assert {one["name"] for one in found["standbys"]} == {"follower1", "follower2", "follower3"}
+
+
+@pytest.mark.usefixtures("writer")
+def test_server_gets_selects_alone(cluster, estimate):
+    """By its own log."""
+    code, *_ = estimate(url=f"{cluster.leader_url}?application_name=watcher")
+    assert code == 0
+    log = cluster.log_of("leader").read_text()
+    statements = re.findall(
+        r"^watcher\|LOG:  (?:statement|execute [^:]+):\s*(\w+)", log, re.MULTILINE
+    )
+    assert len(statements) > 3
+    assert {*statements} == {"SELECT"}
+    assert len(re.findall(r"^watcher\|", log, re.MULTILINE)) == len(statements)
+
+
+def test_price_takes_commits(estimate):
+    code, found, said = estimate()
+    assert (code, found) == (2, None)
+    # The server itself writes to its log now and then.
+    assert "Run the command " in said or "run: quorumeter estimate " in said
+    assert "Connected standbys: follower1 (async)" in said
+
+
+@pytest.mark.usefixtures("writer")
+def test_suggested_command_repeats_the_options_with_a_longer_duration(
+    cluster, tmp_path, monkeypatch, capfd
+):
+    wait_until(cluster.is_whole, "a standby is still cut off")
+    password = tmp_path / "it's a $ecret"
+    password.write_text(SECRET)
+    password.chmod(0o600)
+    url = f"{cluster.leader_url}?application_name=a%20b&connect_timeout=9"
+    options = ["--ack", "apply", "--password-file", str(password), "--json"]
+    with monkeypatch.context() as patch:
+        patch.setattr(command, "SAMPLES_NEEDED", {"p50": 1_000})
+        assert run(["estimate", url, "--duration", "2s", *options]) == 2
+    said = capfd.readouterr().err
+    assert SECRET not in said
+    program, *words = shlex.split(said.rpartition("run: ")[2])
+    assert [program, *words[:3], *words[4:]] == [
+        "quorumeter",
+        "estimate",
+        url,
+        "--duration",
+        *options,
+    ]
+    assert int(words[3].removesuffix("s")) > 10  # the writer commits less than 100 times per second
+    assert run(words) == 0
+    assert json.loads(capfd.readouterr().out)["ack"] == "apply"
+
+
+def test_standby_is_no_primary(cluster, estimate):
+    code, _, said = estimate(url=next(iter(cluster.follower_urls)))
+    assert code == 2
+    assert "it is a standby. Use the URL of its primary" in said
+
+
+@pytest.mark.usefixtures("writer")
+def test_user_needs_the_right_that_the_message_names(cluster, estimate):
+    at = urlsplit(cluster.leader_url)
+    url = f"postgresql://guest@{at.hostname}:{at.port}/postgres"
+    cluster._ask(cluster.leader_url, f"CREATE ROLE guest LOGIN PASSWORD '{SECRET}'")
+    try:
+        code, _, said = estimate(url=url)
+        assert code == 2
+        cluster._ask(cluster.leader_url, re.search("GRANT .* TO guest", said)[0])
+        assert estimate(url=url)[0] == 0
+    finally:
+        cluster._ask(cluster.leader_url, "DROP ROLE guest")
+
+
+def test_standby_that_reconnects_spoils_the_estimate(cluster, estimate, monkeypatch):
+    """Its waits of before and after are not those of one connection."""
+    watch = WatchedPostgres.watch
+
+    def watch_and_cut(*order):
+        yield from watch(*order)
+        cluster.isolate("follower2", is_on=True)
+        cluster.isolate("follower2", is_on=False)
+        wait_until(cluster.is_whole, "follower2 is back")
+
+    monkeypatch.setattr(WatchedPostgres, "watch", watch_and_cut)
+    code, _, said = estimate()
+    assert code == 2
+    assert "follower2 connected or disconnected during the observation." in said
+
+
+@pytest.mark.usefixtures("writer")
+def test_frozen_standby_is_named(cluster, estimate, monkeypatch):
+    """The price of the other k stands."""
+    monkeypatch.setattr(results, "HANGING_S", 2.0)
+    frozen = next(node for node in cluster.nodes if node.node_id == "follower3")
+    faults.begin("pause", cluster, frozen)
+    try:
+        code, found, _ = estimate()
+    finally:
+        faults.end("pause", cluster, frozen)
+    assert code == 0
+    assert [one["hangs"] for one in found["quorums"]] == [False, False, True]
+    assert "With k=3 or more, commits would block waiting for follower3." in found["sentence"]
+
+
+def test_without_a_standby_there_is_no_k(cluster, estimate):
+    for node in cluster.nodes[1:]:
+        cluster.isolate(node.node_id, is_on=True)
+    try:
+        left = "SELECT FROM pg_stat_replication"
+        wait_until(lambda: not cluster._ask(cluster.leader_url, left), "a standby is left")
+        code, _, said = estimate()
+    finally:
+        for node in cluster.nodes[1:]:
+            cluster.isolate(node.node_id, is_on=False)
+    assert code == 2
+    assert "No standby is connected" in said
+    assert "A managed service can replicate" in said
+
+
+@contextmanager
+def in_force(cluster, url=None, **settings):
+    url = url or cluster.leader_url
+
+    def change(statement, expected):
+        cluster._ask(url, f"ALTER SYSTEM {statement}")
+        cluster._ask(url, "SELECT pg_reload_conf()")
+        wait_until(lambda: cluster._ask(url, f"SHOW {name}") == expected, "no reload")
+
+    originals = {name: cluster._ask(url, f"SHOW {name}") for name in settings}
+    try:
+        for name, value in settings.items():
+            change(f"SET {name} = '{value}'", [(value,)])
+        yield
+    finally:
+        for name, original in originals.items():
+            change(f"RESET {name}", original)
+
+
+@pytest.mark.usefixtures("writer")
+def test_blocked_commits_are_named_and_fail_the_command(cluster, estimate):
+    with in_force(cluster, synchronous_standby_names='ANY 2 (follower1, "db-9")'):
+        waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+        wait_until(lambda: bool(cluster._ask(cluster.leader_url, waiting)), "no commit waits")
+        code, found, said = estimate()
+    assert (code, found) == (2, None)
+    assert said.startswith(
+        "Current settings: synchronous_standby_names = 'ANY 2 (follower1, \"db-9"
+    )
+    assert "Commits are blocked. Sessions waiting for a standby: 1." in said
+    assert "db-9 is listed in synchronous_standby_names, but is not connected." in said
+
+
+@pytest.mark.usefixtures("writer")
+def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, estimate, monkeypatch):
+    monkeypatch.setattr(postgres, "DELAYED_S", 2.0)
+    url = f"{cluster.leader_url}?options=-c%20synchronous_commit%3Dremote_apply"
+    with (
+        in_force(cluster, synchronous_standby_names="ANY 1 (follower1, follower2)"),
+        in_force(cluster, cluster.nodes[3].url, recovery_min_apply_delay="1h"),
+    ):
+        code, found, said = estimate(url=url)
+    assert (code, found["ack"]) == (0, "apply")
+    assert [price["hangs"] for price in found["quorums"]] == [False, False, True]
+    assert "Commits continue if 1 of the synchronous standbys fails." in said
+    assert re.search(r"follower3 applies WAL at least \d+ s late", said)
+
+
+@contextmanager
+def committing(cluster, statement, *, clients=1, options=""):
+    """Clients that commit as fast as they can; yields the count of their commits so far."""
+    import psycopg  # noqa: PLC0415 - an extra brings it
+
+    is_over, commits = threading.Event(), itertools.count()
+
+    def commit():
+        with psycopg.connect(
+            cluster.leader_url, password=SECRET, autocommit=True, options=options
+        ) as connection:
+            while not is_over.wait(0.001):
+                connection.execute(statement)
+                next(commits)
+
+    with ThreadPoolExecutor(clients) as pool:
+        done = [pool.submit(commit) for _ in range(clients)]
+        try:
+            yield commits
+        finally:
+            is_over.set()
+    for client in done:
+        client.result()
+
+
+def test_asynchronous_commits_are_counted_and_named(cluster, estimate):
+    insert = "INSERT INTO quorumeter.kv VALUES (gen_random_uuid(), '')"
+    cluster._ask(cluster.leader_url, "ALTER DATABASE template1 SET synchronous_commit = off")
+    try:
+        with committing(cluster, insert, options="-c synchronous_commit=off") as commits:
+            code, found, said = estimate("--duration", "7s")
+    finally:
+        cluster._ask(cluster.leader_url, "ALTER DATABASE template1 RESET synchronous_commit")
+    assert code == 0, said
+    assert 5 * found["flushes"] < found["commits"] <= next(commits)
+    assert found["quorums"][0]["waiting_most"] > 5
+    assert "Clients probably set synchronous_commit = off" in found["warnings"][-1]
+    assert "synchronous_commit is off in database template1" in said
+
+
+def test_contended_row_is_a_warning(cluster, estimate):
+    upsert = (
+        "INSERT INTO quorumeter.kv VALUES ('hot', '') ON CONFLICT (key) DO UPDATE SET value = ''"
+    )
+    with committing(cluster, upsert, clients=8):
+        code, found, _ = estimate()
+    assert code == 0
+    assert found["warnings"][0].startswith("Row contention")
+    assert found["quorums"][0]["commits_per_s_per_client"] <= 1_000 / DELAY_MS
+
+
+@pytest.mark.usefixtures("writer")
+def test_statement_timeout_is_respected(cluster, estimate):
+    code, _, said = estimate(url=f"{cluster.leader_url}?options=-c%20statement_timeout%3D1s")
+    assert code == 0, said
+
+
+def test_standbys_without_a_name_are_told_apart(monkeypatch):
+    """Each calls itself "walreceiver" then."""
+    names = enumerate(["walreceiver"] * 2 + ["s3"])
+    rows = [(name, pid, "async", True, 0, 0, None) for pid, name in names]
+    monkeypatch.setattr(WatchedPostgres, "_ask", lambda *_: rows)
+    primary = WatchedPostgres(*described(url="postgresql://db1.example"))
+    assert [*primary.standbys().values()] == ["walreceiver 0", "walreceiver 1", "s3"]
+
+
+@pytest.mark.parametrize(
+    "url", ["db1.example", "mysql://app:hidden@db1.example", "postgresql://a:hidden@b/c"]
+)
+def test_url_that_is_not_that_of_a_primary_is_refused(url, capfd):
+    """Without a word of it, since it may hold a password."""
+    assert run(["estimate", url]) == 64
+    said = capfd.readouterr().err
+    assert "postgresql://" in said or "QUORUMETER_PASSWORD" in said
+    assert "hidden" not in said

@@ -1,0 +1,116 @@
+"""What a new figure and a new kind of run take: a block in one document, a line in one table."""
+
+from __future__ import annotations
+
+import json
+import sys
+from types import SimpleNamespace
+from typing import NamedTuple
+
+import pytest
+from matplotlib.figure import Figure
+
+from orchestration.cli.main import run
+from orchestration.commands.compare import command as comparing
+from orchestration.commands.sweep import report as sweep_report
+from orchestration.commands.sweep.command import open_run
+from orchestration.errors import ExitCode, UsageError
+from orchestration.report.document import Chart, Column, Document, Table
+from orchestration.runner import run_types as kind
+from orchestration.runner.run_types import Kind, kind_of
+from orchestration.runs.folder import to_json
+from tests.orchestration.report import simulated
+from tests.orchestration.report.media import printed
+
+
+def test_figure_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch):
+    """A table and a chart more in the list of a sweep's blocks are all that it takes."""
+    known = sweep_report._blocks
+
+    def with_stalls(run, summary):
+        stalls = [Column("k", ["3"]), Column("longest stall", ["812 ms"])]
+        return [
+            *known(run, summary),
+            Table(heading="Stalls", columns=stalls, caption=lambda _: "Seconds without answers."),
+            Chart(name="stalls", shows="Stalls over time", draw=Figure),
+        ]
+
+    monkeypatch.setattr(sweep_report, "_blocks", with_stalls)
+    folder = simulated.write_run(tmp_path, simulated.sweep([0, 3]))
+    document = kind_of(folder).write(folder).document
+    shown = [(folder / name).read_text() for name in ("report.html", "report.md", "summary.md")]
+    for text in (*shown, printed(document, 80)):
+        assert "longest stall" in text
+        assert "812 ms" in text
+        assert "Seconds without answers." in text
+    assert 'aria-label="Stalls over time"' in shown[0]
+    assert "![stalls](stalls.png)" in shown[1]
+    assert (folder / "stalls.png").read_bytes()[:4] == b"\x89PNG"
+    assert (folder / "stalls.svg").exists()
+
+
+class Toss(NamedTuple):
+    """What a toy kind of run finds."""
+
+    heads: int
+
+
+TOY = Kind(
+    read=lambda folder: json.loads((folder / "tosses.json").read_text()),
+    summarise=lambda tosses: Toss(tosses.count("heads")),
+    document=lambda tosses, toss: Document(
+        name="coin/now",
+        sentence=f"{toss.heads} of {len(tosses)} tosses were heads.",
+        blocks=[Table(columns=[Column("toss", tosses, is_number=False)])],
+    ),
+    files=lambda _, toss: {"coin.json": to_json(toss)},
+    conclude=lambda toss, **_: (ExitCode.OK, "") if toss.heads else (ExitCode.UNKNOWN, "No heads."),
+    why_incomparable="a toss of coins",
+    why_unresumable="a toss of coins",
+)
+
+
+@pytest.fixture
+def known(monkeypatch):
+    """That kind, in a folder of its own."""
+    monkeypatch.setattr(kind, "KINDS", [*kind.KINDS, "toy"])
+    report = SimpleNamespace(KIND=TOY)
+    monkeypatch.setitem(sys.modules, "orchestration.commands.toy.report", report)
+
+
+@pytest.fixture
+def toy(tmp_path):
+    """The folder of a run of a kind that only its manifest names."""
+    (tmp_path / "manifest.json").write_text('{"run": "coin/now", "kind": "toy"}')
+    (tmp_path / "tosses.json").write_text('["heads", "tails"]')
+    return tmp_path
+
+
+@pytest.mark.usefixtures("known")
+def test_kind_that_is_registered_is_reported_like_any_other(toy, capsys):
+    """Its files, pages, terminal and exit code come with its name in the list of kinds."""
+    assert run(["report", str(toy)]) == 0
+    assert "1 of 2 tosses were heads." in capsys.readouterr().out
+    assert "<h1>1 of 2 tosses were heads.</h1>" in (toy / "report.html").read_text()
+    assert "| tails |" in (toy / "summary.md").read_text()
+    assert json.loads((toy / "coin.json").read_text()) == [1]
+    (toy / "tosses.json").write_text('["tails"]')
+    assert run(["report", "--json", str(toy)]) == 2
+    seen = capsys.readouterr()
+    assert json.loads(seen.out) == [0]
+    assert "No heads." in seen.err
+
+
+@pytest.mark.usefixtures("known")
+def test_kind_says_what_cannot_be_done_with_its_runs(toy):
+    """Comparing and resuming ask its kind, and repeat the reason."""
+    with pytest.raises(UsageError, match=r"is a toss of coins\."):
+        comparing.read(toy)
+    with pytest.raises(UsageError, match=r"is a toss of coins\."):
+        open_run(toy)
+
+
+def test_kind_that_is_not_known_is_refused(toy):
+    """A run of a newer version is not taken for a sweep."""
+    with pytest.raises(UsageError, match=r"of kind 'toy', .* supports only sweep, saturate"):
+        kind_of(toy)

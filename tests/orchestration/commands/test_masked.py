@@ -1,0 +1,211 @@
+"""Where the machine took longer than the links, no report puts the ks in an order."""
+
+from __future__ import annotations
+
+import json
+import random
+import shlex
+from typing import Any
+
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.commands.sweep.report import document
+from orchestration.commands.sweep.results import summarise
+from tests.orchestration.commands.test_words import NO_ORDER, stamped
+from tests.orchestration.report import simulated
+from tests.orchestration.report.media import page, printed, text
+
+LAB: dict[str, Any] = {"delay_ms": (0.1, 1.0), "cost_ms": 5.9}
+CLOSED: dict[str, Any] = {"users": 20, "rate": None, "achieved_rate": 2_900.0}
+# A command that starts sweeps of its own, so that its options cannot simply be repeated.
+OTHER = ["quorumeter", "calibrate"]
+
+
+def lab(**changes):
+    """Return the trials of 20 clients back to back, who wait for the machine and not for links."""
+    return simulated.sweep(range(1, 6), **LAB, **CLOSED, **changes)
+
+
+def planned(command, capsys):
+    """Return the scenario that a command would carry out."""
+    name, *arguments = shlex.split(command)
+    assert name == "quorumeter"
+    assert run([*arguments, "--dry-run", "--json"]) == 0
+    found: dict[str, Any] = json.loads(capsys.readouterr().out)["scenario"]
+    return found
+
+
+def test_clients_back_to_back_show_no_order(make_run):
+    """The sentence has theory's difference, the machine's part, and the sweep that would show k."""
+    run = make_run(lab())
+    summary = summarise(run)
+    assert summary.title == "This run cannot show how much latency k=3 adds"
+    assert "link delays add only 0.60 ms from k=1 to k=5" in summary.sentence
+    assert "20 clients kept the machine busy. The overhead was at least 6." in summary.sentence
+    assert summary.next_command is not None
+    for shown in (page, text, lambda found: printed(found, 200)):
+        told = shown(document(run, summary))
+        assert summary.next_command in told
+        assert "added vs" not in told
+        assert "Added latency" not in told
+        assert not any(order in told for order in NO_ORDER)
+
+
+def test_links_without_a_theory_are_held_to_their_longest_delay(make_run):
+    """Clients back to back over links that keep the order: there is no theory, but a limit."""
+    sentence = summarise(make_run(lab(delay_model="fifo"))).sentence
+    assert "per write, while link delays add at most 0.90 ms from k=1 to k=5" in sentence
+
+
+def test_idle_cores_show_the_same_quorum(make_run):
+    """What the machine adds at every k alike hides nothing, be it more than the links take."""
+    sentence = summarise(make_run(simulated.sweep(range(1, 6), trials=5, **LAB))).sentence
+    assert sentence.startswith("k=3 adds ")
+
+
+def test_long_delays_show_through_a_closed_loop(make_run):
+    """Clients who wait for the links, and not for each other, do measure k."""
+    rows = simulated.sweep(**CLOSED)
+    assert summarise(make_run(rows)).sentence.startswith("k=3 adds ")
+
+
+@pytest.mark.parametrize("ks", [(1, 2, 3, 4, 5), (3,), (1,)])
+def test_wait_for_a_core_is_named(make_run, ks):
+    """Latencies of such cells are not valid; that the machine took them is what is told."""
+    rows = stamped("machine-bound", *ks, ks=range(1, 6), **LAB)
+    summary = summarise(make_run(rows))
+    assert summary.title == "This run cannot show how much latency k=3 adds"
+    assert "the nodes had to wait for a CPU. The overhead was" in summary.sentence
+    assert not any(order in summary.sentence for order in NO_ORDER)
+
+
+def test_wait_for_a_core_below_long_delays_is_named(make_run):
+    """It spoils the figures of k, but theory puts more between the ks than the machine took."""
+    summary = summarise(make_run(stamped("machine-bound", 3)))
+    assert summary.sentence.startswith(
+        "This run cannot show how much latency k=3 adds, because the nodes had to wait for a CPU. "
+    )
+    # What the others cost is as true as it was.
+    assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 4, 5]
+
+
+def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
+    """What was added to the quickest cell cannot be more than all of its figure; the page says so.
+
+    Else a cost over a cell without a latency would look like a mistake.
+    """
+    run = make_run(stamped("machine-bound", 0))
+    summary = summarise(run)
+    (why, compared) = document(run, summary).notes
+    assert why.startswith("k=0: latency is not reported because")
+    assert compared.startswith("k=0: the added latencies are still valid")
+    assert summary.sentence.startswith("k=3 adds ")
+    assert document(run, summary).judgements[0].text == "partial, no valid latency at k=0"
+    assert not summary.cells[0].is_quotable
+    assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 3, 4, 5]
+    tail = [cell.cost_ms.p99 for cell in summary.cells if cell.cost_ms]
+    assert None not in tail
+    few = summarise(make_run(stamped("machine-bound", 0, writes=900))).cells[3].cost_ms
+    assert few is not None
+    assert few.p95 is not None
+    assert few.p99 is None
+
+
+@pytest.mark.parametrize(
+    ("differences_ms", "is_told"), [((-2.0, -2.1, -2.2), False), ((-2.0, 0.3, 2.0), True)]
+)
+def test_cost_that_is_lost_in_the_machines_part_is_not_told(make_run, differences_ms, *, is_told):
+    """In an open loop too, where it is unclear, or a write was answered sooner for waiting more.
+
+    The table has the interval of what is unclear, and nothing that cannot be.
+    """
+    rows = simulated.sweep([1, 3], delay_ms=(0.1, 1.0))
+    for row in rows:
+        more_ms = differences_ms[row["block"]] if row["k"] == 3 else 0.0
+        row["response_ms"]["mean"] = row["service_ms"]["mean"] = 9.0 + more_ms
+    summary = summarise(make_run(rows))
+    assert summary.title == "This run cannot show how much latency k=3 adds"
+    assert (summary.cells[1].cost_ms is not None) == is_told
+
+
+def test_next_command_measures_the_same_on_idle_cores(make_run, capsys):
+    """It can be pasted: the same cluster and ks, a tenth of the rate, and a p99 in each trial."""
+    command = summarise(make_run(lab(), command=OTHER)).next_command
+    assert command is not None
+    found = planned(command, capsys)
+    assert (found["followers"], found["quorums"]) == (5, [1, 2, 3, 4, 5])
+    assert found["delay_ms"] == [0.1, 1.0]
+    assert (found["rate_per_s"], found["users"]) == (290.0, None)
+    assert found["rate_per_s"] * found["duration_s"] >= 1_000
+
+
+def test_next_command_has_what_tells_the_cluster(make_run, capsys):
+    """Links in order, acknowledgments from disk, and separate cores are asked for again."""
+    rows = stamped("saturated", 3, delay_model="fifo", rate=900.0, achieved_rate=700.0)
+    scenario = {"is_pinned": True}
+    command = summarise(make_run(rows, ack="fsync", scenario=scenario, command=OTHER)).next_command
+    assert command is not None
+    found = planned(command, capsys)
+    assert (found["delay_model"], found["acks"], found["is_pinned"]) == ("fifo", ["fsync"], True)
+
+
+@pytest.mark.parametrize(
+    ("engine", "expected"),
+    [
+        ("attached", f"--attach {simulated.LEADER_URL} --k 0-5 --delay 0:100 "),
+        ("compose", "--engine compose --k 0-5 --delay 0:100 "),
+        ("valkey", "--engine valkey --followers 5 --k 0-5 --delay 0:100 "),
+    ],
+)
+def test_next_command_finds_the_cluster(make_run, engine, expected):
+    """One that was there, containers, or another store."""
+    run = make_run(stamped("saturated", 3), engine=engine, command=OTHER)
+    command = summarise(run).next_command
+    assert command is not None
+    assert command.startswith(f"quorumeter sweep {expected}")
+
+
+@pytest.mark.parametrize(("quota", "rate"), [(None, 400), (1.0, 200), (8.0, 400)])
+def test_next_rate_follows_from_processor_time(make_run, quota, rate):
+    """Two cores at 500 µs a request could do 4,000/s, of which a tenth is taken."""
+    used = {"store_cpu_us": 400.0, "generator_cpu_us": 100.0}
+    machine = {"cores": 2, "cpu_quota": quota}
+    command = summarise(make_run(lab(machine=used), machine=machine)).next_command
+    assert f" --rate {rate} " in command
+
+
+def test_next_rate_leaves_cores_idle_beside_a_costly_engine(make_run):
+    """At 7 ms of processor time a write, 100/s would keep the machine busy again."""
+    used = {"store_cpu_us": 6_000.0, "generator_cpu_us": 1_000.0}
+    command = summarise(make_run(lab(machine=used), machine={"cores": 2})).next_command
+    assert command.endswith(" --rate 30 --duration 34")
+
+
+def test_one_trial_beside_a_busy_machine_is_told_as_the_table_has_it(make_run):
+    """Without an interval, but not as hidden."""
+    rows = stamped("machine-bound", 0, ks=(0, 3), trials=1)
+    summary = summarise(make_run(rows))
+    assert summary.cells[-1].cost_ms is not None
+    assert summary.title.startswith("k=3 had a ")
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_headline_and_table_say_the_same_of_what_a_quorum_costs(make_run, seed):
+    """Whatever became of the trials: what is hidden has no cost beside it that excludes 0."""
+    draw = random.Random(seed)
+    stamps = ("ok", "ok", "machine-bound", "generator-bound", "saturated", "invalid")
+    options = draw.choice(({}, LAB, CLOSED, LAB | CLOSED, {"delay_ms": (0.0, 0.0)}))
+    ks = sorted(draw.sample(range(6), draw.randint(2, 6)))
+    rows = simulated.sweep(ks, trials=draw.randint(1, 3), **options)
+    for row in rows:
+        row |= {"stamp": draw.choice(stamps), "reason": "x"}
+    summary = summarise(make_run(rows))
+    shown = {
+        f"k={cell.k}": cell.cost_ms and cell.cost_ms.estimate("mean") for cell in summary.cells
+    }
+    if " cannot show " in summary.title:
+        cost = shown[summary.title.split()[-2]]
+        assert cost is None or (cost.interval and cost.interval[0] <= 0 <= cost.interval[1])
+    elif summary.title.startswith("k=") and "no valid" not in summary.title:
+        assert shown[summary.title.split()[0]] is not None

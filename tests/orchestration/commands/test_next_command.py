@@ -1,0 +1,90 @@
+"""The suggested sweep repeats the run's own links and options, and changes only the load."""
+
+import shlex
+
+import msgspec
+import pytest
+
+from orchestration.analysis.links import Link
+from orchestration.commands.sweep.results import summarise
+from tests.orchestration.commands.test_masked import CLOSED, lab, planned
+from tests.orchestration.commands.test_words import stamped
+
+LOAD = {"rate_per_s", "rate", "users", "duration_s", "seed"}
+SCENARIO = """
+[[followers]]
+zone = "eu-west"
+delay_ms = [[0, 0.35], [0.5, 0.4], [1, 12]]
+count = 2
+"""
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--scenario 'my links.toml' --rate 400",
+        "--scenario zones --rate=400 --duration=2s",
+        "--delay 'a=ping times.txt,b=1:2' --users 20",
+        "--delay b=1:2,c=3:4 --leader-zone a --users=20",
+        "--users 8 --record-count 1 --value-bytes 100:200",
+        "--workload mixed --read-share 0.9 --read-from followers",
+        "--threshold 'p99 < 50ms at k=3' --threshold 'errors < 1%'",
+        """--label "it's \\`ssd\\` \\$HOME; *" --out 'my runs'""",
+        "--label --rate --users 3",
+        "--engine postgres --set synchronous_standbys=FIRST --ack fsync --k 0,2 --trials 7",
+    ],
+)
+def test_only_the_load_changes(make_run, options, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "my links.toml").write_text(SCENARIO)
+    (tmp_path / "ping times.txt").write_text("".join(f"{1 + n / 10}\n" for n in range(30)))
+    words = ["quorumeter", "sweep", *shlex.split(options)]
+    command = summarise(make_run(lab(), command=words)).next_command
+    assert command is not None
+    before, after = planned(shlex.join(words), capsys), planned(command, capsys)
+    assert (after["rate_per_s"], after["users"]) == (290.0, None)
+    assert {name for name in before if before[name] != after[name]} <= LOAD
+    if "--label" in words:
+        assert shlex.split(command)[2:4] == words[2:4]
+
+
+def test_clients_are_kept_if_only_the_load_generator_was_too_slow(make_run, capsys):
+    """Clients that contend for one row measure something that a fixed rate does not."""
+    words = ["quorumeter", "sweep", "--users", "20", "--record-count", "1"]
+    summary = summarise(make_run(stamped("generator-bound", 0, **CLOSED), command=words))
+    assert summary.next_command == f"{shlex.join(words)} --processes 2"
+    assert planned(summary.next_command, capsys)["users"] == 20
+
+
+def test_the_rate_is_kept_if_an_idle_load_generator_lagged(make_run):
+    lag = "the generator was late, which is at least 30% of every response time"
+    words = ["quorumeter", "sweep", "--rate", "100"]
+    summary = summarise(make_run(stamped("generator-bound", 0, reason=lag), command=words))
+    assert summary.next_command == shlex.join(words)
+    assert "otherwise idle" in summary.advice
+
+
+def test_the_rate_is_below_what_a_saturated_store_achieved(make_run, capsys):
+    """Its CPU time says nothing about a store that waits for its disk."""
+    used = {"store_cpu_us": 40.0, "generator_cpu_us": 10.0}
+    rows = stamped("saturated", 3, rate=900.0, achieved_rate=200.0, machine=used)
+    assert planned(summarise(make_run(rows)).next_command, capsys)["rate_per_s"] == 100.0
+
+
+def test_no_command_is_better_than_one_with_other_links(make_run):
+    links = msgspec.to_builtins([Link(((0.0, 0.1), (0.5, 0.2), (1.0, 1.0)))] * 5)
+    summary = summarise(make_run(lab(links=links), command=["a_program.py"]))
+    assert summary.next_command is None
+    assert summary.advice.endswith("(--rate 290 --duration 4).")
+
+
+def test_a_password_that_an_old_version_stored_is_not_repeated(make_run):
+    words = ["quorumeter", "sweep", "--attach", "postgresql://127.0.0.1/db?password=hunter2"]
+    assert "hunter2" not in summarise(make_run(lab(), command=words)).sentence
+
+
+def test_delays_that_the_parent_command_did_not_pass_on_are_not_suggested(make_run):
+    words = ["quorumeter", "compare-engines", "--delay", "1:2,30:40"]
+    command = summarise(make_run(lab(), command=words)).next_command
+    assert command is not None
+    assert "1:2,30:40" not in command

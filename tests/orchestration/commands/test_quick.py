@@ -1,0 +1,63 @@
+"""A quick sweep: every k from one run at k=0, and the waits that the leader has timed."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from orchestration.commands.sweep.report import document
+from orchestration.commands.sweep.results import summarise
+from orchestration.config.scenario import plan
+from orchestration.runs.records import read_run
+from tests.orchestration.commands import test_sweep
+from tests.orchestration.commands.test_sweep import FakeCluster, good_result, rows, run_sweep
+
+SCENARIO = replace(test_sweep.SCENARIO, is_quick=True)
+
+
+class TimingCluster(FakeCluster):
+    """One whose follower takes 5 ms to acknowledge each of 1,000 writes, or of fewer."""
+
+    acknowledged = 1_000
+    asked = 0
+
+    def waits(self):
+        self.asked += 1
+        return Counter({(0, 0.0): 1_000 * self.asked, (1, 5.0): self.acknowledged * self.asked})
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch):
+    monkeypatch.setattr(test_sweep, "SCENARIO", SCENARIO)
+
+
+def test_each_k_of_a_block_is_told_from_one_run(tmp_path):
+    """The load is sent once a block, at k=0; a write at another k takes its wait longer."""
+    cluster, runs = TimingCluster(), []
+
+    def trial(index):
+        runs.append(index)
+        return good_result()
+
+    _, run = run_sweep(tmp_path, cluster, trial)
+    assert (len(runs), cluster.quorums) == (SCENARIO.trials, [0] * (1 + SCENARIO.trials))
+    assert [(row["block"], row["k"]) for row in rows(run)] == [
+        (one.block, one.k) for one in plan(SCENARIO)
+    ]
+    for row in rows(run):
+        wait_ms = 5 * row["k"]
+        assert (row["stamp"], row["samples"]) == ("ok", 1_000)
+        assert row["response_ms"]["mean"] == pytest.approx(1.0 + wait_ms, rel=0.001)
+        assert row["service_ms"]["p99"] == pytest.approx(0.9 + wait_ms, rel=0.001)
+        assert row["send_delay_ms"]["p99"] == pytest.approx(0.1, rel=0.001)
+    found = read_run(run.path)
+    assert "only k=0 was run" in document(found, summarise(found)).notes[0]
+
+
+def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):
+    """At k=0 it is none the worse."""
+    cluster = TimingCluster()
+    cluster.acknowledged = 900
+    _, run = run_sweep(tmp_path, cluster, lambda _: good_result())
+    found = {row["k"]: (row["stamp"], row["errors"]) for row in rows(run)}
+    assert found == {0: ("ok", {}), 1: ("invalid", {"outcome_unknown": 100})}

@@ -1,0 +1,337 @@
+"""The search on a fake cluster: what is tried, written and told, whatever happens."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pytest
+
+from orchestration.analysis.search import trials_to_find
+from orchestration.cli import sweep
+from orchestration.cli.main import run as run_command
+from orchestration.commands.saturate.command import search as search_rates
+from orchestration.commands.saturate.report import KIND as SATURATE
+from orchestration.config.goal import make_goal
+from orchestration.config.request import SweepRequest
+from orchestration.errors import UsageError
+from orchestration.runner import session
+from orchestration.runner.measuring import Measurement, Session
+from orchestration.runner.progress import Progress
+from orchestration.runs.folder import create_run_folder, start_manifest
+from orchestration.system.interrupt import Interrupted
+from tests.orchestration.commands.test_sweep import NOW, SCENARIO, FakeCluster, good_result, rows
+from tests.orchestration.stand_ins import group_of
+
+if TYPE_CHECKING:
+    from orchestration.config.scenario import PlannedTrial
+
+pytestmark = pytest.mark.usefixtures("no_charts")
+
+LONG = replace(SCENARIO, duration_s=40.0)
+# The fake trial has 1,000 writes of 1 ms.
+GOAL = make_goal(LONG, "p99 < 50ms", precision=0.05, confirm=3, start_per_s=100.0)
+# That of the command without --start.
+PLAIN = make_goal(SCENARIO, "p99 < 50ms", precision=0.1, confirm=3)
+
+
+class Heard(Progress):
+    """Notes what is said."""
+
+    def __init__(self):
+        super().__init__()
+        self.said: list[str] = []
+
+    def say(self, text, **_):
+        self.said.append(text)
+
+
+def overloaded(result):
+    return replace(result, dropped=50, offered=450)
+
+
+def search(tmp_path, cluster, trial):
+    """A search whose trials give what ``trial`` says; what was said comes with it."""
+    run = create_run_folder(tmp_path, "saturate", NOW)
+    manifest = start_manifest(run, SCENARIO, command=["quorumeter"], planned_trials=0, now=NOW)
+    manifest |= {"planned_trials": None, "saturation": msgspec.to_builtins(GOAL)}
+    heard = Heard()
+
+    def run_trial(cell, *_):
+        return trial(cell)
+
+    ending = Measurement(
+        Session(SweepRequest(), SCENARIO, run, manifest),
+        group_of({SCENARIO.clusters()[0]: cluster}),
+        run_trial=run_trial,
+        progress=heard,
+        now=lambda: NOW,
+    ).execute(partial(search_rates, GOAL))
+    return ending, run, heard.said
+
+
+def sustaining(rates):
+    """A store that keeps up to a rate of its own at each k."""
+
+    def trial(cell):
+        assert cell.rate_per_s is not None
+        result = good_result()
+        return result if cell.rate_per_s <= rates[cell.k] else overloaded(result)
+
+    return trial
+
+
+def test_each_k_is_searched_in_the_order_of_the_goal_and_reported(tmp_path):
+    """Each trial is in a folder and with a seed of its own, and k is set before it."""
+    cluster = FakeCluster()
+    cells: list[PlannedTrial] = []
+
+    def trial(cell):
+        cells.append(cell)
+        return sustaining({0: 1_000, 1: 500})(cell)
+
+    ending, run, _ = search(tmp_path, cluster, trial)
+    assert ending.status == "complete"
+    assert list(dict.fromkeys(cell.k for cell in cells)) == list(GOAL.quorums)
+    assert cluster.quorums == [cell.k for cell in cells]
+    assert cluster.calls == ["start", "stop"]
+    assert len({cell.folder for cell in cells}) == len(cells)
+    for k in GOAL.quorums:
+        mine = [cell for cell in cells if cell.k == k]
+        assert [cell.block for cell in mine] == list(range(len(mine)))
+        assert len({cell.seed for cell in mine}) == len(mine)
+    written = rows(run)
+    assert [(row["k"], row["block"], row["rate"]) for row in written] == [
+        (cell.k, cell.block, cell.rate_per_s) for cell in cells
+    ]
+    assert {row["parity"]["status"] for row in written} == {"match"}
+    found = {result.k: result for result in SATURATE.write(run.path).summary.results}
+    assert (found[0].found, found[1].found) == ("sustained", "sustained")
+    assert 950 < (found[0].rate or 0) <= 1_000
+    assert found[1].share == pytest.approx(0.5, abs=0.03)
+
+
+def test_confirming_trials_come_last_in_blocks_of_all_k(tmp_path):
+    """A machine that slows down during the run must not look like the cost of a k."""
+    cells: list[PlannedTrial] = []
+
+    def trial(cell):
+        cells.append(cell)
+        return sustaining({0: 1_000, 1: 500})(cell)
+
+    search(tmp_path, FakeCluster(), trial)
+    searching, confirming = cells[:-6], cells[-6:]
+    assert all(cell.duration_s is None for cell in confirming)
+    assert all(cell.duration_s == 0.5 * (SCENARIO.duration_s or 0) for cell in searching)
+    blocks = [confirming[start : start + 2] for start in (0, 2, 4)]
+    assert all({cell.k for cell in block} == {0, 1} for block in blocks)
+    assert len({block[0].k for block in blocks}) == 2
+
+
+def test_rate_that_is_not_confirmed_is_followed_by_a_lower_one_that_is(tmp_path):
+    """The other k keeps what it has, and waits until both can go on."""
+    cells: list[PlannedTrial] = []
+
+    def trial(cell):
+        cells.append(cell)
+        is_worn = cell.k == 1 and cell.duration_s is None
+        return sustaining({0: 1_000, 1: 470 if is_worn else 500})(cell)
+
+    _, run, _ = search(tmp_path, FakeCluster(), trial)
+    first, second = SATURATE.write(run.path).summary.results
+    assert (first.confirmed, second.confirmed) == ((3, 3), (3, 3))
+    assert (second.rate or 0) <= 470 < (second.next_rate or 0)
+    confirming = [cell.k for cell in cells if cell.duration_s is None]
+    assert [sorted(confirming[start : start + 2]) for start in (0, 2, 4)] == [[0, 1]] * 3
+    assert confirming[6:] == [1, 1]
+
+
+def test_second_k_is_searched_from_where_the_first_one_came_to(tmp_path):
+    """Mostly it sustains something near, so that it needs no climb."""
+    cells: list[PlannedTrial] = []
+
+    def trial(cell):
+        cells.append(cell)
+        return sustaining({0: 8_000, 1: 8_000})(cell)
+
+    _, run, _ = search(tmp_path, FakeCluster(), trial)
+    rates = {k: [cell.rate_per_s for cell in cells if cell.k == k] for k in GOAL.quorums}
+    first, second = GOAL.quorums
+    assert rates[second][0] == SATURATE.write(run.path).summary.results[first].rate
+    assert len(rates[second]) < len(rates[first]) - 3
+
+
+def test_every_trial_and_result_is_told(tmp_path):
+    """A line each, with the rate, what the trial says, and why."""
+    _, _, said = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
+    assert "k=1 at 400/s: SLO met, p99 1.0 ms" in said
+    (missed, *_) = [line for line in said if line.startswith("k=1 at 800/s: SLO missed, ")]
+    assert missed.endswith("dropped 50 of 450")
+    assert "k=1 sustains 481/s (SLO met in 3 of 3 trials)" in said
+
+
+def test_failing_requests_are_told_with_their_number(tmp_path):
+    """A store that answers with errors does not meet the objective."""
+
+    def trial(cell):
+        result = good_result()
+        write = replace(result.operations["write"], errors={"timeout": 40})
+        failing = replace(result, operations={"write": write}, offered=440)
+        return failing if (cell.rate_per_s or 0) > 300 else result
+
+    _, run, said = search(tmp_path, FakeCluster(), trial)
+    assert any(line.startswith("k=1 at 400/s: SLO missed") for line in said)
+    assert any(line.endswith("40 of 440 requests failed") for line in said)
+    assert {result.found for result in SATURATE.write(run.path).summary.results} == {"sustained"}
+
+
+def test_interrupted_search_keeps_its_rows_and_stops_its_cluster(tmp_path):
+    """What was measured is reported, and what is missing named."""
+    count = iter(range(100))
+
+    def trial(cell):
+        if next(count) == 5:
+            raise Interrupted(2)
+        return sustaining({0: 1_000, 1: 1_000})(cell)
+
+    cluster = FakeCluster()
+    ending, run, _ = search(tmp_path, cluster, trial)
+    assert (ending.status, ending.exit_code) == ("interrupted", 130)
+    assert cluster.calls[-1] == "stop"
+    summary = SATURATE.write(run.path).summary
+    assert (
+        summary.missing
+        == "The run was interrupted after 5 trials, without a result for k=0 and k=1."
+    )
+    assert summary.verdict == "unknown"
+
+
+def test_leader_that_dies_ends_the_search_with_a_sentence(tmp_path):
+    """The trial in which it died is written down."""
+    cluster = FakeCluster()
+
+    def trial(_):
+        cluster.is_leader_alive = False
+        return good_result()
+
+    ending, run, _ = search(tmp_path, cluster, trial)
+    assert (ending.status, ending.exit_code) == ("failed", 2)
+    assert "leader is unreachable" in ending.message
+    assert len(rows(run)) == 1
+
+
+@pytest.fixture
+def command(monkeypatch, tmp_path):
+    """A function that runs ``quorumeter saturate`` with these arguments."""
+    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
+    return lambda *arguments: run_command(["saturate", *arguments])
+
+
+def test_dry_run_states_the_bound_and_starts_nothing(command, capsys):
+    """Objective, order of k, range of rates, at most so many trials, and the time they take."""
+    assert command("--dry-run", "--slo", "p99<50ms", "--k", "0,2", "--seed", "4") == 0
+    out = " ".join(capsys.readouterr().out.split())
+    for words in (
+        "The seed is 4.",
+        "meets p99 < 50ms, to within 10%",
+        "between 262 and 100,000 requests/s",
+        f"at most {PLAIN.search.most_trials} trials per k, including 3 to confirm",
+        f"needs {trials_to_find(PLAIN.search, 5_000)} trials per k",
+    ):
+        assert words in out
+
+
+def test_search_announces_its_duration(command, monkeypatch, tmp_path):
+    sessions = []
+    monkeypatch.setattr(
+        "orchestration.commands.saturate.command.run_session",
+        lambda session, *_: sessions.append(session) or 0,
+    )
+    assert command("--k", "0,2", "--out", str(tmp_path / "reports")) == 0
+    assert "at 2 write quorums will take up to " in sessions[0].announcement
+
+
+def test_dry_run_as_json_has_the_goal(command, capsys):
+    """The scenario, what is looked for, and the bounds."""
+    assert command("--dry-run", "--json", "--k", "1-3", "--confirm", "5", "--precision", "2%") == 0
+    found: dict[str, Any] = json.loads(capsys.readouterr().out)
+    assert found["scenario"]["name"] == "saturate"
+    assert found["saturation"]["objective"] == "p99 < 200ms"
+    assert found["saturation"]["search"]["confirm"] == 5
+    assert found["saturation"]["search"]["precision"] == 0.02
+    assert sorted(found["saturation"]["quorums"]) == [1, 2, 3]
+    assert found["most_trials"] % 3 == 0
+    a_trial_s = found["scenario"]["warmup_s"] + found["scenario"]["duration_s"]
+    assert found["longest_duration_s"] > a_trial_s * found["most_trials"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (["--slo", "p99 = 5ms"], ["--slo", "'p99 = 5ms'", "character 5"]),
+        (["--slo", "rate > 5/s"], ["--slo", "'rate > 5/s'", "latency"]),
+        (["--precision", "0.5"], ["--precision", "'0.5'", "1 to 50 %"]),
+        (["--confirm", "0"], ["--confirm", "'0'", "1 to 20"]),
+        (["--start", "0"], ["--start", "'0'", "0.1 to 100,000"]),
+        (["--k", "9"], ["--k", "'9'", "0 to 5"]),
+        (["--workload", "seed"], ["--workload", "'seed'"]),
+        (["--ack", "fsync", "--engine", "compose"], ["--ack", "DATA_DIR"]),
+    ],
+)
+def test_bad_option_is_refused_in_one_sentence(command, capsys, arguments, words):
+    """Exit code 64; the sentence names the option, what was given and what is allowed."""
+    assert command("--dry-run", *arguments) == 64
+    captured = capsys.readouterr()
+    assert not captured.out
+    assert captured.err.count("\n") == 1
+    for word in words:
+        assert word in captured.err
+
+
+@pytest.mark.parametrize(("text", "share"), [("5%", 0.05), ("5", 0.05), (" 2.5 % ", 0.025)])
+def test_precision_is_written_in_percent(text, share):
+    """With the sign or without it."""
+    assert sweep.parse_precision(text, "--precision") == pytest.approx(share)
+
+
+def test_report_draws_a_search_again(tmp_path, capsys):
+    """The command that draws sweeps tells such a run by its manifest."""
+    _, run, _ = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
+    assert run_command(["report", str(run.path)]) == 0
+    captured = capsys.readouterr()
+    assert "k=1 (the majority quorum) sustains 481" in " ".join(captured.out.split())
+    assert "report.html" in captured.err
+    assert run_command(["report", str(run.path), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["results"][0]["found"] == "sustained"
+    assert not (run.path / "summary.json").exists()
+
+
+def test_damaged_search_is_a_usage_error(tmp_path, capsys):
+    """The sentence names the file."""
+    _, run, _ = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
+    (run.path / "trials.jsonl").write_text("{}\n{}\n")
+    assert run_command(["report", str(run.path)]) == 64
+    assert "trials.jsonl, line 1" in " ".join(capsys.readouterr().err.split())
+
+
+def test_search_is_not_resumed_as_if_it_were_a_sweep(tmp_path, capsys):
+    """Its manifest has a scenario, but its trials followed from each other."""
+    _, run, _ = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
+    before = (run.path / "trials.jsonl").read_bytes()
+    assert run_command(["sweep", "--resume", str(run.path)]) == 64
+    assert "cannot be resumed" in capsys.readouterr().err
+    assert (run.path / "trials.jsonl").read_bytes() == before
+
+
+def test_cores_that_cannot_be_divided_leave_no_folder_behind(command, monkeypatch, tmp_path):
+    """A run that is refused has not begun."""
+
+    def refuse(_):
+        raise UsageError("--pin takes two cores at least")
+
+    monkeypatch.setattr(session, "divide_cores", refuse)
+    assert command("--pin", "--out", str(tmp_path / "reports")) == 64
+    assert not (tmp_path / "reports").exists()

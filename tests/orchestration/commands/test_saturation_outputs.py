@@ -1,0 +1,156 @@
+"""Reports of saturation runs on stores whose truth is known."""
+
+import html
+import json
+import re
+
+import pytest
+
+from orchestration.commands.saturate import report as saturate_report
+from orchestration.commands.saturate.report import KIND as SATURATE
+from orchestration.runs.folder import kind_of
+from orchestration.runs.records import UnreadableRunError
+from tests.orchestration.commands.test_files import Page
+from tests.orchestration.report import simulated
+from tests.orchestration.report.media import printed
+from tests.orchestration.report.simulated_search import (
+    LATE,
+    STORES,
+    goal,
+    limited,
+    queue,
+    rows,
+    summary_of,
+    write_run,
+)
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """The folder of a run, below a root."""
+    return tmp_path / "reports" / "saturate" / "now"
+
+
+def test_run_is_drawn_the_same_again(folder):
+    """The report follows from the files alone; its chart has a line at the objective."""
+    write_run(folder, goal(), rows(goal(), STORES))
+    names = ("saturation.json", "report.html", "report.md", "throughput_vs_latency.svg")
+    first, second = (
+        (SATURATE.write(folder), [(folder / name).read_bytes() for name in names])[1]
+        for _ in range(2)
+    )
+    assert first == second
+    assert b">SLO: p99 &lt; 50ms</text>" in first[-1]
+
+
+def test_runs_are_told_apart(folder, tmp_path):
+    """A sweep is no saturation run, and neither is nothing."""
+    write_run(folder, goal(), [])
+    assert kind_of(folder) == "saturate"
+    sweep = simulated.write_run(tmp_path / "sweep", [])
+    assert kind_of(sweep) == "sweep"
+    assert kind_of(tmp_path) == "sweep"
+    with pytest.raises(UnreadableRunError, match="not a run of quorumeter saturate"):
+        SATURATE.write(sweep)
+    (sweep / "manifest.json").write_text(
+        json.dumps(simulated.manifest(saturation={"objective": 5}))
+    )
+    assert kind_of(sweep) == "sweep"
+    with pytest.raises(UnreadableRunError, match="damaged"):
+        SATURATE.write(sweep)
+
+
+def test_page_needs_nothing_but_itself_and_escapes_the_run(folder):
+    """It refers only to parts of its own, holds the sentence, and its tags close."""
+    evil = "<script>alert(1)</script>"
+    stores = {0: queue(2_000), 3: lambda *_: {"stamp": "invalid", "reason": evil}}
+    write_run(folder, goal(), rows(goal(), stores), command=[evil])
+    summary = SATURATE.write(folder).summary
+    text = (folder / "report.html").read_text(encoding="utf-8")
+    page = Page()
+    page.feed(text)
+    assert page.open == []
+    assert all(reference.startswith("#") for reference in page.references)
+    assert evil not in text
+    assert html.escape(evil, quote=False) in text
+    title, _, rest = summary.headline.partition(". ")
+    assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
+
+
+@pytest.mark.parametrize("width", [45, 60, 80, 120])
+@pytest.mark.usefixtures("no_charts")
+def test_table_fits_and_keeps_the_result(folder, width):
+    """k, what it sustains and what came next stay whole at any width."""
+    summary = summary_of(folder, {0: limited(9_000, 1_500), 3: queue(1_000)})
+    text = printed(SATURATE.write(folder).document, width)
+    lines = text.splitlines()
+    assert max(len(line) for line in lines) <= width
+    assert "…" not in text
+    heading = next(line for line in lines if "SLO met" in line or "limited" in line)
+    assert heading.split()[:3] == ["k", "max", "rate"]
+    assert heading.count("limited by") == 1
+    assert summary.headline in " ".join(text.split())
+    assert "≥ 1," in text
+    assert ("≤ " in text) == (width >= 60)
+
+
+@pytest.mark.parametrize(
+    ("stores", "objective", "ks"),
+    [
+        ({}, "p99<50ms", [0, 3]),
+        ({0: queue(30)}, "p99<50ms", [0]),
+        ({0: queue(1_000)}, "p50<20ms", [0]),
+        ({0: queue(1_000)}, "max<200us", [0]),
+        (dict.fromkeys(range(21), queue(700)), "p99<50ms", range(21)),
+        ({0: lambda *_: LATE}, "p99<50ms", [0]),
+        ({0: lambda *_: {"stamp": "invalid", "reason": "x", "response_ms": {}}}, "p99<50ms", [0]),
+        ({0: lambda *_: {"achieved_rate": 0.0, "errors": {"timeout": 99}}}, "p99<50ms", [0]),
+    ],
+    ids=["nothing", "none", "median", "never", "twenty", "generator", "invalid", "dead"],
+)
+def test_report_is_drawn_from_hostile_data(folder, stores, objective, ks):
+    """Nothing, little, much, and broken data give a picture with a title and no warning."""
+    found = goal(ks, objective)
+    status = "complete" if stores else "failed"
+    write_run(folder, found, rows(found, stores), followers=max(5, *ks), status=status)
+    summary = SATURATE.write(folder).summary
+    assert (folder / "throughput_vs_latency.png").read_bytes().startswith(b"\x89PNG")
+    assert summary.headline in html.unescape((folder / "report.md").read_text())
+
+
+def test_run_without_one_of_its_lines_is_refused_with_a_sentence(folder):
+    """Each trial must be there, at a rate that the search can ask for; else nothing is written."""
+    written = rows(goal([3]), STORES)
+    for index in range(len(written) - 1):
+        write_run(folder, goal([3]), [*written[:index], *written[index + 1 :]])
+        with pytest.raises(UnreadableRunError, match=rf"Trial {index + 1} of k=3 is missing"):
+            SATURATE.write(folder)
+    assert not (folder / "saturation.json").exists()
+    write_run(folder, goal([3]), [written[0] | {"rate": None}])
+    with pytest.raises(UnreadableRunError, match=r"Trial 1 of k=3 has no rate, so"):
+        SATURATE.write(folder)
+    write_run(folder, goal([3]), [written[0] | {"rate": 101.0}])
+    with pytest.raises(UnreadableRunError, match=r"Trial 1 of k=3 has a rate of 101/s, so"):
+        SATURATE.write(folder)
+
+
+@pytest.mark.parametrize(("operation", "noun"), [("write", "writes"), ("read", "reads")])
+@pytest.mark.usefixtures("no_charts")
+def test_mix_says_whose_latency_is_bounded(folder, operation, noun):
+    """The rate is that of all requests, the latency that of one operation."""
+    written = [
+        row | {"operation": operation, "operations": {operation: {"ok": 1_000}}}
+        for row in rows(goal([3]), STORES)
+    ]
+    write_run(folder, goal([3]), written, scenario={"name": "saturate", "workload": "ycsb-b"})
+    summary = SATURATE.write(folder).summary
+    assert summary.operation == operation
+    assert re.fullmatch(
+        rf"k=3 sustains 8\d\d requests/s with p99 of {noun} < 50ms\. The SLO was met in 3 of 3 .*",
+        summary.headline,
+    )
+    caption = saturate_report.caption(
+        summary, saturate_report.columns(summary, goal([3]).threshold)
+    )
+    assert f"that met p99 of {noun} < 50ms. It counts all operations." in caption
+    assert f"Latencies of {noun} are medians" in caption

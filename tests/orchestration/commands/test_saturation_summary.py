@@ -1,0 +1,315 @@
+"""What is found of searches on stores whose truth is known."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from msgspec.structs import replace
+
+from orchestration.commands.saturate import report as saturate_report
+from orchestration.commands.saturate import results as saturate_results
+from orchestration.commands.saturate.report import KIND as SATURATE
+from orchestration.commands.saturate.results import SearchRun, summarise
+from orchestration.findings.validity import judge_answers
+from orchestration.runs.records import read_run
+from tests.orchestration.report.simulated_search import (
+    LATE,
+    STORES,
+    goal,
+    limited,
+    queue,
+    rows,
+    summary_of,
+    write_run,
+)
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """The folder of a run, below a root."""
+    return tmp_path / "reports" / "saturate" / "now"
+
+
+def test_highest_rates_are_found_and_compared(folder):
+    """The rate is the highest on the ladder that met it, the next one did not, 0.5 of k=0."""
+    summary = summary_of(folder, STORES)
+    first, second = summary.results
+    assert (first.k, second.k) == (0, 3)
+    for result, knee in ((first, 1_800), (second, 900)):
+        assert result.found == "sustained"
+        assert knee / 1.05 < (result.rate or 0) <= knee < (result.next_rate or 0) < knee * 1.05
+        assert result.confirmed == (3, 3)
+        assert result.point is not None
+        assert 35 < (result.point.response_ms.p99 or 0) < 50
+        assert re.fullmatch(r"p99 \d\d\.\d ms", result.next_because)
+        assert result.reason == ""
+        assert [point.rate for point in result.points] == sorted(p.rate for p in result.points)
+    assert (first.share, second.share) == (None, pytest.approx(0.5, abs=0.03))
+    assert summary.verdict == "valid"
+    assert summary.missing is None
+    assert re.fullmatch(
+        r"k=3 \(the majority quorum\) sustains 8\d\d writes/s with p99 < 50ms\. That is (49|50)% "
+        r"of the throughput at k=0\. The SLO was met in 3 of 3 confirmation trials\. The store "
+        r"missed the SLO at 9\d\d/s\. At that rate, "
+        r"CPU utilization of this machine \(2 cores\) was 30%\.",
+        summary.headline,
+    )
+
+
+def test_generators_limit_is_a_lower_bound_and_not_the_stores_fault(folder):
+    """The sentence says so, and shares are bounds as well."""
+    stores = {0: limited(9_000, 1_500), 3: queue(1_000), 5: limited(9_000, 400)}
+    summary = summary_of(folder, stores, goal([0, 3, 5]))
+    base, third, fifth = summary.results
+    assert (base.found, base.share_is, third.share_is) == ("at-least", None, "at-most")
+    assert base.next_because.startswith("generator-bound: requests left late")
+    assert (fifth.found, fifth.share) == ("at-least", None)
+    assert re.search(r"at most \d\d% of the throughput at k=0", summary.headline)
+    alone = summary_of(folder, {0: queue(1_000), 3: limited(9_000, 500)})
+    assert alone.results[1].share_is == "at-least"
+    assert re.fullmatch(
+        r"k=3 .* sustains at least 4\d\d writes/s with p99 < 50ms\. That is at least 5\d% of .*\. "
+        r"The load generator could not keep up at 5\d\d/s\.",
+        alone.headline,
+    )
+    assert alone.sentence.endswith("; the load generator could offer no more.")
+
+
+def test_highest_rate_of_all_is_a_lower_bound(folder):
+    """Beyond it nothing was tried."""
+    summary = summary_of(folder, {0: queue(10**9)}, goal([0]))
+    assert (summary.results[0].found, summary.results[0].next_rate) == ("at-least", None)
+    assert summary.sentence.endswith("; no more was tried.")
+    assert summary.headline.endswith(" No higher rate was tested.")
+
+
+def test_k_that_never_meets_the_objective_is_a_result(folder):
+    """None down to the lowest rate, which is told."""
+    summary = summary_of(folder, {0: queue(1_000), 3: queue(20)})
+    result = summary.results[1]
+    assert (result.found, result.rate, result.point, result.share) == ("none", None, None, None)
+    assert summary.verdict == "valid"
+    assert summary.headline.endswith(" does not meet p99 < 50ms, even at 27.4 writes/s.")
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"stamp": "invalid", "reason": "the load ended"}, "the load ended"),
+        ({"response_ms": {}}, "its trials had too few samples"),
+        (LATE, "requests left late"),
+    ],
+)
+def test_search_whose_trials_say_nothing_is_unknown_for_a_reason(folder, changes, reason):
+    """And a run of only such searches has an unknown verdict."""
+    summary = summary_of(folder, {3: lambda *_: changes}, goal([3]))
+    assert (summary.results[0].found, summary.results[0].reason) == ("unknown", reason)
+    assert summary.verdict == "unknown"
+    assert summary.headline == "The highest rate that meets p99 < 50ms is unknown."
+    assert saturate_report.notes(summary) == [f"There is no result for k=3, because {reason}."]
+
+
+def test_search_that_did_not_settle_is_unknown(folder):
+    """A store that is quick only when a rate is new to it contradicts itself."""
+    seen: set[float] = set()
+
+    def fickle(rate, _):
+        is_new = rate not in seen
+        seen.add(rate)
+        return queue(10**9 if is_new else 1)(rate, 0)
+
+    summary = summary_of(folder, {3: fickle}, goal([3]))
+    assert summary.results[0].found == "unknown"
+    assert re.fullmatch(r"its \d+ trials contradicted each other", summary.results[0].reason)
+
+
+def test_stopped_run_reports_what_it_has(folder):
+    """The k that was finished has its result, the others say how far they came."""
+    found = goal([3, 0, 1])
+    *written, last = rows(found, STORES)
+    write_run(folder, found, written, status="interrupted")
+    summary = SATURATE.write(folder).summary
+    by_k = {result.k: result for result in summary.results}
+    behind = last["k"]
+    assert by_k[3 - behind].found == "sustained"
+    assert (by_k[behind].reason, by_k[1].reason) == (
+        "its search did not finish",
+        "its search was not started",
+    )
+    assert (by_k[behind].rate, by_k[behind].confirmed) == (last["rate"], (2, 2))
+    ks = " and ".join(f"k={k}" for k in sorted([behind, 1]))
+    assert summary.missing == (
+        f"The run was interrupted after {len(written)} trials, without a result for {ks}."
+    )
+    assert "interrupted" in (folder / "report.md").read_text()
+
+
+def test_cut_off_line_is_told(folder):
+    """Half a row is left out, and the run is not taken for whole."""
+    write_run(folder, goal(), rows(goal(), STORES))
+    path = folder / "trials.jsonl"
+    path.write_text(path.read_text()[:-40])
+    summary = summarise(SearchRun(read_run(folder), goal()))
+    assert "is incomplete" in (summary.missing or "")
+
+
+def test_replica_that_differs_makes_the_verdict_violated(folder):
+    """Whatever rates were found."""
+
+    def broken(rate, n):
+        mismatch = {"parity": {"status": "mismatch", "replicas": []}, "stamp": "invalid"}
+        return queue(1_000)(rate, n) | (mismatch if n == 2 else {})
+
+    assert summary_of(folder, {0: queue(1_000), 3: broken}).verdict == "violated"
+
+
+def test_found_rate_with_a_disturbed_trial_quotes_no_latency(folder):
+    """Two of three confirmed it, and the third spoils the figures, not the result."""
+
+    def disturbed(rate, n):
+        votes.append(rate)
+        is_second_vote = votes.count(rate) == 3
+        return queue(1_000)(rate, n) | (LATE if is_second_vote else {})
+
+    votes: list[float] = []
+    summary = summary_of(folder, {3: disturbed}, goal([3]))
+    result = summary.results[0]
+    assert (result.found, result.confirmed) == ("sustained", (2, 3))
+    assert result.point is not None
+    assert (result.point.stamp, result.point.response_ms.p99) == ("generator-bound", None)
+
+
+def test_trials_that_led_to_the_found_rate_are_not_in_its_figures(folder):
+    """They were chosen for what they said; one that was disturbed hides nothing."""
+
+    def disturbed(rate, n):
+        is_first = 860 < rate < 900 and rate not in tried
+        tried.add(rate)
+        return queue(1_000)(rate, n) | (LATE if is_first else {})
+
+    tried: set[float] = set()
+    summary = summary_of(folder, {3: disturbed}, goal([3]))
+    result = summary.results[0]
+    assert (result.found, result.confirmed) == ("sustained", (3, 3))
+    assert result.point is not None
+    assert (result.point.trials, result.point.stamp) == (3, "ok")
+    assert 35 < (result.point.response_ms.p99 or 0) < 50
+    assert summary.trials_done == result.trials > sum(point.trials for point in result.points)
+
+
+def test_figures_are_medians_lest_they_contradict_what_most_trials_say(folder):
+    """One bad trial of four would lift the mean of p99 over the objective that most have met."""
+
+    def disturbed(rate, n):
+        votes.append(rate)
+        is_second_vote = votes.count(rate) == 3
+        return queue(1 if is_second_vote else 1_000)(rate, n)
+
+    votes: list[float] = []
+    result = summary_of(folder, {3: disturbed}, goal([3])).results[0]
+    assert (result.found, result.confirmed) == ("sustained", (2, 3))
+    assert result.point is not None
+    quoted = result.point.response_ms
+    assert 35 < (quoted.p99 or 0) < 50
+    assert quoted.max == pytest.approx(1.5 * (quoted.p99 or 0))
+
+
+def test_rate_that_met_it_until_it_was_confirmed_shows_no_figure(folder):
+    """Two of its four trials met the objective: their median does not say why it was missed."""
+
+    def fading(rate, n):
+        tried.append(rate)
+        is_fresh = 900 < rate < 930 and tried.count(rate) <= 2
+        return queue(10**6 if is_fresh else 1_000)(rate, n)
+
+    tried: list[float] = []
+    result = summary_of(folder, {3: fading}, goal([3])).results[0]
+    assert 900 < (result.next_rate or 0) < 930
+    assert tried.count(result.next_rate or 0) == 4
+    assert (result.found, result.next_because) == ("sustained", "most trials missed the SLO")
+
+
+def test_missed_rate_with_a_disturbed_trial_is_not_laid_to_the_generator(folder):
+    """Two trials missed it; that a third was disturbed only hides the figure."""
+
+    def disturbed(rate, n):
+        is_first = rate > 900 and rate not in tried
+        tried.add(rate)
+        return queue(1_000)(rate, n) | (LATE if is_first else {})
+
+    tried: set[float] = set()
+    result = summary_of(folder, {3: disturbed}, goal([3])).results[0]
+    assert (result.found, result.next_because) == ("sustained", "most trials missed the SLO")
+
+
+def test_confirming_trial_that_said_nothing_is_not_in_the_figures(folder):
+    """It was repeated, and the three that confirmed the rate are what is quoted."""
+
+    def disturbed(rate, n):
+        votes.append(rate)
+        is_second_vote = votes.count(rate) == 3
+        spoilt = {"stamp": "invalid", "reason": "not all replicas could be compared"}
+        return queue(1_000)(rate, n) | (spoilt if is_second_vote else {})
+
+    votes: list[float] = []
+    result = summary_of(folder, {3: disturbed}, goal([3])).results[0]
+    assert (result.found, result.confirmed) == ("sustained", (3, 3))
+    assert votes[-4:] == [result.rate] * 4
+    assert result.point is not None
+    assert (result.point.trials, result.point.stamp) == (3, "ok")
+
+
+@pytest.mark.parametrize(
+    ("machine", "manifest", "words"),
+    [
+        (
+            {"store_cpu_us": 205.4, "busy": 0.97},
+            {},
+            "the store on this machine (205 CPU-µs a write, both cores busy)",
+        ),
+        (
+            {"store_cpu_us": 205.4, "busy": 0.31},
+            {"machine": {"cores": 8}, "scenario": {"workload": "mixed"}},
+            "the store on this machine (205 CPU-µs a request, 31% of 8 cores busy)",
+        ),
+        ({"busy": 0.95}, {"machine": {"cores": 8}}, "the store on this machine (all 8 cores busy)"),
+        ({}, {}, "the store on this machine"),
+        ({}, {"engine": "attached"}, "the store"),
+    ],
+)
+def test_sentence_says_what_missed_the_next_rate(folder, machine, manifest, words):
+    """With what it used there of the machine, as far as that is known."""
+    written = [row | {"machine": machine} for row in rows(goal([3]), STORES)]
+    write_run(folder, goal([3]), written, **manifest)
+    summary = summarise(SearchRun(read_run(folder), goal([3])))
+    assert summary.results[0].ended_by == words
+    assert summary.sentence.endswith(f"/s was missed by {words}.")
+    assert ("used 205 µs of CPU time" in summary.headline) == ("store_cpu_us" in machine)
+
+
+def test_busy_machine_hides_no_figure_of_what_it_sustains(folder, monkeypatch):
+    """The limit of store and machine is what was looked for; the stamp stays in the table."""
+    monkeypatch.setattr(
+        saturate_results,
+        "judge_answers",
+        lambda row, of: judge_answers(replace(row, stamp="ok"), of),
+    )
+    written = [
+        row | ({"stamp": "machine-bound", "reason": "busy"} if row["rate"] > 850 else {})
+        for row in rows(goal([3]), STORES)
+    ]
+    write_run(folder, goal([3]), written)
+    result = summarise(SearchRun(read_run(folder), goal([3]))).results[0]
+    assert result.point is not None
+    assert (result.found, result.point.stamp) == ("sustained", "machine-bound")
+    assert 35 < (result.point.response_ms.p99 or 0) < 50
+    assert re.fullmatch(r"p99 \d\d\.\d ms", result.next_because)
+
+
+def test_sentence_says_that_the_majoritys_k_has_no_result(folder):
+    """It does not quietly speak of another one."""
+    stores = {0: queue(2_000), 3: lambda *_: {"stamp": "invalid", "reason": "x"}, 5: queue(800)}
+    summary = summary_of(folder, stores, goal([0, 3, 5]))
+    assert summary.headline.startswith("k=5 sustains ")
+    assert summary.headline.endswith("There is no result for the majority quorum, k=3.")

@@ -1,0 +1,298 @@
+"""The text and the numbers of the live page."""
+
+import shlex
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.analysis.links import same_links
+from orchestration.commands.web.clusters import OtherStore
+from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, Board, Rank, predicted_ms
+from orchestration.commands.web.suggestion import Sweep, as_typed
+from orchestration.commands.web.view import Card, Failover, State, View
+from orchestration.commands.web.wording import status_of
+from orchestration.engines.kv import KV
+from orchestration.engines.registry import find
+from orchestration.engines.status import ClusterInfo, Quorum
+from orchestration.load.contract.live import Click, Offered, Second
+
+STATES = {
+    "u": State.UP,
+    "f": State.FROZEN,
+    "c": State.PARTITIONED,
+    "k": State.KILLED,
+    "j": State.JOINING,
+    "s": State.UNREACHABLE,
+}
+
+
+def view(k, nodes="Uuuu", zones="", committed=0, epoch=1):
+    """A letter for each node; the capital one leads."""
+    (link,) = same_links(1, (0, 100))
+    cards = [
+        Card(f"n{i}", STATES[one.lower()], one.isupper(), zones[i : i + 1], link=link)
+        for i, one in enumerate(nodes)
+    ]
+    return View(
+        cards,
+        k=k,
+        delays="0:100",
+        choices={"k": []},
+        longest_delay_ms=100,
+        committed=committed,
+        epoch=epoch,
+    )
+
+
+def second(ms, writes=50, unknown=0):
+    return Second({ms * 1_000_000: writes} if writes else {}, unknown, 0, 0, ms * 1_000_000)
+
+
+def said(seen, engine="kv"):
+    headline, notes = status_of(seen, find(engine))
+    return " ".join([headline, *notes.values()])
+
+
+def column(state, name):
+    return {row["name"]: row[name] for row in state["rows"]}
+
+
+def play(board, *polls):
+    """Shows the board one poll per second, from second 1."""
+    for at_s, poll in enumerate(polls, 1):
+        board.see(poll, Offered(50), at_s)
+
+
+def forced(kept, epoch=2):
+    return Failover(leader="n1", is_forced=True, epoch=epoch, kept=kept)
+
+
+@pytest.mark.parametrize(
+    ("seen", "engine", "words"),
+    [
+        (view(0), "kv", "If the leader fails, acknowledged writes can be lost."),
+        (
+            view(1),
+            "kv",
+            "failure of the leader. Writes keep their quorum if up to 2 followers",
+        ),
+        (view(2, "Uuuf"), "kv", "plus 1 follower. Writes lose their quorum if one more"),
+        (view(1, "Uuuf"), "kv", "a safe promotion requires 3 reachable followers"),
+        (
+            view(3, "Uuuk"),
+            "kv",
+            "2 are reachable. Without a quorum, no write is acknowledged. Lower",
+        ),
+        (
+            view(3, "Uuck"),
+            "kv",
+            "1 is reachable. Without a quorum, no write is acknowledged. Bring",
+        ),
+        (view(1, "Cuuu"), "kv", "partitioned, so writes fail"),
+        (view(0, "Cuuu"), "kv", "will be lost if a follower is promoted"),
+        (view(1, "kuuu"), "kv", "There is no leader"),
+        (view(1, zones="aabc"), "kv", "can be lost in a failure of the leader's whole zone, a"),
+        (view(2, zones="aabc"), "kv", "also survives a failure of the leader's whole zone, a"),
+        (view(1, zones="abbc"), "kv", "also survives a failure of the leader's whole zone, a"),
+        (view(1, "uUuu", "abbc"), "kv", "can be lost in a failure of the leader's whole zone, b"),
+        (view(1, "Uk"), "mariadb", "rpl_semi_sync_master_timeout"),
+        (view(1), "mariadb", "the primary has not stopped waiting for replicas"),
+        (view(1), "valkey", "provided that a replica that has the write is promoted"),
+        (view(2), "postgres", "Each write waits for 2 of 3 standbys."),
+    ],
+)
+def test_status_says_what_the_state_means(seen, engine, words):
+    assert words in said(seen, engine)
+
+
+def test_enough_followers_for_a_promotion_have_no_warning():
+    assert "promotion" not in said(view(2, "Uuuf"))
+
+
+def test_prediction_is_for_the_reachable_followers():
+    assert predicted_ms(view(2), 50) == 50
+    assert predicted_ms(view(2, "Uuuf"), 50) == 70.71
+    assert predicted_ms(view(3, "Uuuf"), 50) is None
+
+
+@given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 8)), max_size=8))
+def test_row_has_no_write_of_another_setting(turns):
+    """Writes at k take k + 0.5 s, and so often end under the next k."""
+    board, ks = Board(KV, Sweep()), [k for k, seconds in turns for _ in range(seconds)]
+    for at_s, k in enumerate(ks):
+        board.see(view(k), Offered(50), at_s)
+        ended = {
+            int((one + 0.5) * 1e9): 1_000 for began, one in enumerate(ks) if began + one == at_s
+        }
+        board.add(Second(ended, 0, 0, 0, max(ended, default=0)), at_s + 1)
+    rows = {
+        int(row["name"].removeprefix("k=")): [
+            float(row[p].replace(",", "")) for p in ("p50", "p99")
+        ]
+        for row in board.state(99)["rows"]
+        if row["acknowledged"] != "0"
+    }
+    assert rows == {k: [1_000 * k + 500] * 2 for k in rows}
+    assert rows.keys() >= {k for k, seconds in turns if seconds >= 5}
+
+
+def test_outage_is_marked_and_has_no_response_time():
+    board = Board(KV, Sweep(["--followers", "3"]))
+    board.see(view(1), Offered(50), 0)
+    board.add(second(20), 2)
+    board.add(second(900), 3)  # the change has happened, and is not seen yet
+    board.see(view(3, "Uuuf"), Offered(50), 3)
+    board.add(second(5_000, writes=0, unknown=50), 9)
+    board.add(second(5_000, writes=0, unknown=50), 10)
+    state = board.state(10)
+    assert state["marks"] == [(3, "k=3", Rank.REQUESTED), (3, "n3 frozen", Rank.REQUESTED)]
+    assert state["seconds"][-1] == [10, None, None, None, 0, 50, 0, 0]
+    assert column(state, "acknowledged") == {"k=3, n3 frozen": "0", "k=1": "50"}
+    assert column(state, "unknown") == {"k=3, n3 frozen": "50", "k=1": "0"}
+    assert column(state, "p50") == {"k=3, n3 frozen": "\N{EN DASH}", "k=1": "20.0"}
+    assert state["shared"] == "link delay 0\N{EN DASH}100 ms, 50 writes/s"
+    assert state["command"].endswith("--followers 3 --k 1,3 --delay 0:100 --rate 50 --duration 21")
+
+
+def test_refusals_while_a_follower_joins_stay_out_of_the_row_without_faults():
+    board = Board(KV, Sweep())
+    board.see(view(3, "Uuuj"), Offered(50), 0)
+    board.add(second(1, writes=0, unknown=50), 5)
+    board.see(view(3), Offered(50), 5)
+    board.add(second(1), 6)
+    assert board.state(6)["rows"] == []
+
+
+def test_oldest_rows_are_dropped_but_a_loss_stays_in_the_table_and_the_chart():
+    board = Board(KV, Sweep())
+    play(board, view(0, "Cuuu"), view(0, "Cuuu", committed=407))
+    board.add_failover(forced(kept=0), 2)
+    assert (2, "n1 promoted, 407 lost", Rank.LOSS) in board.state(3)["marks"]
+    for rate in range(1, MOST_ROWS + 2):
+        board.see(view(0, epoch=2), Offered(rate), 3 * rate)
+        board.add(second(1), 3 * rate + 2)
+        board.add(second(1), 3 * rate + 3)
+    state = board.state(999)
+    assert [(row["name"], row["lost"]) for row in state["rows"][-2:]] == [
+        ("k=0, 2 writes/s", "\N{EN DASH}"),
+        ("k=0, n0 (leader) partitioned, 50 writes/s", "≥ 407"),
+    ]
+    assert state["marks"] == [(999 - SHOWN_S, "earlier: 407 lost", Rank.LOSS)]
+    assert "At least 407 acknowledged writes were lost." in state["failovers"][0]["text"]
+
+
+def test_loss_belongs_to_the_configuration_that_acknowledged_the_writes():
+    """k was raised before the failover, and a poll has already seen the new leader."""
+    board = Board(KV, Sweep())
+    play(
+        board,
+        view(0, "Uccc", committed=100),
+        view(0, "Uccc", committed=200),
+        view(2, "Uccc", committed=201),
+        view(2, "kuuu", committed=201),
+        view(2, "kUuu", committed=151, epoch=2),
+    )
+    board.add_failover(forced(kept=150), 5)
+    state = board.state(5)
+    assert [(row["name"][:3], row["lost"]) for row in state["rows"]] == [("k=0", "≥ 50")]
+    assert state["losses"] == [[1.5, 2]]
+
+
+def test_second_failover_does_not_count_the_first_loss_again():
+    board = Board(KV, Sweep())
+    play(
+        board,
+        view(0, "Cuuu"),
+        view(0, "Cuuu", committed=500),
+        view(0, "cCuu", committed=100, epoch=2),
+        view(0, "cCuu", committed=130, epoch=2),
+    )
+    board.add_failover(forced(kept=90, epoch=3), 5)
+    assert "At least 40 acknowledged" in board.state(5)["failovers"][0]["text"]
+
+
+@pytest.mark.parametrize(
+    ("failover", "tone", "lost"),
+    [
+        (Failover(leader="n1", is_forced=False, epoch=2, kept=9), "safe", ["0"]),
+        (forced(kept=9), "at-risk", ["possible"]),
+        (Failover(leader="n1", is_forced=True), "at-risk", ["possible"]),
+        (Failover(leader="n1", is_forced=False), "unchecked", []),
+    ],
+)
+def test_only_a_checked_failover_is_called_safe(failover, tone, lost):
+    board = Board(KV, Sweep())
+    play(board, view(1), view(1, committed=9))
+    board.add_failover(failover, 3)
+    state = board.state(3)
+    assert [shown["tone"] for shown in state["failovers"]] == [tone]
+    assert [row["lost"] for row in state["rows"]] == lost
+
+
+def test_no_row_gets_the_writes_that_end_during_a_slow_click():
+    board = Board(KV, Sweep())
+    play(board, view(2, "Uuk"))
+    for at_s in range(3, 30):
+        board.unsettle(at_s)
+        board.add(second(5), at_s)
+    assert board.state(30)["rows"] == []
+
+
+def test_missed_polls_rank_below_clicks():
+    board = Board(KV, Sweep())
+    board.add(second(1), 0)
+    play(board, view(1), view(1, "Uuus"), view(1, "Uuku"))
+    assert {text: rank for at_s, text, rank in board.state(3)["marks"] if at_s > 1} == {
+        "n3 unreachable": Rank.OBSERVED,
+        "n3 up": Rank.OBSERVED,
+        "n2 killed": Rank.REQUESTED,
+    }
+
+
+@pytest.mark.parametrize(("ms", "is_overloaded"), [(55, False), (166, True)])
+def test_latency_that_the_links_do_not_explain_is_flagged(ms, is_overloaded):
+    board = Board(KV, Sweep())
+    play(board, view(2))
+    for at_s in range(2, 6):
+        board.add(second(ms), at_s)
+    assert ("Overload" in board.state(6)["notes"]) == is_overloaded
+
+
+def test_suggested_sweep_repeats_the_links_as_typed_and_says_how_long_it_takes():
+    links = "a=it's a $file.log,b=2:3,b=2:3"
+    typed = as_typed("--delay", ["web", "--delay-model", "fifo", f"--delay={links}"])
+    command, least_time = Sweep([], typed, "0:100").suggest(view(1), {0, 2}, Offered(10))
+    assert shlex.split(command)[2:6] == ["--k", "0,1,2", "--delay", links]
+    assert least_time == "25 minutes"
+
+
+def test_suggested_sweep_keeps_the_zones_when_a_button_has_set_the_delays():
+    sweep = Sweep([], ["--delay", "b=1,b=2,c=3"], "b=1:1,b=2:2,c=3:3")
+    command, _ = sweep.suggest(view(1, zones="abbc"), (), Offered(50))
+    assert "--delay b=0:100,b=0:100,c=0:100 " in command
+
+
+def test_mongodb_needs_a_majority_whatever_k_is():
+    assert "keep their quorum if one secondary fails" in said(view(1), "mongodb")
+    for k in (0, 1):
+        assert "majority" in said(view(k, "Uuff"), "mongodb")
+
+
+def test_poll_does_not_wait_for_a_slow_click():
+    has_begun, may_end = threading.Event(), threading.Event()
+    cluster = Mock(leader_url="a", nodes=(), **{"positions.return_value": None})
+    cluster.facts.return_value, cluster.quorum.return_value = ClusterInfo("fsync"), Quorum(1, 2)
+    cluster.restart.side_effect = lambda _: (has_begun.set(), may_end.wait())
+    store = OtherStore(cluster, find("postgres"), ())
+    store.look()
+    with ThreadPoolExecutor() as threads:
+        try:
+            threads.submit(store.act, Click("start", "follower1"))
+            assert has_begun.wait(10)
+            assert threads.submit(store.look).result(10).k == 1
+        finally:
+            may_end.set()

@@ -1,0 +1,231 @@
+"""Files of round-trip times are read correctly, or refused with the cause."""
+
+import os
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.config.latency_files.reading import MAX_FILE_BYTES, read_round_trips
+from orchestration.config.latency_files.table import read_table
+from orchestration.config.links import parse_links, read_link
+from orchestration.errors import UsageError
+
+TIMES = [0.8, 0.71, 0.9, 1.25, 0.8, 0.84, 12.3, 0.77, 0.95, 1.02, 0.8, 0.88]
+WHOLE = [31, 32, 33, 31, 31, 40, 32, 33, 31, 32, 31, 31]
+LINUX = "64 bytes from 10.0.0.2: icmp_seq={n} ttl=64 time={ms} ms"
+WINDOWS = "Reply from 10.0.0.2: bytes=32 time={ms}ms TTL=64"
+BELOW_1_MS = "Reply from 10.0.0.2: bytes=32 time<1ms TTL=64"
+
+
+def linux_summary(sent=12, received=12, highest=12.345):
+    return [
+        "--- 10.0.0.2 ping statistics ---",
+        f"{sent} packets transmitted, {received} received, 0% packet loss, time 11005ms",
+        f"rtt min/avg/max/mdev = 0.710/1.752/{highest}/3.180 ms",
+    ]
+
+
+def lines(form, decimal_mark=".", times=TIMES):
+    return [
+        form.format(n=number, ms=str(ms).replace(".", decimal_mark), s=ms / 1e3, us=ms * 1e3, x=ms)
+        for number, ms in enumerate(times, start=1)
+    ]
+
+
+FILES = {
+    "Linux": ["PING 10.0.0.2 56(84) bytes of data.", *lines(LINUX), *linux_summary()],
+    "Linux with a duplicate": [*lines(LINUX), LINUX.format(n=3, ms=99) + " (DUP!)"],
+    "Linux with timestamps": lines("[1700000000.12{n}] " + LINUX),
+    "Linux, IPv6": lines("64 bytes from fd00::2: icmp_seq={n} ttl=64 time={ms} ms"),
+    "Linux in French": lines("64 octets de 10.0.0.2 : icmp_seq={n} ttl=64 temps={ms} ms", ","),
+    "macOS": [*lines(LINUX), "12 packets transmitted, 12 packets received, 0.0% packet loss"],
+    "hping3": lines("len=46 ip=10.0.0.2 ttl=64 DF id=0 sport=5432 flags=SA seq={n} rtt={ms} ms"),
+    "fping -c": [
+        *lines("db2 : [{n}], 64 bytes, {ms} ms (0.9 avg, 0% loss)"),
+        "db2 : xmt/rcv/%loss = 12/12/0%, min/avg/max = 0.71/1.75/12.3",
+    ],
+    "fping -C -q": ["db2 : " + " ".join(lines("{ms}"))],
+    "fping -C": [
+        *lines("db2 : [{n}], 64 bytes, {ms} ms (0.9 avg, 0% loss)"),
+        "db2 : " + " ".join(lines("{ms}")),
+    ],
+    "psping over TCP": [
+        "13 iterations (warmup 1) ping test:",
+        "Connecting to 10.0.0.2:5432 (warmup): from 10.0.0.1:501: 99.10ms",
+        *lines("Connecting to 10.0.0.2:5432: from 10.0.0.1:50{n}: {ms}ms"),
+        "  Sent = 12, Received = 12, Lost = 0 (0% loss),",
+        "  Minimum = 0.71ms, Maximum = 12.30ms, Average = 1.75ms",
+    ],
+    "psping over ICMP": [
+        "13 iterations (warmup 1) ping test:",
+        *lines("Reply from 10.0.0.2: {ms}ms", times=[99, *TIMES]),
+    ],
+    "column": lines("{ms}"),
+    "column with comments": ["# to db2", "rtt_ms", "", *lines("{ms}"), ""],
+    "column with decimal commas": lines("{ms}", ","),
+    "column of a spreadsheet": ['"RTT"', *lines('"{ms}";', ",")],
+    "column with trailing commas": lines("{ms},"),
+    "column with units": lines("{us:.0f} µs"),
+    "column in scientific notation": lines("{x:.18e}"),
+    "column in a spreadsheet's scientific notation": lines("{x:.3E}"),
+    "column in seconds": ["probe_duration_seconds", *lines("{s:f}")],
+    "column in microseconds": ["Round trip (µs)", *lines("{us:.0f}")],
+    "column with thousands separators": ["rtt_us", *lines('"{us:,.1f}"')],
+    "CSV": ["seq,rtt_ms", *lines("{n},{ms}")],
+    "CSV with spaces": ["Time, Host, Latency [ms]", *lines("12:00:{n:02}, db2, {ms}")],
+    "CSV with semicolons": ["sep=;", "Nr;Latenz (ms)", *lines("{n};{ms}", ",")],
+    "CSV with quoted decimal commas": ["seq,rtt", *lines('{n},"{ms}"', ",")],
+    "CSV with a timestamp in ms": ["timestamp_ms,value", *lines("17000000000{n:02},{ms}")],
+    "CSV of PowerShell": ["#TYPE x", '"Ping","RoundtripTime"', *lines('"{n}","{ms}"')],
+    "CSV of pandas": [",rtt", *lines("{n},{ms}")],
+    "unit in mixed case": ["RTT (mS)", *lines("{ms}")],
+    "region as the title": ["us-east-1", *lines("{ms}")],
+    "region after the unit": ["rtt_ms_us_east", *lines("{ms}")],
+    "comma in the title": ["RTT, us", *lines("{us:.0f}")],
+    "comma in the title and decimal commas": ["time, ms", *lines("{ms}", ",")],
+    "CSV with elapsed time": ["elapsed_s,ping_ms", *lines("{n},{ms}")],
+    "CSV with a clock": ["time_s,ping", *lines("{n},{ms}")],
+    "CSV with only a unit as the title": ["seq,ms", *lines("{n},{ms}")],
+    "TSV": ["seq\ttime_us", *lines("{n}\t{us:.0f}")],
+    "aligned columns": ["seq   rtt_ms", *lines("{n:3}   {ms}")],
+}
+
+
+def saved(tmp_path, text_lines, encoding="utf-8", line_end="\n"):
+    path = tmp_path / "times.txt"
+    path.write_bytes(line_end.join(text_lines).encode(encoding))
+    return path
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_every_format_gives_the_same_times_in_every_encoding(name, tmp_path):
+    for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"):
+        for line_end in ("\n", "\r\n"):
+            samples = read_round_trips(saved(tmp_path, FILES[name], encoding, line_end))
+            assert (samples.times_ms, samples.warnings) == (pytest.approx(TIMES), [])
+
+
+@pytest.mark.parametrize(
+    ("reply", "summary", "encoding"),
+    [
+        (WINDOWS, "Packets: Sent = 12, Received = 12, Lost = 0 (0% loss),", "cp437"),
+        ("Antwort von 10.0.0.2: Bytes=32 Zeit={ms}ms TTL=64", "(0% Verlust),", "cp850"),
+        ("Réponse de 10.0.0.2\xa0: octets=32 temps={ms}\xa0ms TTL=64", "", "cp850"),
+        ("Ответ от 10.0.0.2: число байт=32 время={ms}мс TTL=64", "", "cp866"),
+        ("Ответ от 10.0.0.2: число байт=32 время={ms}мс TTL=64", "", "cp1251"),
+        ("来自 10.0.0.2 的回复: 字节=32 时间={ms}ms TTL=64", "", "gbk"),
+        ("10.0.0.2 からの応答: バイト数 =32 時間 ={ms}ms TTL=64", "", "cp932"),
+    ],
+)
+def test_windows_ping_is_read_in_the_code_page_of_its_console(reply, summary, encoding, tmp_path):
+    extremes = "    Minimum = 31ms, Maximum = 40ms, Average = 32ms"
+    path = saved(tmp_path, [*lines(reply, times=WHOLE), summary, extremes], encoding, "\r\n")
+    samples = read_round_trips(path)
+    assert (samples.times_ms, samples.warnings) == (WHOLE, [])
+
+
+@given(
+    st.lists(st.integers(1, 9_999_999), min_size=2, max_size=12),
+    st.sampled_from([("s", 1e6), ("ms", 1e3), ("us", 1), ("ns", 1e-3)]),
+    st.sampled_from([(",", "."), (";", ","), (";", "."), ("\t", ","), ("\t", ".")]),
+    st.permutations(range(3)),
+)
+def test_column_is_found_at_any_position_in_any_unit(times_us, unit, marks, order):
+    (name, per_unit), (delimiter, decimal_mark) = unit, marks
+    rows = [["seq", "host", f"rtt_{name}"]]
+    for number, time_us in enumerate(times_us):
+        rows.append([str(number), "db2", f"{time_us / per_unit:.6f}".replace(".", decimal_mark)])
+    samples = read_table([delimiter.join(row[index] for index in order) for row in rows])
+    assert samples.times_ms == pytest.approx([time_us / 1e3 for time_us in times_us])
+
+
+@given(st.lists(st.text('0123456789.,;"\t -#e<=ms%:', max_size=12), max_size=14))
+def test_any_text_is_read_or_refused(tmp_path_factory, text_lines):
+    try:
+        samples = read_round_trips(saved(tmp_path_factory.getbasetemp(), text_lines * 10))
+    except UsageError:
+        return
+    assert all(0 <= time_ms <= 60_000 for time_ms in samples.times_ms)
+
+
+WARNINGS = {
+    "8 of 20 packets (40%) got no reply": [*lines(LINUX), *linux_summary(sent=20)],
+    "1 of 12 packets": [*lines(LINUX)[:4], *lines(LINUX)[5:]],
+    "3 of 15 packets": [*lines(WINDOWS), "Pakete: Gesendet = 15, Empfangen = 12, Verloren = 3"],
+    "1 of 13 packets": ["db2 : - " + " ".join(lines("{ms}"))],
+    "such as 'Request timed out.'": [*lines(WINDOWS), "Request timed out.", *lines(WINDOWS)],
+    "counts 100 replies, but 12": [*lines(LINUX), *linux_summary(100, 100)],
+    "another range: 0.71 to 250 ms": [*lines(LINUX), *linux_summary(highest=250)],
+    "come from 2 hosts": [*lines(LINUX), *lines(LINUX.replace("0.2", "0.3"))],
+    "2 rows without a time, such as '#DIV/0!'": ["rtt", "#DIV/0!", "NaN", *lines("{ms}")],
+    "1 row without a time, such as ''": ["seq,rtt", "0,", *lines("{n},{ms}")],
+    "add a header with the unit": lines("{s:f}"),
+    "If they are not in milliseconds": lines("{us:.0f}"),
+    "Check the column and its unit": ["rtt_s", *lines("{ms}")],
+    "rounded to whole milliseconds.": lines(WINDOWS, times=[1, 2] * 5),
+    "(2 of them are only known": [*lines(WINDOWS, times=WHOLE), BELOW_1_MS, BELOW_1_MS],
+}
+
+
+@pytest.mark.parametrize("words", WARNINGS)
+def test_times_that_may_mislead_come_with_a_warning(words, tmp_path):
+    (warning,) = read_round_trips(saved(tmp_path, WARNINGS[words])).warnings
+    assert words in warning
+
+
+REFUSALS = {
+    "has 0 round-trip times": [],
+    "has 3 round-trip times": ["1", "2", "3"],
+    "all 20 packets were lost": linux_summary(20, 0)[:2],
+    "without -q": linux_summary(),
+    "too coarse: 12 of its 12": [BELOW_1_MS] * 12,
+    "too coarse: 11 of its 12": [
+        *["Respuesta desde 10.0.0.2: bytes=32 tiempo<1m TTL=128"] * 11,
+        "Respuesta desde 10.0.0.2: bytes=32 tiempo=6ms TTL=128",
+    ],
+    "too coarse: 10 of its 10": ["Latency", *["0"] * 10],
+    "has 2 columns in line 1, but no header": lines("{n},{ms}", times=WHOLE),
+    "has 3 columns in line 2, but its header names 2": ["seq,rtt", *lines("{n},{ms}", ",")],
+    "decimal comma or a thousands separator": ["rtt_ms", *["850", '"1,250"'] * 6],
+    "mixes decimal commas and decimal points": [*lines("{ms}", ","), "0.5"],
+    "several columns that could be": ["rtt_min,rtt_max", *lines("{ms},{ms}")],
+    "no column of round-trip times": ["a,b", *lines("{n},{ms}")],
+    "above the limit of 60,000 ms": ["1700000000000"] * 10,
+    "'-1' in line 13": [*lines("{ms}"), "-1"],
+    "'5 kg' in line 13": [*lines("{ms}"), "5 kg"],
+    "names two units": ["rtt_ms_us", *lines("{ms}")],
+    "not valid CSV": ["rtt", '"1', *lines("{ms}")],
+    "larger than 16 MiB": ["1" * (MAX_FILE_BYTES + 1)],
+}
+
+
+@pytest.mark.parametrize("words", REFUSALS)
+def test_file_that_cannot_be_used_is_refused_with_the_cause(words, tmp_path):
+    with pytest.raises(UsageError, match=f"times.txt .*{words}"):
+        read_round_trips(saved(tmp_path, REFUSALS[words]))
+
+
+def test_what_was_read_is_reported(tmp_path, capsys):
+    path = saved(tmp_path, FILES["Linux with a duplicate"])
+    read_link(path)
+    assert capsys.readouterr().err == (
+        f"Read 12 round-trip times from {path} (ping output): 0.71 to 12.30 ms, median 0.86 ms. "
+        "Skipped 1 duplicate reply.\n"
+    )
+
+
+def test_acknowledgment_takes_half_of_the_shortest_round_trip(tmp_path):
+    link = read_link(saved(tmp_path, FILES["Linux"]))
+    assert link.ack_ms == pytest.approx(0.355)
+    assert (link.min_ms, link.median_ms, link.max_ms) == pytest.approx((0.71, 0.86, 12.3))
+
+
+@pytest.mark.skipif(os.name == "nt", reason="Windows has no /dev/fd")
+def test_output_of_a_command_is_read_from_a_pipe():
+    reading, writing = os.pipe()
+    with os.fdopen(writing, "w") as pipe:
+        pipe.write("\n".join(FILES["Linux"]))
+    with os.fdopen(reading):
+        (link,) = parse_links(f"/dev/fd/{reading}", "--delay")
+    assert link.max_ms == pytest.approx(12.3)

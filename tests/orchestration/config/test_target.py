@@ -1,0 +1,103 @@
+"""Deployments by their URL: which engine it is, and no password in it."""
+
+import pytest
+
+from orchestration.config.target import parse_target
+from orchestration.errors import UsageError
+from tests.orchestration.requests import sweep_request
+
+
+@pytest.mark.parametrize(
+    ("url", "engine"),
+    [
+        ("postgresql://app@db1.example/shop", "postgres"),
+        ("valkey://cache", "valkey"),
+        ("mysql://app@db1:3307", "mariadb"),
+        ("http://127.0.0.1:8000", "kv"),
+    ],
+)
+def test_url_tells_the_engine(url, engine):
+    """Nobody has to say it twice."""
+    assert sweep_request(attach_url=parse_target(url, "--attach")).what.name == engine
+
+
+def test_http_is_spoken_by_several_engines():
+    """So that etcd has to be named."""
+    assert sweep_request(attach_url="http://10.0.0.1:2379", engine="etcd").what.name == "etcd"
+
+
+def test_engine_and_url_must_agree():
+    """A client of one cannot load the other."""
+    with pytest.raises(UsageError, match="is for postgres, but --engine is valkey"):
+        sweep_request(attach_url="postgresql://db1", engine="valkey")
+
+
+@pytest.mark.parametrize(
+    "url", ["valkey://", "postgresql://host:port/x", "valkey://db1..example", "nonsense"]
+)
+def test_what_is_no_url_is_refused(url):
+    """By the option's name."""
+    with pytest.raises(UsageError, match="--attach"):
+        parse_target(url, "--attach")
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://app:secret@db1/x",
+        "postgresql://app:secret@db1:port/x",
+        "valkey://:sec/ret@db1",
+    ],
+)
+def test_password_in_a_url_is_refused_and_not_repeated(url):
+    """Whatever else is wrong with it: the message ends up in the log of a CI job."""
+    with pytest.raises(UsageError, match="QUORUMETER_PASSWORD") as refused:
+        parse_target(url, "--attach")
+    assert "ret" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("url", "remedy"),
+    [
+        ("mysql://app@db1?ssl-mode=VERIFY_IDENTITY", "TLS is supported only for"),
+        ("mysql://app@db1?ssl_ca=ca.pem", "TLS is supported only for"),
+        ("rediss://cache", "TLS is supported only for"),
+        ("mysql://app@db1?connectTimeout=3", "connectTimeout is not supported"),
+        ("postgresql://app@db1/shop?schema=public", "schema is not supported"),
+        ("valkey://cache?db=3", "db is not supported"),
+        ("mongodb://db1/?w=twoDC", "only as w=majority"),
+        ("mongodb://db1/?journal=true;w=2", "only as w=majority"),
+        ("mongodb://db1/?retryWrites=true", "only as retryWrites=false"),
+        ("mongodb://db1,db2/?replicaSet=rs0", "one server, the primary"),
+        ("postgresql://db1:5432,db2:5432/shop", "one server, the primary"),
+        ("postgresql:///?service=shop", "one server, the primary"),
+        ("mongodb+srv://cluster.example", "use the URL of the primary"),
+        ("redis+sentinel://cache", "use the URL of the primary"),
+        ("postgresql+psycopg2://app@db1/shop", "postgresql://USER@HOST"),
+        ("host=db1 user=app", "postgresql://USER@HOST"),
+    ],
+)
+def test_what_would_not_be_honoured_is_refused_with_the_remedy(url, remedy):
+    with pytest.raises(UsageError, match=remedy) as refused:
+        parse_target(url, "--attach")
+    assert "db1" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://app@db1:5432/shop?sslmode=verify-full&passfile=/etc/pgpass",
+        "postgresql://app@[::1]:5432/shop?options=-c%20statement_timeout%3D5s",
+        "postgresql://app@%2Fvar%2Frun%2Fpostgresql/shop",
+        "postgresql://db1,db2/shop?port=5432,5433",
+        "postgresql://app@db1:5432/shop?sslrootcert=/etc/openssl@3/cert.pem",
+        "postgresql://db1:5432/shop?user=app@db1&application_name=me@corp",
+        "mysql://app%40shop@db1:3306?ssl-mode=DISABLED",
+        "mysql://db1:3306?ssl-mode=disabled",
+        "mongodb://db1:27017/?directConnection=true&serverSelectionTimeoutMS=2000&appName=mongosh",
+        "mongodb://app@db1/?w=majority&tls=true&authsource=admin",
+        "valkey://cache:6379/3?wait=aof",
+    ],
+)
+def test_url_that_is_honoured_is_accepted(url):
+    assert parse_target(url, "--attach") == url

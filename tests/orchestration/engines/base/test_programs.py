@@ -1,0 +1,137 @@
+"""How a server's program is found, and who may run it."""
+
+import os
+import shutil
+import stat
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from orchestration.engines.base import programs
+from orchestration.engines.base.programs import NOBODY, Account
+from orchestration.engines.engine import Program
+from orchestration.engines.valkey import REDIS
+from orchestration.errors import ClusterError
+from orchestration.installation import command_to_install
+from tests.orchestration.clusters import cluster_of
+
+as_root = pytest.mark.usefixtures("require_root")
+
+
+def make_program(path, version="1.2.3"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\necho server {version}\n", encoding="ascii")
+    path.chmod(0o755)
+    return path
+
+
+def test_the_newest_of_several_versions_is_taken(tmp_path):
+    """By number, as 9 comes before 15."""
+    paths = [make_program(tmp_path / version / "bin" / "serve-it") for version in ("9", "15")]
+    wanted = Program("serve-it", places=(str(tmp_path / "*" / "bin" / "serve-it"),))
+    assert programs.find_program(wanted) == paths[1]
+    assert programs.version_of(paths[1]) == "1.2.3"
+
+
+def test_a_number_in_the_path_is_no_version(tmp_path):
+    """MySQL prints its own path before its version."""
+    program = tmp_path / "3.11" / "serve-it"
+    make_program(program).write_text("#!/bin/sh\necho $0 Ver 9.6.0\n", encoding="ascii")
+    assert programs.version_of(program) == "9.6.0"
+
+
+def test_the_path_comes_first(tmp_path, monkeypatch):
+    """A user says with it which server to measure."""
+    chosen = make_program(tmp_path / "chosen" / "serve-it")
+    make_program(tmp_path / "usual" / "serve-it")
+    monkeypatch.setenv("PATH", f"{chosen.parent}{os.pathsep}{os.environ['PATH']}")
+    wanted = Program("serve-it", places=(str(tmp_path / "usual" / "serve-it"),))
+    assert programs.find_program(wanted) == chosen
+
+
+def test_another_program_of_the_same_name_is_passed_over(tmp_path, monkeypatch):
+    """Valkey's packages have a redis-server, which would be compared with itself."""
+    other = make_program(tmp_path / "other" / "serve-it", "another 9.1.0")
+    wanted = Program("serve-it", says="server 1")
+    monkeypatch.setenv("PATH", f"{other.parent}{os.pathsep}{os.environ['PATH']}")
+    with pytest.raises(ClusterError, match="serve-it was not found"):
+        programs.find_program(wanted)
+    right = make_program(tmp_path / "right" / "serve-it")
+    monkeypatch.setenv("PATH", f"{other.parent}{os.pathsep}{right.parent}")
+    assert programs.find_program(wanted) == right
+    assert programs.find_program(Program("serve-it", unless="another")) == right
+
+
+@pytest.mark.parametrize(("version", "why_not"), [("6.2.6", "7.0 or later"), ("10.0", "")])
+def test_a_version_that_is_too_old_is_told(tmp_path, version, why_not):
+    place = str(make_program(tmp_path / "serve-it", version))
+    engine = replace(REDIS, program=Program("serve-it", places=(place,), oldest="7.0"))
+    assert why_not in programs.availability(engine).why_not
+    assert bool(programs.availability(engine).why_not) == bool(why_not)
+
+
+def test_a_missing_client_is_told_with_the_package_that_has_it(tmp_path):
+    place = str(make_program(tmp_path / "serve-it"))
+    engine = replace(REDIS, program=Program("serve-it", places=(place,)), library="no_such[binary]")
+    assert command_to_install("no_such[binary]") in programs.availability(engine).why_not
+
+
+def test_what_is_nowhere_is_told_with_all_ways_to_get_it():
+    """The system's package, and conda-forge's."""
+    wanted = Program("serve-it", package="its-package", conda="its-name")
+    with pytest.raises(
+        ClusterError, match=r"its-package. or `conda install -c conda-forge its-name"
+    ):
+        programs.find_program(wanted)
+    wanted = Program("serve-it", pypi="it[all]", oldest="5.0", licence="SSPL")
+    with pytest.raises(ClusterError, match=r"Install version 5\.0 or later .* the SSPL") as error:
+        programs.find_program(wanted)
+    assert command_to_install("it[all]") in str(error.value)
+
+
+@as_root
+def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(tmp_path):
+    """Also where this project lies in a folder that nobody else may enter."""
+    closed = tmp_path / "closed"
+    program = make_program(closed / "bin" / "serve-it")
+    closed.chmod(0o700)
+    account = Account(NOBODY, NOBODY)
+    killed = subprocess.Popen(["true"])
+    killed.wait()
+    left_over = Path(programs.OPEN_FOLDER) / f"{programs.PREFIX}{killed.pid}-test"
+    left_over.mkdir()
+    home = programs.make_home(closed / "data" / "servers", account)
+    assert not left_over.exists()
+    try:
+        assert not home.is_relative_to(closed)
+        assert stat.S_IMODE(home.stat().st_mode) == 0o700
+        assert (home.stat().st_uid, home.stat().st_gid) == account
+        found = programs.reachable(program, account, home)
+        assert found.is_relative_to(home)
+        assert programs.version_of(found) == "1.2.3"
+    finally:
+        shutil.rmtree(home)
+    assert not home.exists()
+
+
+@as_root
+def test_a_server_of_another_account_has_a_place_for_temporary_files(tmp_path, monkeypatch):
+    """Root's own may be closed to it, as where a CI system gives each job one."""
+    (tmp_path / "closed").mkdir(mode=0o700)
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "closed"))
+    cluster = cluster_of("mariadb", log_dir=tmp_path)
+    cluster.home = programs.make_home(tmp_path / "closed" / "servers", cluster.account)
+    try:
+        cluster.run("sh", "-c", 'touch "$TMPDIR/file"')
+    finally:
+        shutil.rmtree(cluster.home)
+
+
+def test_an_ordinary_user_runs_servers_as_they_are(tmp_path):
+    """Nothing is copied."""
+    home = programs.make_home(tmp_path / "data" / "servers", None)
+    program = make_program(tmp_path / "bin" / "serve-it")
+    assert home == tmp_path / "data" / "servers"
+    assert programs.reachable(program, None, home) == program

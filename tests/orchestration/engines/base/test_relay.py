@@ -1,0 +1,158 @@
+"""Links with delays: bytes arrive late enough, in order, and at another leader when told to."""
+# ruff: noqa: FBT003 - commands are lists of JSON values
+
+import socket
+import subprocess
+import sys
+import threading
+import time
+from contextlib import ExitStack, contextmanager, suppress
+
+import pytest
+
+from orchestration.engines.base.local import DelayedLinks
+from orchestration.errors import ClusterError
+from orchestration.system import processes
+from tests.orchestration.clusters import described
+
+DELAY_MS = (20.0, 30.0)
+
+
+@contextmanager
+def links(folder, followers=2):
+    """A relay for as long as the block lasts."""
+    order = described(followers=followers, delay_ms=DELAY_MS, delay_seed=7)
+    relay = DelayedLinks(order, folder / "relay.log")
+    try:
+        yield relay
+    finally:
+        relay.stop()
+
+
+@contextmanager
+def leader(greeting):
+    """A leader that sends the numbers 0 to 9, one a message, and then what it gets back."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+
+        def serve():
+            with suppress(OSError):
+                while True:
+                    connection, _ = server.accept()
+                    threading.Thread(target=answer, args=(connection,), daemon=True).start()
+
+        def answer(connection):
+            with suppress(OSError), connection:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                connection.sendall(greeting)
+                while data := connection.recv(100):
+                    connection.sendall(data)
+
+        threading.Thread(target=serve, daemon=True).start()
+        yield int(server.getsockname()[1])
+
+
+def test_what_the_leader_sends_is_late_and_in_order(tmp_path):
+    """By no less than the least delay; what followers send is not held back."""
+    with links(tmp_path) as relay, leader(b"") as port:
+        at = relay.port_for(1, port)
+        with socket.create_connection(("127.0.0.1", at)) as follower:
+            times_ms, got = [], b""
+            for number in range(10):
+                began_s = time.perf_counter()
+                follower.sendall(bytes([number]))
+                got += follower.recv(1)
+                times_ms.append(1_000 * (time.perf_counter() - began_s))
+        assert got == bytes(range(10))
+        assert min(times_ms) >= DELAY_MS[0]
+        # One way, and not both: an answer can take less than twice the least delay.
+        assert min(times_ms) < 2 * DELAY_MS[0]
+        assert relay.chunks() == [0, 10]
+
+
+def test_a_follower_finds_another_leader_at_the_same_port(tmp_path):
+    """Its old connection ends, as when a leader has gone."""
+    with links(tmp_path) as relay, leader(b"1") as first, leader(b"2") as second:
+        at = relay.port_for(0, first)
+        with socket.create_connection(("127.0.0.1", at)) as follower:
+            assert follower.recv(1) == b"1"
+            assert relay.port_for(0, second) == at
+            with suppress(ConnectionResetError):
+                assert follower.recv(1) == b""
+        with socket.create_connection(("127.0.0.1", at)) as follower:
+            assert follower.recv(1) == b"2"
+
+
+def test_a_relay_that_has_ended_is_named(tmp_path):
+    """All calls say so, and its end is no error."""
+    with links(tmp_path) as relay:
+        assert 0.0 <= relay.own_ms() < DELAY_MS[0]
+        processes.stop([processes.mark(relay.process.pid)])
+        with pytest.raises(ClusterError, match="relay process that delays the links has exited"):
+            relay.chunks()
+
+
+# Calls the port that each line names, and prints the ms until the answer, or that none came.
+MEMBER = """
+import socket, sys, time
+for line in sys.stdin:
+    try:
+        with socket.create_connection(("127.0.0.1", int(line))) as to:
+            to.sendall(b"1"), to.recv(1)
+            began_s = time.perf_counter()
+            to.sendall(b"2")
+            print(1_000 * (time.perf_counter() - began_s) if to.recv(1) else -1, flush=True)
+    except OSError:
+        print(-1, flush=True)
+"""
+
+
+@contextmanager
+def members(folder):
+    """Three members behind a relay, of which 0 leads, and a function that has one call another."""
+    with ExitStack() as stack:
+        relay, port = stack.enter_context(links(folder)), stack.enter_context(leader(b""))
+        ports = {one: relay.tell("address", one, port)[0] for one in (0, 1, 2, None)}
+        callers = {}
+        for one in (0, 1, 2, "client"):
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+            started = subprocess.Popen([sys.executable, "-c", MEMBER], **pipes)
+            callers[one] = stack.enter_context(started)
+            if one != "client":
+                relay.tell("member", one, started.pid, None)
+
+        def call(caller, called):
+            """Return the ms of a round trip, and by how many chunks each link's count grew."""
+            before = relay.chunks()
+            callers[caller].stdin.write(b"%d\n" % ports[called])
+            took_ms = float(callers[caller].stdout.readline())
+            return took_ms, [now - then for now, then in zip(relay.chunks(), before, strict=True)]
+
+        yield relay, call
+
+
+def test_what_goes_to_a_follower_is_delayed_by_its_link_whoever_has_connected(tmp_path):
+    with members(tmp_path) as (relay, call):
+        for ends, chunks in {(0, 2): [0, 2], (2, 0): [0, 2], (1, 0): [2, 0]}.items():
+            took_ms, grown = call(*ends)
+            assert (took_ms >= DELAY_MS[0], grown) == (True, chunks)
+        assert call("client", 1)[1] == call(1, None)[1] == [0, 0]
+        relay.tell("lead", 2)
+        assert call(2, 0)[1] == [0, 2], "the old leader has the link of the new one"
+
+
+def test_a_cut_ends_the_connections_that_are_open(tmp_path):
+    with links(tmp_path) as relay, leader(b"1") as port:
+        (at,) = relay.tell("address", 1, port)
+        with socket.create_connection(("127.0.0.1", at), timeout=10) as caller:
+            assert caller.recv(1) == b"1"
+            relay.tell("cut", 1, True)
+            assert caller.recv(1) == b""
+
+
+def test_a_member_that_is_cut_off_neither_calls_nor_is_called(tmp_path):
+    with members(tmp_path) as (relay, call):
+        relay.tell("cut", 1, True)
+        pairs = [(1, 0), (0, 1), (1, None), (2, 0), (0, None)]
+        assert [call(*ends)[0] >= 0 for ends in pairs] == [False, False, False, True, True]
+        relay.tell("cut", 1, False)
+        assert call(1, 0)[0] >= 0

@@ -1,0 +1,18 @@
+"""Builds requests from flat options, as a command line has them."""
+
+from orchestration.commands.chaos.plan import ChaosRequest
+from orchestration.config.cluster import FIELDS, ClusterRequest
+from orchestration.config.request import SweepRequest
+
+
+def _nested(options):
+    cluster = ClusterRequest(**{name: options[name] for name in FIELDS & options.keys()})
+    return {"cluster": cluster} | {name: options[name] for name in options.keys() - FIELDS}
+
+
+def sweep_request(**options):
+    return SweepRequest(**_nested(options))
+
+
+def chaos_request(**options):
+    return ChaosRequest(**_nested(options))
