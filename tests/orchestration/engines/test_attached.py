@@ -50,7 +50,7 @@ FOLLOWERS = 2
 # Starts to use the deployment, and is killed in the midst of it.
 KILLED = """
 import os, sys
-from tests.orchestration.clusters import cluster_of, described
+from tests.orchestration.clusters import cluster_of
 engine, url, secret = sys.argv[1:]
 cluster = cluster_of(engine, url=url, secret=secret)
 cluster.start()
@@ -70,7 +70,7 @@ def _own_state(tmp_path, monkeypatch):
     params=[
         name
         for name, engine in registry.ENGINES.items()
-        if "attached" in engine.places and not engine.is_own
+        if "attached" in engine.places and engine.program.name
     ],
 )
 def theirs(request, tmp_path_factory, require_server):
@@ -103,7 +103,7 @@ def attached(theirs, url="", **more):
     options = dict(
         url=url or theirs.leader_url,
         secret=SECRET if registry.find(name).has_password else "",
-        **{"reached_urls": tuple(theirs.follower_urls), **more},
+        **{"follower_urls": tuple(theirs.follower_urls), **more},
     )
     cluster = cluster_of(name, **options)
     assert isinstance(cluster, AttachedServers)
@@ -298,7 +298,7 @@ def test_readers_of_the_log_are_no_standbys(theirs, tmp_path, program):
         try:
             query = "SELECT count(*) FROM pg_stat_replication"
             wait_until(lambda: theirs._ask(theirs.leader_url, query)[0][0] > FOLLOWERS, "reads")
-            cluster = attached(theirs, reached_urls=())
+            cluster = attached(theirs, follower_urls=())
             cluster.start()
             try:
                 assert cluster.quorum().followers == FOLLOWERS
@@ -331,7 +331,7 @@ def test_owners_change_after_a_kill_stays(theirs):
 @pytest.mark.engines("postgres")
 def test_replica_that_lags_is_no_difference(theirs, monkeypatch):
     """It will have what it lacks."""
-    monkeypatch.setattr("orchestration.engines.cluster.SETTLE_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("orchestration.engines.replica_check.SETTLE_TIMEOUT_S", 0.1)
     cluster = attached(theirs)
     cluster.start()
     late = next(iter(cluster.follower_urls))
@@ -377,7 +377,7 @@ def test_url_of_mysql_is_the_engine_that_answers(theirs, monkeypatch):
     monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
     scenario = resolve(sweep_request(attach_url=theirs.leader_url), fresh_seed=1)
     largest = {"mariadb": 1, "mysql": FOLLOWERS}[theirs.engine.name]
-    assert (scenario.engine, scenario.quorums[-1]) == (theirs.engine.name, largest)
+    assert (scenario.cluster.engine, scenario.quorums[-1]) == (theirs.engine.name, largest)
 
 
 @pytest.mark.engines("mysql")
@@ -468,7 +468,7 @@ def test_etcd_without_its_gateway_is_told_how_to_open_it(tmp_path, require_serve
 @pytest.mark.engines("etcd")
 def test_member_that_another_one_answers_for_is_not_compared(theirs, monkeypatch):
     """As where all advertise the address of a load balancer."""
-    cluster = attached(theirs, reached_urls=())
+    cluster = attached(theirs, follower_urls=())
     assert cluster.compare().status == "match"
     members = [one | {"clientURLs": [theirs.leader_url]} for one in cluster._members()]
     monkeypatch.setattr(cluster, "_members", lambda: members)
@@ -477,13 +477,13 @@ def test_member_that_another_one_answers_for_is_not_compared(theirs, monkeypatch
 
 def test_compared_with_nobody_is_no_match(theirs):
     """MariaDB and MySQL do not tell how far their replicas are."""
-    status = attached(theirs, reached_urls=()).compare().status
+    status = attached(theirs, follower_urls=()).compare().status
     assert status == ("none" if theirs.engine.name in {"mariadb", "mysql"} else "match")
 
 
 def test_leader_that_is_gone_is_an_error_of_the_comparison(theirs, monkeypatch):
     """The trial before it is still written down."""
-    cluster = attached(theirs, reached_urls=())
+    cluster = attached(theirs, follower_urls=())
 
     def gone():
         raise ClusterError("it does not answer")
@@ -517,7 +517,7 @@ def test_logical_replication_of_all_tables_is_refused_and_the_remedy_works(their
         assert not attached(theirs).has_place()
         theirs._ask(theirs.leader_url, re.search(r"CREATE DATABASE \w+", str(refused.value))[0])
         url = urlsplit(theirs.leader_url)._replace(path="/quorumeter").geturl()
-        elsewhere = attached(theirs, url, reached_urls=())
+        elsewhere = attached(theirs, url, follower_urls=())
         elsewhere.start()
         elsewhere.stop()
     finally:
@@ -639,7 +639,7 @@ def test_standby_name_stays_text(theirs, name):
 )
 def test_k_stays_if_the_setting_would_match_an_excluded_standby(theirs, name, chosen):
     with standby_named(theirs, name):
-        cluster = attached(theirs, reached_urls=(), replica_names=(chosen,))
+        cluster = attached(theirs, follower_urls=(), replica_names=(chosen,))
         assert cluster.quorum().is_fixed
         assert f"named {name.lower()}" in cluster.warning()
 
@@ -649,7 +649,7 @@ def test_suggested_grant_quotes_the_user(theirs):
     is_postgres = theirs.engine.name == "postgres"
     user = '"App-1"' if is_postgres else "`App-1`@`127.0.0.1`"
     password = "PASSWORD" if is_postgres else "IDENTIFIED BY"
-    cluster = attached(theirs, theirs.leader_url.replace("quorumeter@", "App-1@"), reached_urls=())
+    cluster = attached(theirs, theirs.leader_url.replace("quorumeter@", "App-1@"), follower_urls=())
     theirs._ask(theirs.leader_url, f"CREATE USER {user} {password} '{SECRET}'")
     try:
         check = cluster.quorum if is_postgres else cluster.examine
@@ -687,18 +687,18 @@ def test_rejected_login_is_not_reported_as_unreachable(theirs, secret, monkeypat
 def test_delayed_standby_never_becomes_synchronous_unless_it_is_named(theirs):
     before = seen(theirs)
     with standby_setting(theirs, 2, "recovery_min_apply_delay", "1h"):
-        on_idle_server = attached(theirs, reached_urls=())
+        on_idle_server = attached(theirs, follower_urls=())
         with pytest.raises(ClusterError, match="follower2 did not apply a commit"):
             on_idle_server.start()
         on_idle_server.stop()
 
-        cluster = attached(theirs, reached_urls=())
+        cluster = attached(theirs, follower_urls=())
         assert (
             "count toward k: follower1. follower2 is excluded because it applies"
             in cluster.warning()
         )
         for names, chosen in ((("follower1",), cluster), (("follower1", "follower2"), None)):
-            chosen = chosen or attached(theirs, reached_urls=(), replica_names=names)  # noqa: PLW2901
+            chosen = chosen or attached(theirs, follower_urls=(), replica_names=names)  # noqa: PLW2901
             chosen.start()
             try:
                 chosen.set_quorum(len(names))
@@ -729,7 +729,7 @@ def test_delayed_member_is_left_out(theirs):
         theirs._ask(theirs.leader_url, {"replSetReconfig": config})
 
     reconfigure(priority=0, hidden=True, secondaryDelaySecs=3600)
-    cluster = attached(theirs, reached_urls=())
+    cluster = attached(theirs, follower_urls=())
     try:
         assert "is excluded because it is delayed by 3600 s" in cluster.warning()
         cluster.start()
@@ -738,7 +738,7 @@ def test_delayed_member_is_left_out(theirs):
         cluster.stop()
         reconfigure(priority=1, hidden=False, secondaryDelaySecs=0)
     wait_until(
-        lambda: attached(theirs, reached_urls=()).compare().status == "match", "it catches up", 60
+        lambda: attached(theirs, follower_urls=()).compare().status == "match", "it catches up", 60
     )
 
 
@@ -816,7 +816,7 @@ def test_fsync_is_reported_only_if_every_replica_is_known_to_sync(theirs):
         assert attached(theirs).ack() == "memory"
         set_everywhere(theirs.follower_urls, sync_relay_log=1)
         assert attached(theirs).ack() == "fsync"
-        assert attached(theirs, reached_urls=()).ack() == "memory"
+        assert attached(theirs, follower_urls=()).ack() == "memory"
     finally:
         set_everywhere([theirs.leader_url], sync_binlog=0, innodb_flush_log_at_trx_commit=2)
         set_everywhere(theirs.follower_urls, sync_relay_log=0)
@@ -946,8 +946,7 @@ class BusyServers(AttachedServers):
 def test_followers_of_a_busy_deployment_need_what_was_there_before(monkeypatch):
     """Else no trial on one would ever be valid; who falls behind is named all the same."""
     monkeypatch.setattr("orchestration.engines.base.attached.SETTLE_TIMEOUT_S", 0.1)
-    order = described(url="valkey://theirs")
-    cluster = BusyServers(VALKEY, order)
+    cluster = BusyServers(VALKEY, *described("valkey", url="valkey://theirs"))
     assert cluster.compare().status == "match"
     cluster.lag = 10**6
     assert cluster.compare().status == "error"

@@ -193,14 +193,15 @@ CLASSES = {
 
 @contextmanager
 def stock_servers(engine, folder, followers=2, **attributes):
-    order = described(
+    spec, context = described(
+        engine,
         followers=followers,
         log_dir=folder / "nodes",
         data_dir=folder / "data",
         ack="fsync",
         secret=SECRET,
     )
-    servers = CLASSES[engine](order) if engine in CLASSES else StockValkey(find(engine), order)
+    servers = CLASSES.get(engine, StockValkey)(find(engine), spec, context)
     vars(servers).update(attributes)
     try:
         servers.start()
