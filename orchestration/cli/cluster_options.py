@@ -59,7 +59,7 @@ def cluster_group(
             "shows which are installed, including those of other packages. Default: kv.",
         ),
         quorum_option,
-        *layout(delay=delay),
+        *layout(followers=f"{DEFAULT_FOLLOWERS} (see --size for {SIZED_ENGINES})", delay=delay),
         Option(
             "--ack",
             "acks",

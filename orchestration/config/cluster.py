@@ -86,7 +86,7 @@ class ClusterRequest:
         if self.delay_model is not None:
             raise UsageError(
                 "--delay-model cannot be used with --attach, because running nodes cannot change "
-                "it. Omit --delay-model."
+                "it. Omit --delay-model, and choose the model when you start the nodes."
             )
 
     # --- combining options and files ------------------------------------------------------------
@@ -220,6 +220,9 @@ class ClusterRequest:
                 links=spec.links or same_links(1, delay_ms),
                 delay_model=self.delay_model or engine.delay_models[0],
             )
+        limits.FOLLOWERS.check(spec.followers, "--followers")
+        if spec.delay_ms is not None:
+            limits.DELAY_MS.check(spec.delay_ms, "--delay")
         for ack in self.acks or [spec.ack]:
             engine.check(replace(spec, ack=ack))
         return spec

@@ -87,7 +87,6 @@ class Scenario(LoadSettings):
 
     def __post_init__(self) -> None:
         """Raise UsageError, naming the option, for a value that cannot be run."""
-        limits.FOLLOWERS.check(self.cluster.followers, "--followers")
         limits.TRIALS.check(self.trials, "--trials")
         limits.WARMUP.check(self.warmup_s, "--warmup")
         limits.SEED.check(self.seed, "--seed")
@@ -95,12 +94,11 @@ class Scenario(LoadSettings):
             raise UsageError("--k is empty. Pass at least one write quorum, such as --k 1.")
         for k in self.quorums:
             limits.whole(0, self.cluster.followers).check(k, "--k")
-        if self.cluster.delay_ms is not None:
-            limits.DELAY_MS.check(self.cluster.delay_ms, "--delay")
         limits.PROCESSES.check(self.processes, "--processes")
         if self.is_pinned and self.cluster.place != "local":
             raise UsageError(
-                "--pin applies only to local nodes. Omit it, or run the nodes as local processes."
+                "--pin (or pin in a scenario file) applies only to local nodes. Omit it, or run "
+                "the nodes as local processes."
             )
         if self.read_from == "followers" and not self.cluster.followers:
             raise UsageError(

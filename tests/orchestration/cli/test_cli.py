@@ -42,7 +42,7 @@ def test_the_version_is_told(capsys):
         (["--attach", "here"], ["--attach", "one of these forms", "http://"]),
         (["--workload", "reads"], ["--workload", "'reads'", "mixed"]),
         (["--engine", "oracle"], ["--engine", "'oracle'", "postgres"]),
-        (["--engine", "compose", "--followers", "3"], ["--followers", "3", "docker-compose.yml"]),
+        (["--engine", "compose", "--followers", "3"], ["--followers", "3", "always has 5"]),
         (["--rate", "5", "--users", "5"], ["--rate", "--users"]),
         (["--workers", "2", "--processes", "2"], ["--workers", "--processes", "one of them"]),
         (["--workers", "2", "--expect-workers", "2"], ["--workers", "--expect-workers"]),

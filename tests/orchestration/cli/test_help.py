@@ -11,17 +11,19 @@ import click
 import pytest
 
 from orchestration.cli import cluster, faults, runs, sweep
+from orchestration.cli.cluster_options import EXISTING_CLUSTER
 from orchestration.cli.command import Command
 from orchestration.cli.main import SECTIONS, cli, run
 from orchestration.commands.advise.results import parse as parse_requirements
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.commands.gallery import STORIES
+from orchestration.config.cluster import FIELDS
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario_file import shipped_scenarios
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import FAULTS
 from orchestration.engines.kv.kept import DONE
-from orchestration.engines.registry import ENGINES, find
+from orchestration.engines.registry import ENGINES
 from orchestration.errors import MEANINGS, ExitCode
 from tests.orchestration.requests import chaos_request, sweep_request
 
@@ -136,10 +138,15 @@ def test_help_explains_every_fault_rule_action_and_scenario(output):
     assert all(name in output("sweep", "--help") for name in shipped_scenarios())
 
 
-def test_help_of_up_offers_only_engines_that_can_run_in_the_background(output):
-    offered = re.search(r"--engine \[(.+?)\]", output("up", "--help"))[1].split("|")
-    assert "kv" in offered
-    assert all(find(name).is_kept for name in offered)
+@pytest.mark.parametrize("command", ["saturate", "chaos", "web", "up", "predict"])
+def test_commands_describe_a_cluster_with_the_options_of_sweep(command):
+    def cluster_options(name):
+        shared = [option for option in cli.commands[name].params if option.name in FIELDS]
+        return {option.opts[0] for option in shared} | {"--k"}
+
+    for_existing = {option.opts[0] for option in EXISTING_CLUSTER}
+    assert cluster_options(command) - for_existing == cluster_options("sweep") - for_existing
+    assert {"scenario", "leader_zone"} <= {option.name for option in cli.commands[command].params}
 
 
 @pytest.mark.parametrize("engine", ENGINES)
@@ -151,13 +158,14 @@ def test_stated_defaults_hold_for_every_engine(engine):
     assert default_of("sweep", "--delay") == "0:100 for kv, 0 for other engines"
     assert scenario.cluster.delay_ms == (0, 100 if is_kv else 0)
     assert default_of("chaos", "--delay") == "0:100 for kv, 0:5 for other engines"
-    assert plan.delay_ms == (0, 100 if is_kv else 5)
+    assert plan.cluster.delay_ms == (0, 100 if is_kv else 5)
     assert default_of("sweep", "--delay-model").startswith("independent for kv; other")
     assert scenario.cluster.delay_model == ("independent" if is_kv else "fifo")
     assert default_of("sweep", "--ack") == default_of("chaos", "--ack") == "memory (fsync for etcd)"
-    assert {*scenario.acks, plan.ack} == {"fsync" if engine == "etcd" else "memory"}
-    assert default_of("chaos", "--followers") == "5 (4 for etcd and nats)"
-    assert plan.followers == (4 if has_sizes else 5)
+    assert {*scenario.acks, plan.cluster.ack} == {"fsync" if engine == "etcd" else "memory"}
+    assert default_of("chaos", "--followers") == "5 (see --size for etcd and nats)"
+    assert default_of("chaos", "--size") == "5"
+    assert plan.cluster.followers == (4 if has_sizes else 5)
     assert ",".join(plan.faults) == default_of("chaos", "--faults")
     assert plan.rule in {default_of("chaos", "--rule"), OWN_RULE}
 

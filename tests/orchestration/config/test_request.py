@@ -33,8 +33,10 @@ def test_users_make_a_closed_loop():
 def test_an_attached_cluster_keeps_its_delays_unless_told():
     """Without --delay an attached cluster's delays are left alone."""
     url = "http://127.0.0.1:8000"
-    assert resolve(sweep_request(attach_url=url)).delay_ms is None
-    assert resolve(sweep_request(attach_url=url, links=same_links(1, (1.0, 2.0)))).delay_ms == (
+    assert resolve(sweep_request(attach_url=url)).cluster.delay_ms is None
+    assert resolve(
+        sweep_request(attach_url=url, links=same_links(1, (1.0, 2.0)))
+    ).cluster.delay_ms == (
         1.0,
         2.0,
     )
@@ -52,16 +54,18 @@ def test_a_workload_that_is_chosen_replaces_what_the_scenarios_own_alone_uses():
 
 def test_links_are_independent_unless_an_ordered_stream_is_asked_for():
     """The delay model reaches the scenario; it is told, and not left to a node's default."""
-    assert resolve(SweepRequest()).delay_model == "independent"
-    assert resolve(sweep_request(delay_model="fifo")).delay_model == "fifo"
-    assert resolve(sweep_request(engine="compose", delay_model="fifo")).delay_model == "fifo"
+    assert resolve(SweepRequest()).cluster.delay_model == "independent"
+    assert resolve(sweep_request(delay_model="fifo")).cluster.delay_model == "fifo"
+    assert (
+        resolve(sweep_request(engine="compose", delay_model="fifo")).cluster.delay_model == "fifo"
+    )
 
 
 def test_an_attached_cluster_has_the_delay_model_that_it_was_started_with():
     """Nobody can change it while nodes run, so that a choice is refused and not ignored."""
     url = "http://127.0.0.1:8000"
-    assert resolve(sweep_request(attach_url=url)).delay_model is None
-    with pytest.raises(UsageError, match=r"--delay-model .*DELAY_MODEL"):
+    assert resolve(sweep_request(attach_url=url)).cluster.delay_model is None
+    with pytest.raises(UsageError, match=r"--delay-model .*when you start the nodes"):
         sweep_request(attach_url=url, delay_model="fifo")
 
 
@@ -122,9 +126,9 @@ def test_spawn_cluster_false_attaches_to_the_leader_that_is_named():
         "FOLLOWER_URLS": "http://a:1, http://b:1",
     }
     request = with_environment(sweep_request(workload="seed"), environment)
-    assert request.attach_url == "http://leader:1"
-    assert request.reached_urls == ("http://a:1", "http://b:1")
-    assert request.where == "attached"
+    assert request.cluster.attach_url == "http://leader:1"
+    assert request.cluster.follower_urls == ("http://a:1", "http://b:1")
+    assert request.cluster.selected_place == "attached"
 
 
 @pytest.mark.parametrize("variable", ["LEADER_URL", "FOLLOWER_URLS"])
@@ -159,7 +163,7 @@ def test_a_bad_variable_is_refused_by_its_name(variable):
 def test_options_that_exclude_each_other_are_refused(options, name):
     """The refusal names what cannot go together."""
     with pytest.raises(UsageError, match=name):
-        sweep_request(**options)
+        resolve(sweep_request(**options))
 
 
 @pytest.mark.parametrize(
@@ -171,7 +175,7 @@ def test_options_that_exclude_each_other_are_refused(options, name):
         ({"read_from": "leader", "workload": "seed"}, "--read-from"),
         ({"arrivals": "poisson", "users": 3}, "--arrivals"),
         ({"arrivals": "constant", "workload": "seed"}, "--arrivals"),
-        ({"reached_urls": ("http://127.0.0.1:1",)}, "--follower"),
+        ({"follower_urls": ("http://127.0.0.1:1",)}, "--follower"),
         ({"password_file": Path("secret")}, "--password-file"),
     ],
 )
@@ -202,10 +206,10 @@ def test_follower_option_wins_over_its_variable():
     environment = {"SPAWN_CLUSTER": "false", "FOLLOWER_URLS": "http://127.0.0.1:1"}
     typed = sweep_request(workload="seed", follower_urls=("http://127.0.0.1:2",))
     request, warnings = with_environment(typed, environment).without_unused()
-    assert (request.reached_urls, warnings) == (typed.reached_urls, [])
+    assert (request.cluster.follower_urls, warnings) == (typed.cluster.follower_urls, [])
 
 
 def test_follower_option_applies_to_the_cluster_of_a_scenario():
     typed = sweep_request(follower_urls=("http://127.0.0.1:2",))
     request, warnings = typed.over(sweep_request(attach_url="http://127.0.0.1:1")).without_unused()
-    assert (request.reached_urls, warnings) == (typed.reached_urls, [])
+    assert (request.cluster.follower_urls, warnings) == (typed.cluster.follower_urls, [])

@@ -20,7 +20,7 @@ from orchestration.config.scenario import (
     plan,
     written_bytes,
 )
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import UsageError
 
 SCENARIO = Scenario(
@@ -36,6 +36,7 @@ SCENARIO = Scenario(
     record_count=None,
     seed=1,
 )
+EXISTING = ClusterSpec(engine="kv", location=Attached("http://127.0.0.1:1"), followers=5)
 
 
 @given(
@@ -86,7 +87,6 @@ def test_cells_of_one_block_share_their_seed_and_blocks_differ():
 @pytest.mark.parametrize(
     ("changes", "name"),
     [
-        ({"followers": 21}, "--followers"),
         ({"trials": 0}, "--trials"),
         ({"warmup_s": -1.0}, "--warmup"),
         ({"duration_s": 0.0}, "--duration"),
@@ -98,7 +98,6 @@ def test_cells_of_one_block_share_their_seed_and_blocks_differ():
         ({"quorums": ()}, "--k"),
         ({"quorums": (6,)}, "--k"),
         ({"quorums": (-1,)}, "--k"),
-        ({"delay_ms": (100.0, 0.0)}, "--delay"),
         ({"seed": -1}, "--seed"),
         ({"total_requests": 0}, "TOTAL_WRITES"),
         ({"record_count": 0}, "--record-count"),
@@ -106,18 +105,29 @@ def test_cells_of_one_block_share_their_seed_and_blocks_differ():
         ({"read_share": 1.5}, "--read-share"),
         ({"processes": 0}, "--processes"),
         ({"rate_per_s": None, "users": 1, "processes": 2}, "--users"),
-        ({"followers": 0, "quorums": (0,), "read_from": "followers"}, "--read-from"),
+        (
+            {
+                "cluster": SCENARIO.cluster.with_followers(0),
+                "quorums": (0,),
+                "read_from": "followers",
+            },
+            "--read-from",
+        ),
         ({"thresholds": ("p99 <",)}, "--threshold"),
         ({"quorums": (0, 3), "thresholds": ("p99 < 5ms at k=1,2",)}, "p99 < 5ms at k=1-2"),
         ({"thresholds": ("p99 of read < 5ms",)}, "writes workload does not have. Use write"),
-        ({"place": "compose", "acks": ("fsync",)}, "DATA_DIR"),
-        ({"acks": ("",)}, "--ack must be memory or fsync for kv"),
-        ({"engine": "etcd", "acks": ("memory",)}, "--ack must be fsync for etcd"),
-        ({"place": "attached", "acks": ("",), "is_pinned": True}, "--pin"),
-        ({"engine": "etcd", "acks": ("fsync",), "is_quick": True}, "only with the built-in store"),
+        ({"cluster": EXISTING, "acks": ("",), "is_pinned": True}, "--pin"),
+        (
+            {
+                "cluster": replace(SCENARIO.cluster, engine="etcd"),
+                "acks": ("fsync",),
+                "is_quick": True,
+            },
+            "only with the built-in store",
+        ),
         ({"rate_per_s": None, "users": 5, "is_quick": True}, "--quick requires a fixed --rate"),
         (
-            {"place": "attached", "acks": ("",), "quorums": (1,), "is_quick": True},
+            {"cluster": EXISTING, "acks": ("",), "quorums": (1,), "is_quick": True},
             "Add 0 to --k",
         ),
     ],
@@ -148,7 +158,7 @@ def test_expected_trial_of_counted_writes_grows_with_k():
         users=10,
         total_requests=100,
         warmup_s=0.0,
-        delay_ms=(0.0, 1_000.0),
+        cluster=replace(SCENARIO.cluster, links=same_links(1, (0.0, 1_000.0))),
     )
     assert expected_trial_s(seed_like, 3) == pytest.approx(10 * 0.5 + 1.0)
     assert expected_trial_s(seed_like, 5) > expected_trial_s(seed_like, 1)
@@ -168,9 +178,9 @@ def test_written_bytes_hold_all_values_of_all_trials():
 def test_settings_as_json_hold_every_field():
     """The manifest repeats the whole scenario, what was renamed under its old name, too."""
     assert SCENARIO.as_dict()["quorums"] == [0, 1, 2, 3, 4, 5]
-    assert (
-        SCENARIO.as_dict().keys() - renamed.SETTINGS.keys() == Scenario.__dataclass_fields__.keys()
-    )
+    of_cluster = {"engine", "place", "followers", "delay_ms", "links", "delay_model", "settings"}
+    own = Scenario.__dataclass_fields__.keys() - {"cluster"}
+    assert SCENARIO.as_dict().keys() - renamed.SETTINGS.keys() == own | of_cluster
 
 
 def test_a_scenario_comes_back_from_its_json():
@@ -179,4 +189,5 @@ def test_a_scenario_comes_back_from_its_json():
         SCENARIO, acks=("memory", "fsync"), value_bytes=(64, 99), thresholds=("p99 < 1s",)
     )
     for scenario in (SCENARIO, odd):
-        assert Scenario.from_dict(json.loads(json.dumps(scenario.as_dict()))) == scenario
+        stored = json.loads(json.dumps(scenario.as_dict()))
+        assert Scenario.from_dict(stored, scenario.cluster) == scenario

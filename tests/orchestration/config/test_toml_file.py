@@ -1,7 +1,6 @@
 """Scenario files: what they say, and where they are wrong."""
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -97,15 +96,17 @@ def test_a_short_file_leaves_the_rest_to_the_defaults(tmp_path):
 def test_cluster_may_be_written_as_on_the_command_line(tmp_path):
     """An address of any engine, and a kind of acknowledgment twice."""
     url = "postgresql://app@db1.example/shop"
-    assert read_scenario(write(tmp_path, f"[cluster]\nattach = '{url}'\n")).attach_url == url
+    assert (
+        read_scenario(write(tmp_path, f"[cluster]\nattach = '{url}'\n")).cluster.attach_url == url
+    )
     twice = write(tmp_path, "[cluster]\nack = ['memory', 'memory']\n")
-    assert read_scenario(twice).acks == ("memory",)
+    assert read_scenario(twice).cluster.acks == ("memory",)
 
 
 def test_setting_of_an_engine_may_be_a_number(tmp_path):
     """Their names and values go to the engine as they are written."""
     request = read_scenario(write(tmp_path, "[cluster.settings]\na = 3\nb = 'on'\n"))
-    assert request.settings == ("a=3", "b=on")
+    assert request.cluster.settings == ("a=3", "b=on")
 
 
 @pytest.mark.parametrize(
@@ -191,21 +192,25 @@ def test_a_value_may_be_written_as_its_option_takes_it(tmp_path):
     duration = "1m30s"
     """
     found = read_scenario(write(tmp_path, text))
-    assert (found.followers, found.links, found.rate_per_s) == (3, same_links(1, (0.0, 5.0)), 100.0)
+    assert (found.cluster.followers, found.cluster.links, found.rate_per_s) == (
+        3,
+        same_links(1, (0.0, 5.0)),
+        100.0,
+    )
     assert (found.load, found.warmup_s, found.duration_s) == (
         {"value_bytes": (64, 1024)},
         1.0,
         90.0,
     )
     assert read_scenario(write(tmp_path, "load.users = 4.0")).users == 4
-    assert read_scenario(write(tmp_path, "sweep.size = [1, 3]")).sizes == "1,3"
+    assert read_scenario(write(tmp_path, "sweep.size = [1, 3]")).cluster.sizes == "1,3"
 
 
 def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_path):
     """How many followers there are is known later, and the line is told all the same."""
     path = write(tmp_path, "[cluster]\nfollowers = 2\n[sweep]\nk = [1, 3]\n")
     with pytest.raises(UsageError, match=r"line 4: sweep\.k was given '1,3'"):
-        to_scenario(read_scenario(path), followers=2, fresh_seed=1)
+        to_scenario(read_scenario(path), fresh_seed=1)
 
 
 @pytest.mark.parametrize(
@@ -216,7 +221,7 @@ def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_pa
         (f"[sweep]\nseed = {'9' * 5_000}", "is not valid TOML: Exceeds the limit"),
         (f"thresholds = {'[' * 3_000}", "is not valid TOML: "),
         ("[load]\nrate = 10\nusers = 3\n", "Pass only one of them"),
-        ("[cluster]\nattach = 'http://a'\nack = 'fsync'\n", "DATA_DIR"),
+        ("[cluster]\nattach = 'http://a'\nfollowers = 2\n", "--followers cannot be used"),
         ("#" * (MAX_FILE_BYTES + 1), "larger than"),
     ],
 )
@@ -228,7 +233,7 @@ def test_a_file_that_says_nothing_that_can_be_done_is_refused(tmp_path, text, wo
 
 def test_a_file_of_64_kib_is_read_and_no_longer_one(tmp_path):
     """A limit has a number."""
-    assert read_scenario(write(tmp_path, "#" * 65_536)).quorums is None
+    assert read_scenario(write(tmp_path, "#" * 65_536)).cluster.quorums is None
     with pytest.raises(UsageError, match="larger than 65,536 bytes"):
         read_scenario(write(tmp_path, "#" * 65_537))
 
@@ -251,7 +256,7 @@ def test_what_comes_along_can_be_run(name):
     request = read_scenario(name, noted)
     assert not noted
     assert shipped_scenarios()[name]
-    scenario = to_scenario(request, followers=request.followers or 5, fresh_seed=1)
+    scenario = to_scenario(request, fresh_seed=1)
     assert scenario.name == name
     assert foreseen(scenario) == []
 
@@ -264,16 +269,24 @@ def test_options_win_over_the_file(tmp_path):
     more = sweep_request(thresholds=("errors < 1%",)).over(file)
     assert more.thresholds == (*file.thresholds, "errors < 1%")
     named = sweep_request(quorums="9").over(file)
-    assert (named.quorums, named.quorums_name) == ("9", "--k")
+    assert (named.cluster.quorums, named.cluster.quorums_name) == ("9", "--k")
     closed = sweep_request(users=3).over(file)
     assert (closed.users, closed.rate_per_s) == (3, None)
     local = sweep_request(engine="local").over(file)
-    assert (local.engine, local.acks, local.is_pinned) == ("local", file.acks, file.is_pinned)
-    plain = replace(file, acks=None, is_pinned=None)
+    assert (local.cluster.engine, local.cluster.acks, local.is_pinned) == (
+        "local",
+        file.cluster.acks,
+        file.is_pinned,
+    )
+    plain = replace(file, is_pinned=None).with_cluster(acks=None)
     attached = sweep_request(attach_url="http://a").over(plain)
-    assert (attached.followers, attached.links, attached.delay_model) == (None, None, None)
+    assert (attached.cluster.followers, attached.cluster.links, attached.cluster.delay_model) == (
+        None,
+        None,
+        None,
+    )
     composed = sweep_request(engine="compose").over(plain)
-    assert (composed.engine, composed.workload) == ("compose", "ycsb-a")
+    assert (composed.cluster.engine, composed.workload) == ("compose", "ycsb-a")
 
 
 @pytest.mark.parametrize("elsewhere", [{"engine": "compose"}, {"attach_url": "http://a"}])
@@ -282,10 +295,11 @@ def test_a_question_that_a_cluster_cannot_answer_is_refused_and_not_dropped(
     tmp_path, elsewhere, setting, name
 ):
     """A scenario that compares memory and disk would measure something else without a word."""
-    other: dict[str, Any] = {"is_pinned" if setting == "acks" else "acks": None}
-    file = replace(read_scenario(write(tmp_path, WHOLE)), **other)
-    with pytest.raises(UsageError, match=f"{name} in a scenario"):
-        sweep_request(**elsewhere).over(file)
+    file = replace(read_scenario(write(tmp_path, WHOLE)), thresholds=(), load={})
+    file = replace(file, is_pinned=None) if setting == "acks" else file.with_cluster(acks=None)
+    request = sweep_request(**elsewhere, quorums="0").over(file.with_cluster(followers=None))
+    with pytest.raises(UsageError, match=f"{name} (in a|from the) scenario file"):
+        to_scenario(request, fresh_seed=1)
 
 
 @pytest.mark.parametrize("name", RESERVED_NAMES)
@@ -326,18 +340,18 @@ TABLE = "[[followers]]\ndelay_ms = 1\n"
 )
 def test_each_table_describes_one_follower_unless_it_has_a_count(tmp_path, text, followers):
     request = read_scenario(write(tmp_path, text))
-    assert followers_of(request.links, request.followers, 5) == followers
+    assert followers_of(request.cluster.links, request.cluster.followers, 5) == followers
 
 
 def test_zone_within_the_delay_is_kept(tmp_path):
     text = "[[followers]]\ndelay_ms = 'a=1'\n[[followers]]\ndelay_ms = 'b=2'\nzone = 'b '"
-    assert [link.zone for link in read_scenario(write(tmp_path, text)).links] == ["a", "b"]
+    assert [link.zone for link in read_scenario(write(tmp_path, text)).cluster.links] == ["a", "b"]
 
 
 @pytest.mark.parametrize("section", ["[[followers]]", "[cluster]"])
 def test_file_of_round_trips_is_found_beside_the_scenario(tmp_path, section):
     (tmp_path / "db2.log").write_text("7.5\n" * 10)
-    (link,) = read_scenario(write(tmp_path, f"{section}\ndelay_ms = 'db2.log'")).links
+    (link,) = read_scenario(write(tmp_path, f"{section}\ndelay_ms = 'db2.log'")).cluster.links
     assert link.max_ms == 7.5
 
 

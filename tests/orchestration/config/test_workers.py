@@ -64,7 +64,7 @@ def test_workers_are_the_load_processes_of_a_sweep(options, order):
     """They take the place of those in a scenario's file, and are awaited on loopback if need be."""
     request = sweep_request(**options).over(sweep_request(processes=2))
     assert request.worker_options == order
-    scenario = to_scenario(request, followers=2, fresh_seed=1)
+    scenario = to_scenario(request, fresh_seed=1)
     assert scenario.processes == (order.count if order else options.get("processes", 2))
 
 

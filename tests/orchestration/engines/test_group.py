@@ -4,6 +4,9 @@ from typing import Any
 
 import pytest
 
+from orchestration.engines import lifecycle
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ClusterError
 from tests.orchestration.stand_ins import group_of
 
@@ -28,6 +31,7 @@ def test_a_group_stands_for_the_cluster_in_use():
     clusters: dict[str, Any] = {"memory": Fake("memory"), "fsync": Fake("disk")}
     memory, disk = clusters.values()
     group = group_of(clusters)
+    group.start()
     assert group.used is memory
     assert group.use("fsync") is disk is group.used
     assert tuple(group) == ("memory", "fsync")
@@ -53,6 +57,23 @@ def test_a_cluster_that_cannot_be_stopped_keeps_no_other_running():
 
     clusters: list[Any] = [Stuck("memory"), Stuck("disk"), Fake("other")]
     group = group_of(dict(zip("abc", clusters, strict=True)))
+    group.start()
     with pytest.raises(ClusterError, match=r"http://memory is left\. http://disk is left\."):
         group.stop()
-    assert [cluster.calls for cluster in clusters] == [["stop"]] * 3
+    assert [cluster.calls for cluster in clusters] == [["start", "stop"]] * 3
+
+
+def test_cluster_that_fails_to_start_is_stopped_and_its_first_error_is_raised(monkeypatch):
+    class Broken(Fake):
+        def start(self):
+            raise ClusterError("The port is taken.")
+
+        def stop(self):
+            raise ClusterError("Process 7 is still running.")
+
+    said = []
+    monkeypatch.setattr(lifecycle, "create_cluster", lambda *_: Broken("broken"))
+    opening = lifecycle.open_cluster(ClusterSpec(engine="kv"), ClusterContext(say=said.append))
+    with pytest.raises(ClusterError, match="The port is taken"), opening:
+        pass
+    assert said == ["Process 7 is still running."]
