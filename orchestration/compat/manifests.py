@@ -4,14 +4,29 @@ Manifests still contain those fields, for programs that read them. Manifests of 
 contain nothing else, so their spec is derived from them.
 """
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, get_args
 
 import msgspec
 
 from orchestration.analysis.links import Link, each_of, same_links
 from orchestration.compat import renamed
-from orchestration.engines.spec import Attached, ClusterSpec, Compose, Local, Location
+from orchestration.engines.registry import ENGINES
+from orchestration.engines.spec import (
+    NO_DELAY_MS,
+    Ack,
+    Attached,
+    ClusterSpec,
+    Compose,
+    DelayModel,
+    Local,
+    Location,
+)
+
+_CLUSTER_FIELDS_OF_PLAN = frozenset(
+    {"engine", "ack", "followers", "delay_ms", "links", "attached", "settings"}
+)
 
 
 def scenario_fields(spec: ClusterSpec) -> dict[str, Any]:
@@ -40,26 +55,93 @@ def attach_field(spec: ClusterSpec) -> dict[str, Any]:
     return {"attach": attach}
 
 
-def cluster_of_scenario(scenario: Mapping[str, Any], attach: Mapping[str, Any]) -> ClusterSpec:
-    """Return the spec of a sweep's first cluster, from ``scenario`` and ``attach``."""
-    location: Location = Compose() if scenario.get("place") == "compose" else Local()
-    if attach:
+def clusters_of_sweep(
+    scenario: Mapping[str, Any], attach: Mapping[str, Any], *, engine: str, followers: int, ack: str
+) -> tuple[ClusterSpec, ...]:
+    """Return the clusters of a sweep or a search, given the fields of its manifest.
+
+    A field of ``scenario`` may be missing, because each version added some.
+    """
+    place = engine if engine in {"compose", "attached"} else scenario.get("place")
+    location: Location = Compose() if place == "compose" else Local()
+    if attach or place == "attached":
         location = Attached(
-            attach["leader_url"],
-            tuple(attach["reached_urls"]),
+            attach.get("leader_url", ""),
+            tuple(attach.get("reached_urls", ())),
             tuple(attach.get("replica_names", ())),
         )
-    delay_ms = attach["delay_ms"] if attach else scenario["delay_ms"]
-    links = msgspec.convert(scenario.get("links", ()), tuple[Link, ...])
-    spec = {
-        "engine": renamed.engine_name(scenario["engine"]),
-        "location": location,
-        "followers": scenario["followers"],
-        "ack": scenario["acks"][0],
-        "settings": dict(
-            text.replace(" ", "").split("=", 1) for text in scenario.get("settings", ())
-        ),
-        "links": links or (same_links(1, delay_ms) if delay_ms else ()),
-        "delay_model": scenario.get("delay_model"),
+    name, is_attached = renamed.engine_name(engine), isinstance(location, Attached)
+    delay_ms = attach.get("delay_ms") if attach else scenario.get("delay_ms")
+    spec = ClusterSpec(
+        engine=name,
+        location=location,
+        followers=followers,
+        settings=_settings(scenario),
+        links=_links(scenario, delay_ms),
+        delay_model=None if is_attached else scenario.get("delay_model") or _delay_model(name),
+    )
+    acks = scenario.get("acks") or (ack.split(" and ") if spec.place == "local" else [""])
+    is_resized = name in ENGINES and ENGINES[name].axis == "size" and not is_attached
+    sizes = [2 * k for k in scenario.get("quorums", ())] if is_resized else []
+    return tuple(
+        replace(spec, ack=level if level in get_args(Ack) else "").with_followers(size)
+        for level in acks
+        for size in sizes or [followers]
+    )
+
+
+def plan_fields(plan: object, spec: ClusterSpec) -> dict[str, Any]:
+    """Return a `ChaosPlan` as ``plan`` in manifests and in the output of ``--dry-run --json``."""
+    values: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(plan))
+    del values["cluster"]
+    membership = values.pop("membership")
+    attached = spec.attached and {
+        "url": spec.attached.url,
+        "reached_urls": list(spec.attached.follower_urls),
+        **membership,
     }
-    return msgspec.convert(msgspec.to_builtins(spec), ClusterSpec)
+    return {
+        "engine": spec.engine,
+        "ack": spec.ack,
+        "followers": spec.followers,
+        **values,
+        "delay_ms": list(spec.delay_ms or NO_DELAY_MS),
+        "links": scenario_fields(spec)["links"],
+        "attached": attached,
+        "settings": list(spec.assignments),
+    }
+
+
+def plan_of_chaos(manifest: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a manifest's `ChaosPlan`; the inverse of `plan_fields`."""
+    plan = manifest["plan"]
+    attached = plan.get("attached")
+    if "clusters" in manifest:
+        (cluster,) = manifest["clusters"]
+    else:
+        spec = ClusterSpec(
+            engine=plan["engine"],
+            location=Attached(attached["url"], attached["reached_urls"]) if attached else Local(),
+            followers=plan["followers"],
+            ack=plan["ack"],
+            settings=_settings(plan),
+            links=_links(plan, plan["delay_ms"]),
+            delay_model=None if attached else _delay_model(plan["engine"]),
+        )
+        cluster = msgspec.to_builtins(spec)
+    others = {name: plan[name] for name in plan.keys() - _CLUSTER_FIELDS_OF_PLAN}
+    return {**others, "cluster": cluster, "membership": attached}
+
+
+def _settings(fields: Mapping[str, Any]) -> dict[str, str]:
+    assignments = (text.replace(" ", "").partition("=") for text in fields.get("settings", ()))
+    return {name: value for name, _, value in assignments}
+
+
+def _links(fields: Mapping[str, Any], delay_ms: Sequence[float] | None) -> tuple[Link, ...]:
+    links = msgspec.convert(fields.get("links") or (), tuple[Link, ...])
+    return links or (same_links(1, delay_ms) if delay_ms else ())
+
+
+def _delay_model(engine: str) -> DelayModel | None:
+    return ENGINES[engine].delay_models[0] if engine in ENGINES else None

@@ -4,18 +4,20 @@ Unknown fields are ignored, so that an older version can make the report of a ne
 """
 
 import csv
+import dataclasses
 import math
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, cast, get_args
 
 import msgspec
 from hdrh.histogram import HdrHistogram
-from msgspec.structs import replace
+from msgspec.structs import force_setattr, replace
 
-from orchestration.analysis.links import Link
+from orchestration.analysis.links import Link, same_links
+from orchestration.compat import manifests, renamed
 from orchestration.compat import reasons as old_reasons
-from orchestration.compat import renamed
 from orchestration.engines.replica_check import Parity
+from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import decode_histogram
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE
@@ -195,17 +197,26 @@ class Settings(msgspec.Struct, frozen=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """``manifest.json``: the settings of a run, its cluster and machine, and how it ended."""
+    """``manifest.json``: the settings of a run, its cluster and machine, and how it ended.
+
+    Attributes:
+        clusters: what the run asked for, one for each acknowledgment level and size. Never empty.
+        ack: what the nodes reported, like ``delay_ms``, ``links`` and ``delay_model``.
+    """
 
     run: str
     schema: int = SCHEMA
     label: str = ""
     command: list[str] = []
     scenario: dict[str, Any] = {}
+    clusters: tuple[ClusterSpec, ...] = ()
     seed: int | None = None
     engine: str = "local"
     followers: int = 0
     ack: str = "memory"
+    delay_ms: tuple[float, float] | None = None
+    links: tuple[Link, ...] = ()
+    delay_model: str | None = None
     leader_url: str = ""
     follower_names: tuple[str, ...] = ()
     left_out_names: tuple[str, ...] = ()
@@ -222,6 +233,37 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     def __post_init__(self) -> None:
         msgspec.convert(self.scenario, Settings)
+        if not self.clusters:
+            clusters = manifests.clusters_of_sweep(
+                self.scenario,
+                self.attach,
+                engine=self.engine,
+                followers=self.followers,
+                ack=self.ack,
+            )
+            force_setattr(self, "clusters", clusters)
+
+    @property
+    def cluster(self) -> ClusterSpec:
+        """The largest cluster, with the first acknowledgment level."""
+        return max(self.clusters, key=lambda spec: spec.followers)
+
+    @property
+    def observed_clusters(self) -> tuple[ClusterSpec, ...]:
+        """`clusters`, with the values that the nodes reported where a spec leaves them open."""
+        links = self.links or (same_links(1, self.delay_ms) if self.delay_ms else ())
+        ack = cast("Ack", self.ack if self.ack in get_args(Ack) else "")
+        is_model_known = bool(links) and self.delay_model in DELAY_MODELS
+        delay_model = cast("DelayModel", self.delay_model) if is_model_known else None
+        return tuple(
+            dataclasses.replace(
+                spec,
+                ack=spec.ack or ack,
+                links=spec.links or links,
+                delay_model=spec.delay_model or delay_model,
+            )
+            for spec in self.clusters
+        )
 
 
 class TrialSecond(msgspec.Struct, frozen=True):
@@ -283,7 +325,7 @@ def read_run(run_dir: Path) -> Run:
         )
     rows, lost_line = _read_rows(renamed.rows_path(run_dir))
     set_aside, _ = _read_rows(run_dir / SET_ASIDE_FILE)
-    settings = tuple(msgspec.convert(manifest.scenario, Settings).settings)
+    settings = manifest.cluster.assignments
     rows = [replace(row, engine_settings=settings) for row in rows]
     return Run(manifest, rows, lost_line, set_aside, _read_timeline(run_dir / "timeline.csv"))
 

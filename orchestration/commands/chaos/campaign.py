@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import secrets
-import sys
-import threading
 import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
-import msgspec
 import numpy as np
 from msgspec.structs import asdict, replace
 
+from orchestration.commands.chaos.clients import Clients
 from orchestration.commands.chaos.plan import CLIENTS
 from orchestration.commands.chaos.results import (
     HISTORIES,
@@ -32,17 +29,15 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.lifecycle import create_cluster, for_failovers
 from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import find
 from orchestration.errors import ClusterError
 from orchestration.histories.files import read_history, write_history
 from orchestration.histories.judgment import Model, judge, window
 from orchestration.histories.operation import Kind, Operation, Outcome, Verdict
 from orchestration.histories.sessions import SessionFindings, first_loss
-from orchestration.load.contract.clients import MODULE, ONCE, ClientsPlan, Look
+from orchestration.load.contract.clients import ONCE, ClientsPlan
 from orchestration.runner.clusters import password_of
 from orchestration.system import processes
 from orchestration.system.terminal import tell
-from orchestration.trials.locust import SECRET_VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -105,13 +100,13 @@ class Campaign:
     def __init__(self, stage: Stage) -> None:
         self._stage = stage
         self.rounds: list[Round] = []
-        plan, engine = stage.plan, find(stage.plan.engine)
+        plan, engine = stage.plan, stage.plan.engine
         secret = password_of(plan.cluster)
         self._logs = stage.run.node_logs / stage.name
         self._logs.mkdir(parents=True)
         # Part of our keys on an existing cluster, which may hold those of an earlier run.
-        self._tag = f"{secrets.token_hex(4)}-" if plan.attached else ""
-        has_disk = plan.attached is None and engine.uses_disk(plan.ack)
+        self._tag = f"{secrets.token_hex(4)}-" if plan.cluster.attached else ""
+        has_disk = plan.cluster.attached is None and engine.uses_disk(plan.cluster.ack)
         self._context = ClusterContext(
             log_dir=self._logs,
             data_dir=stage.run.make_node_data() / stage.name if has_disk else None,
@@ -122,7 +117,7 @@ class Campaign:
             held=stage.guard.held,
             say=tell,
         )
-        self._cluster = for_failovers(create_cluster(plan.cluster, self._context))
+        self._cluster = for_failovers(create_cluster(plan.cluster_to_open, self._context))
         self._secret = secret
         self._stack = ExitStack()
         self._current_fault: tuple[Fault, Node] | None = None
@@ -230,7 +225,7 @@ class Campaign:
         plan = self._stage.plan
         limit_s = RESUME_LIMIT_S
         if plan.followers_left(fault) < self._stage.k:
-            engine = find(plan.engine)
+            engine = plan.engine
             # At a low rate, the next write is not due at once.
             limit_s = BLOCKED_AFTER_S + CLIENTS / plan.rate_per_s
             if engine.fallback_s is not None:
@@ -241,7 +236,7 @@ class Campaign:
         self, fault: Fault, node: Node, began_ns: int, led_ns: int, *, is_blocked: bool
     ) -> Round:
         """Read the acknowledged writes again, and return the record of a fault."""
-        looks = [clients.look() for clients in self._clients]
+        checks = [clients.check_writes() for clients in self._clients]
         return Round(
             k=self._stage.k,
             part=self._stage.part,
@@ -250,10 +245,10 @@ class Campaign:
             began_ns=began_ns,
             led_ns=led_ns,
             whole_ns=time.perf_counter_ns(),
-            checked=sum(look.read for look in looks),
-            lost=[key for look in looks for key in look.lost],
-            survived=sum(look.survived for look in looks),
-            vanished=sum(look.vanished for look in looks),
+            checked=sum(check.read for check in checks),
+            lost=[key for check in checks for key in check.lost],
+            survived=sum(check.survived for check in checks),
+            vanished=sum(check.vanished for check in checks),
             is_blocked=is_blocked,
         )
 
@@ -356,8 +351,10 @@ class Campaign:
         if plan.rule == OWN_RULE:  # only a wait, which Ctrl-C may end
             self._cluster.promote(OWN_RULE)
             return False
-        rule, engine = plan.rule, find(plan.engine)
-        may_refuse = plan.most_taken > engine.failures_without_force(plan.followers, self._stage.k)
+        rule, engine = plan.rule, plan.engine
+        may_refuse = plan.most_taken > engine.failures_without_force(
+            plan.cluster.followers, self._stage.k
+        )
         while True:
             try:
                 # After an interrupt here, we would not know which node leads.
@@ -378,15 +375,15 @@ class Campaign:
 
     def _wait_whole(self) -> None:
         hint = f"their logs are in {self._logs}"
-        if self._stage.plan.attached:
+        if self._stage.plan.cluster.attached:
             hint = f"check them with `quorumeter status --attach {self._cluster.leader_url}`"
-        leader = find(self._stage.plan.engine).leader_noun
+        leader = self._stage.plan.engine.leader_noun
         problem = f"some nodes are not replicating from the {leader} ({hint})"
         wait_until(self._cluster.is_whole, problem, WHOLE_LIMIT_S)
         faults.note_fault(self._cluster.nodes)
 
     def _plan_of(self, group: str) -> ClientsPlan:
-        stage, plan, engine = self._stage, self._stage.plan, find(self._stage.plan.engine)
+        stage, plan, engine = self._stage, self._stage.plan, self._stage.plan.engine
         folder = stage.run.path / HISTORIES
         folder.mkdir(exist_ok=True)
         return ClientsPlan(
@@ -419,7 +416,7 @@ def promises_linearizability(plan: ChaosPlan, k: int) -> bool:
     They do not if a fault can take down every copy of a write. That includes k=0, where a leader
     keeps acknowledging writes even after another node was promoted.
     """
-    return find(plan.engine).has_linearizable_reads and plan.keeps_writes(k)
+    return plan.engine.has_linearizable_reads and plan.keeps_writes(k)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -609,72 +606,3 @@ def _final_reads(operations: Sequence[Operation], contents: Mapping[str, str]) -
         )
         for key in keys
     ]
-
-
-# --------------------------------------------------------------------------------------------------
-# The clients of a run with faults: processes of their own, which record the history.
-
-# An answer takes milliseconds, but may have to wait for a leader.
-ANSWER_TIMEOUT_S = 60.0
-
-
-class Clients:
-    """A group of clients; they send nothing before the first `move`."""
-
-    def __init__(self, plan: ClientsPlan, log_path: Path, secret: str) -> None:
-        environment = os.environ | ({SECRET_VARIABLE: secret} if secret else {})
-        command = [sys.executable, "-m", MODULE, msgspec.json.encode(plan).decode()]
-        self.history = Path(plan.history)
-        self._log_path = log_path
-        self._order_number = 0
-        self._process = processes.spawn(command, environment, log_path, has_pipes=True)
-
-    def move(self, node: Node) -> None:
-        """Send requests to this node from now on."""
-        self._ask("move", node.url, node.node_id)
-
-    def await_write(self, limit_s: float) -> int | None:
-        """Wait for the next acknowledged write; returns its time in ns, or None after the limit."""
-        at_ns: int | None = self._ask("await", limit_s, waits_s=limit_s)
-        return at_ns
-
-    def look(self) -> Look:
-        """Read all writes again that were acknowledged since the last look, to find lost ones."""
-        return msgspec.convert(self._ask("look"), Look)
-
-    def end(self) -> None:
-        """Stop the load, find out whether unknown writes happened, and end the process."""
-        self._ask("end")
-        self._process.wait()
-
-    def kill(self) -> None:
-        self._process.kill()
-        self._process.wait()
-        for pipe in (self._process.stdin, self._process.stdout):
-            if pipe is not None:
-                pipe.close()
-
-    def _ask(self, *words: str | float, waits_s: float = 0.0) -> Any:
-        self._order_number += 1
-        stdin, stdout = self._process.stdin, self._process.stdout
-        # Clients that do not answer in time are killed, which ends `readline`.
-        timer = threading.Timer(waits_s + ANSWER_TIMEOUT_S, self._process.kill)
-        timer.daemon = True  # after an interrupt this process can exit while it runs
-        try:
-            timer.start()
-            order = msgspec.json.encode([self._order_number, *words])
-            stdin.write(order + b"\n")  # type: ignore[union-attr] # it has pipes
-            while line := stdout.readline():  # type: ignore[union-attr] # as above
-                # Skip the answer to an order that was interrupted, or the rest of its line.
-                with suppress(msgspec.MsgspecError):
-                    number, answer = msgspec.json.decode(line, type=tuple[int, Any])
-                    if number == self._order_number:
-                        return answer
-        except OSError:
-            pass
-        finally:
-            timer.cancel()
-        raise ClusterError(
-            f"The client process did not respond to the command {words[0]!r}. Its log ends with:\n"
-            f"{processes.tail(self._log_path)}"
-        )

@@ -8,12 +8,10 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from orchestration.commands.chaos.campaign import Campaign, Stage, judge_part
 from orchestration.commands.chaos.plan import (
     LEAST_RATE_PER_S,
-    Attached,
+    Membership,
     check_place,
     make_attached_plan,
     make_plan,
@@ -33,7 +31,6 @@ from orchestration.engines.base.programs import availability
 from orchestration.engines.capabilities import WarnsOwner
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import create_cluster
-from orchestration.engines.registry import find
 from orchestration.errors import ClusterError, ExitCode, QuorumeterError
 from orchestration.runner.clusters import confirm
 from orchestration.runner.index import write_index
@@ -76,31 +73,24 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     )
 
 
-def _find(spec: ClusterSpec) -> tuple[Attached, Cluster]:
+def _find(spec: ClusterSpec) -> tuple[Membership, Cluster]:
     """The cluster at a URL; changes nothing there."""
-    assert spec.attached is not None  # noqa: S101
-    url, reached_urls = spec.attached.url, spec.attached.follower_urls
     cluster = create_cluster(spec, ClusterContext(may_fail=True, say=tell))
     cluster.quorum()
     names = {node.url: node.node_id for node in cluster.nodes}
-    found = Attached(
-        url=url,
-        reached_urls=reached_urls,
-        nodes=tuple(names.values()),
-        leader=names[cluster.leader_url],
-    )
+    found = Membership(nodes=tuple(names.values()), leader=names[cluster.leader_url])
     return found, cluster
 
 
 def _confirm(plan: ChaosPlan, *, is_confirmed: bool) -> None:
     """Ask for confirmation before disturbing an existing cluster."""
-    if plan.attached is None:
+    if plan.cluster.attached is None or plan.membership is None:
         return
-    found, cluster = _find(plan.cluster)
-    if found.nodes != plan.attached.nodes:
+    found, cluster = _find(plan.cluster_to_open)
+    if found.nodes != plan.membership.nodes:
         raise ClusterError(
-            f"The nodes of the cluster at {found.url} have changed since this run started. Start a "
-            "new run."
+            f"The nodes of the cluster at {plan.cluster.attached.url} have changed since this run "
+            "started. Start a new run."
         )
     warnings = [cluster.warning()] if isinstance(cluster, WarnsOwner) else []
     if plan.quorums != (cluster.quorum().k,):
@@ -113,7 +103,7 @@ def _confirm(plan: ChaosPlan, *, is_confirmed: bool) -> None:
     confirm(" ".join(warnings), is_confirmed=is_confirmed)
 
 
-def _print_leader(spec: ClusterSpec, before: Attached) -> None:
+def _print_leader(spec: ClusterSpec, before: Membership) -> None:
     """Print which node leads now, and how to get the former leader back."""
     try:
         now, cluster = _find(spec)
@@ -121,7 +111,11 @@ def _print_leader(spec: ClusterSpec, before: Attached) -> None:
         tell(f"Could not determine the cluster's current leader. {problem}")
         return
     if now.leader != before.leader:
-        urls = [node.url for node in cluster.nodes] if before.reached_urls else [before.url]
+        urls = (
+            [node.url for node in cluster.nodes]
+            if spec.attached.follower_urls
+            else [spec.attached.url]
+        )
         nodes = [word for url in urls for word in ("--node", url)]
         command = shlex.join(["quorumeter", "failover", *nodes, "--to", before.leader])
         tell(
@@ -137,10 +131,14 @@ def _duration(plan: ChaosPlan) -> str:
 def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
     """Print what would be done and how long it takes; start nothing."""
     if is_json:
-        found = {"plan": plan, "expected_duration_s": round(plan.expected_s)}
+        found = {
+            "plan": plan.as_dict(),
+            "clusters": [plan.cluster],
+            "expected_duration_s": round(plan.expected_s),
+        }
         print_json(to_json(found).decode())
         return 0
-    engine = find(plan.engine)
+    engine = plan.engine
     faults = ", ".join(dict.fromkeys(fault_name(fault, engine) for fault in plan.faults))
     moment = "just after an acknowledgment" if plan.is_aimed else "at a random moment"
     lines = [
@@ -174,7 +172,7 @@ def chaos(
 
 
 def _check_engine(plan: ChaosPlan) -> None:
-    if why_not := availability(find(plan.engine)).why_not:
+    if why_not := availability(plan.engine).why_not:
         raise ClusterError(why_not)
 
 
@@ -182,7 +180,7 @@ def make_manifest(run: RunFolder, plan: ChaosPlan) -> ChaosManifest:
     return ChaosManifest(
         run=run.name,
         plan=plan,
-        ack=plan.ack,
+        ack=plan.cluster.ack,
         command=["quorumeter", *sys.argv[1:]],
         versions=versions(),
         machine=machine(),
@@ -232,8 +230,8 @@ def _carry_out(run: RunFolder, manifest: ChaosManifest, output: OutputOptions) -
                 )
                 write_index(run.root)
                 code = code or ExitCode.OK
-            if manifest.plan.attached is not None:
-                _print_leader(manifest.plan.cluster, manifest.plan.attached)
+            if manifest.plan.membership is not None:
+                _print_leader(manifest.plan.cluster_to_open, manifest.plan.membership)
             return code
 
 
@@ -275,7 +273,7 @@ def _on_cluster(
     stage: Stage, strikes: Sequence[Strike], manifest: ChaosManifest, progress: Progress
 ) -> None:
     """Inject the faults of one cluster, check them, and record the result, however it ends."""
-    engine = find(stage.plan.engine)
+    engine = stage.plan.engine
     rounds: Sequence[Round] = ()
     final_state: FinalState | None = None
     histories: Sequence[str] = ()
@@ -351,5 +349,4 @@ def _describe_part(stage: Stage, rounds: Sequence[Round], part: Part) -> str:
 
 
 def _write(run: RunFolder, manifest: ChaosManifest) -> None:
-    known = msgspec.to_builtins(manifest) | {"kind": CHAOS}
-    replace_file(run.path / "manifest.json", to_json(known))
+    replace_file(run.path / "manifest.json", to_json(manifest.as_dict()))

@@ -5,18 +5,18 @@ from __future__ import annotations
 import random
 import shlex
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestration.analysis.guarantees import Layout, guarantees
-from orchestration.analysis.links import Link, each_of, leaders_zone, same_links, zones_of_nodes
+from orchestration.analysis.links import leaders_zone, same_links, zones_of_nodes
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
+from orchestration.compat import manifests
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines import spec as spec_module
 from orchestration.engines.engine import OWN_RULE, Engine
 from orchestration.engines.faults import SILENT_FOLLOWER, Fault, injectable
 from orchestration.engines.registry import all_engines, find
-from orchestration.engines.spec import NO_DELAY_MS, Ack, ClusterSpec, DelayModel
+from orchestration.engines.spec import NO_DELAY_MS, Ack, ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.text import count, plural, series
 
@@ -71,17 +71,9 @@ class Strike(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Attached:
-    """An existing cluster, which runs on afterwards.
+class Membership:
+    """The names of an existing cluster's nodes, and that of its leader before the first fault."""
 
-    Attributes:
-        url: of one of its nodes.
-        reached_urls: of the followers, if the URLs that their leader uses do not work from here.
-        leader: the name of the node that led at first.
-    """
-
-    url: str
-    reached_urls: tuple[str, ...]
     nodes: tuple[str, ...]
     leader: str
 
@@ -90,15 +82,17 @@ class Attached:
 class ChaosPlan:
     """A run with faults.
 
-    At each write quorum ``kills`` leaders are lost, by each of the faults in turn. With a leader
-    ``further`` followers crash. ``lagging`` others are cut off before, so that they lack the latest
-    writes. If ``is_aimed``, a fault comes right after the acknowledgment of a write. The ``links``
-    are set if they are more than one range for all.
+    Attributes:
+        cluster: the cluster under test. That of an existing cluster includes the acknowledgment
+            level and the links that its nodes reported.
+        kills: the number of faults at each write quorum; they take the types in ``faults`` in turn.
+        further: how many followers crash together with the leader.
+        lagging: how many others are partitioned before, so that they are missing the latest writes.
+        is_aimed: whether a fault comes right after the acknowledgment of a write.
+        membership: set only for an existing cluster.
     """
 
-    engine: str
-    ack: Ack
-    followers: int
+    cluster: ClusterSpec
     quorums: tuple[int, ...]
     kills: int
     faults: tuple[Fault, ...]
@@ -106,32 +100,33 @@ class ChaosPlan:
     lagging: int = 0
     is_aimed: bool = False
     rule: str
-    delay_ms: tuple[float, float]
-    links: tuple[Link, ...] = ()
     rate_per_s: float = RATE_PER_S
     seed: int = 1
-    attached: Attached | None = None
-    settings: tuple[str, ...] = ()
-    delay_model: DelayModel | None = None
+    membership: Membership | None = None
 
     @property
-    def cluster(self) -> ClusterSpec:
-        if self.attached is not None:
-            location = spec_module.Attached(self.attached.url, self.attached.reached_urls)
-            return ClusterSpec(engine=self.engine, location=location, followers=self.followers)
-        return ClusterSpec(
-            engine=self.engine,
-            followers=self.followers,
-            ack=self.ack,
-            settings=find(self.engine).parse_settings(self.settings),
-            links=self.links or same_links(1, self.delay_ms),
-            delay_model=self.delay_model,
-        )
+    def engine(self) -> Engine:
+        return find(self.cluster.engine)
+
+    @property
+    def cluster_to_open(self) -> ClusterSpec:
+        """`cluster` without the reported values, because an existing cluster keeps its own."""
+        if self.cluster.attached is None:
+            return self.cluster
+        return replace(self.cluster, ack="", links=(), delay_model=None)
+
+    @property
+    def delay_ms(self) -> tuple[float, float]:
+        return self.cluster.delay_ms or NO_DELAY_MS
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the plan as run files have it."""
+        return manifests.plan_fields(self, self.cluster)
 
     @property
     def neighbours(self) -> tuple[int, ...]:
         """The followers in the leader's zone; none if the links name no zones."""
-        return tuple(sorted(leaders_zone(self.links)[1]))
+        return tuple(sorted(leaders_zone(self.cluster.link_per_follower)[1]))
 
     @property
     def most_taken(self) -> int:
@@ -146,9 +141,9 @@ class ChaosPlan:
     @property
     def layout(self) -> Layout:
         return Layout(
-            zones=[link.zone for link in self.links] or [""] * self.followers,
-            leader_zone=leaders_zone(self.links)[0],
-            needs_majority=find(self.engine).needs_majority,
+            zones=[link.zone for link in self.cluster.link_per_follower],
+            leader_zone=leaders_zone(self.cluster.link_per_follower)[0],
+            needs_majority=self.engine.needs_majority,
         )
 
     def keeps_writes(self, k: int) -> bool:
@@ -158,22 +153,22 @@ class ChaosPlan:
     def followers_left(self, fault: str) -> int:
         """How many followers the leader has after a fault, until the failed nodes are restored."""
         if fault == SILENT_FOLLOWER:
-            return self.followers - 1
-        return self.followers - 1 - self.further - len(self.neighbours) * (fault == "zone")
+            return self.cluster.followers - 1
+        return self.cluster.followers - 1 - self.further - len(self.neighbours) * (fault == "zone")
 
     def forecast_ms(self, k: int) -> float | None:
         """How long an acknowledged write is only in the leader's zone; None without such faults."""
         if "zone" not in self.faults or self.further:
             return None
-        is_ordered = (self.delay_model or find(self.engine).delay_models[0]) == "fifo"
+        is_ordered = (self.cluster.delay_model or self.engine.delay_models[0]) == "fifo"
         spacing_ms = None if not is_ordered else MS_PER_S / self.rate_per_s
-        survivors = {*range(self.followers)} - {*self.neighbours}
-        links = self.links or same_links(self.followers, self.delay_ms)
+        survivors = {*range(self.cluster.followers)} - {*self.neighbours}
+        links = self.cluster.link_per_follower
         return exposed_ms(links, k, survivors, spacing_ms)
 
     @property
     def expected_s(self) -> float:
-        election_s = find(self.engine).election_s
+        election_s = self.engine.election_s
         rounds_s = [
             ROUND_S[one] + election_s * (one not in WITHOUT_ELECTION) for one in self.faults
         ]
@@ -187,8 +182,11 @@ class ChaosPlan:
         Links and zones describe the first leader. If they differ between nodes, they no longer
         apply after a failover, so each fault needs a new cluster.
         """
-        is_uniform = len({*self.links}) <= 1 and len({*zones_of_nodes(self.links).values()}) <= 1
-        return MOST_KILLS if is_uniform or self.attached is not None else 1
+        is_uniform = (
+            len({*self.cluster.link_per_follower}) <= 1
+            and len({*zones_of_nodes(self.cluster.link_per_follower).values()}) <= 1
+        )
+        return MOST_KILLS if is_uniform or self.cluster.attached is not None else 1
 
     def clusters(self) -> list[tuple[int, int]]:
         """The k and the number of faults of each cluster, in order."""
@@ -203,7 +201,7 @@ class ChaosPlan:
         def struck(fault: Fault) -> Strike:
             after_s = source.uniform(*QUIET_S)
             zone = self.neighbours if fault == "zone" else ()
-            others = [one for one in range(self.followers) if one not in zone]
+            others = [one for one in range(self.cluster.followers) if one not in zone]
             chosen = tuple(source.sample(others, self.further + self.lagging))
             return Strike(fault, after_s, zone + chosen[: self.further], chosen[self.further :])
 
@@ -250,9 +248,7 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     ack, followers, delay_ms = spec.ack, spec.followers, spec.delay_ms or NO_DELAY_MS
     quorums = cluster.select_quorums(spec, default=slice(4))
     plan = ChaosPlan(
-        engine=engine.name,
-        ack=ack,
-        followers=followers,
+        cluster=spec,
         quorums=quorums,
         kills=request.kills or DEFAULT_KILLS,
         faults=_faults(request.faults, engine, ack, delay_ms),
@@ -260,12 +256,8 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
         lagging=_lagging(request, engine, followers, quorums, delay_ms),
         is_aimed=bool(request.is_aimed),
         rule=_rule(request.rule, engine),
-        delay_ms=delay_ms,
-        links=each_of(spec.custom_links, followers),
         rate_per_s=request.rate_per_s or RATE_PER_S,
         seed=fresh_seed if request.seed is None else request.seed,
-        settings=spec.assignments,
-        delay_model=spec.delay_model,
     )
     _check_survivors(plan, engine)
     return plan
@@ -273,11 +265,11 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
 
 def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
     """Refuse faults after which no other node can lead."""
-    most = plan.followers - 1 - plan.lagging
+    most = plan.cluster.followers - 1 - plan.lagging
     if engine.agent_of:  # it refuses to promote a follower that may lack a write
-        most = min(engine.failures_without_force(plan.followers, k) for k in plan.quorums)
+        most = min(engine.failures_without_force(plan.cluster.followers, k) for k in plan.quorums)
     elif engine.promotes == (OWN_RULE,):  # a majority of all members has to be left to elect
-        most = plan.followers // 2 - 1
+        most = plan.cluster.followers // 2 - 1
         if most < 0:
             raise UsageError(
                 f"{engine.name} needs a majority of its members to elect a new "
@@ -384,14 +376,14 @@ def check_place(request: ChaosRequest) -> None:
 
 def make_attached_plan(
     request: ChaosRequest,
-    attached: Attached,
+    membership: Membership,
     quorum: Quorum,
     facts: ClusterInfo,
     *,
     fresh_seed: int,
 ) -> ChaosPlan:
     """The plan for an existing cluster; its k is kept unless others are given."""
-    _check_allowed(request.allowed, attached.nodes)
+    _check_allowed(request.allowed, membership.nodes)
     described = ClusterRequest(
         engine=request.cluster.selected_engine.name,
         followers=quorum.followers,
@@ -401,7 +393,9 @@ def make_attached_plan(
     known = replace(request, cluster=described, faults="isolate")
     # If only some nodes have a disk, an acknowledgment may come from memory.
     ack: Ack = "fsync" if facts.ack == "fsync" else "memory"
-    return replace(make_plan(known, fresh_seed=fresh_seed), ack=ack, attached=attached)
+    plan = make_plan(known, fresh_seed=fresh_seed)
+    spec = replace(plan.cluster, ack=ack, location=request.cluster.to_spec().location)
+    return replace(plan, cluster=spec, membership=membership)
 
 
 def _check_allowed(allowed: str | None, nodes: Sequence[str]) -> None:

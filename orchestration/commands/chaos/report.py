@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import statistics
-from dataclasses import asdict, replace
+from dataclasses import replace
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
@@ -229,7 +229,7 @@ def _loss_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
 
 def _zone_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     goods = [outcome for outcome in summary.goods if outcome.forecast is not None]
-    zone, _ = leaders_zone(plan.links)
+    zone, _ = leaders_zone(plan.cluster.link_per_follower)
     name = f" ({literal(zone)})" * bool(zone)
     return Table(
         heading="Lost writes per zone failure",
@@ -240,7 +240,7 @@ def _zone_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
         ],
         caption=lambda _: (
             "Both are the mean number of acknowledged writes lost when the "
-            f"{find(plan.engine).leader_noun}'s zone{name} fails. The prediction is based on the "
+            f"{plan.engine.leader_noun}'s zone{name} fails. The prediction is based on the "
             "link delays and the write rate."
         ),
         is_detail=True,
@@ -258,7 +258,7 @@ def _writes(mean: float | None) -> str:
 
 
 def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    goods, engine = summary.goods, find(plan.engine)
+    goods, engine = summary.goods, plan.engine
     faults = dict.fromkeys(fault for outcome in goods for fault in outcome.outages)
     measured = [(outcome, fault) for outcome in goods for fault in outcome.outages]
     sentences = {
@@ -302,7 +302,7 @@ def _operations_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
         )
     columns.append(Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in goods]))
     sentences.append("Writes/s is the median throughput just before a fault.")
-    if find(plan.engine).is_idempotent:
+    if plan.engine.is_idempotent:
         columns += [
             Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in goods]),
             Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in goods]),
@@ -355,7 +355,7 @@ def _violations_table(run: ChaosRun) -> Table:
 
 
 def _faults_table(run: ChaosRun) -> Table:
-    rounds, engine = run.rounds, find(run.manifest.plan.engine)
+    rounds, engine = run.rounds, run.manifest.plan.engine
     return Table(
         heading="All faults",
         columns=[
@@ -394,21 +394,21 @@ def _time_to_promotion(fault: Round) -> str:
 
 def describe_cluster(plan: ChaosPlan) -> str:
     """Return "postgres with 2 standbys and link delays of 0 to 5 ms"."""
-    engine = find(plan.engine)
+    engine = plan.engine
     name = "the built-in store" if engine.is_own else engine.name
     low, high = map(exact, plan.delay_ms)
     span = low if low == high else f"{low} to {high}"
     delays = f"link delays of {span} ms" if max(plan.delay_ms) else "no link delays"
-    return f"{name} with {count(plan.followers, engine.follower_noun)} and {delays}"
+    return f"{name} with {count(plan.cluster.followers, engine.follower_noun)} and {delays}"
 
 
 def promotion_rule(plan: ChaosPlan) -> str:
     """Return "the new primary is ..."."""
-    return f"the new {find(plan.engine).leader_noun} is {RULES[plan.rule]}"
+    return f"the new {plan.engine.leader_noun} is {RULES[plan.rule]}"
 
 
 def _method(plan: ChaosPlan) -> Iterator[str]:
-    engine = find(plan.engine)
+    engine = plan.engine
     leader, follower = engine.leader_noun, engine.follower_noun
     sentences = [f"The test ran {describe_cluster(plan)}."]
     if plan.leader_faults:
@@ -437,7 +437,7 @@ def _method(plan: ChaosPlan) -> Iterator[str]:
         "counted, because a later write to the same key would hide a loss. After each fault, the "
         "clients read back every such write that had been acknowledged since the previous fault."
     )
-    meaning = wording.ack_meaning(plan.ack, plan.engine)
+    meaning = wording.ack_meaning(plan.cluster.ack, plan.cluster.engine)
     yield f"In this run, an acknowledgment means that {meaning}."
     if engine.promise:
         yield f"Documented guarantee: {engine.promise}"
@@ -450,16 +450,16 @@ def _fault_term(fault: str, engine: Engine) -> str:
 
 
 def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
-    plan, engine = manifest.plan, find(manifest.plan.engine)
+    plan, engine = manifest.plan, manifest.plan.engine
     layout, followers = plan.layout, plural(engine.follower_noun)
     settings = {
-        "engine": manifest.engine_version or plan.engine,
-        "existing cluster": plan.attached.url if plan.attached else "",
-        followers: str(plan.followers),
+        "engine": manifest.engine_version or plan.cluster.engine,
+        "existing cluster": plan.cluster.attached.url if plan.cluster.attached else "",
+        followers: str(plan.cluster.followers),
         f"zone of the {engine.leader_noun}": layout.leader_zone,
         f"zones of the {followers}": ", ".join(zone or "none" for zone in layout.zones)
         * any(layout.zones),
-        "engine settings": ", ".join(plan.settings),
+        "engine settings": ", ".join(plan.cluster.assignments),
         "promotion rule": plan.rule,
         "fault timing": "just after an acknowledgment" if plan.is_aimed else "random",
         "link delays": " to ".join(dict.fromkeys(map(exact, plan.delay_ms))) + " ms",
@@ -502,7 +502,7 @@ def _violation_chart(run: ChaosRun, summary: ChaosSummary) -> list[Chart]:
 
 def _draw_violation(run: ChaosRun, part: Part, violation: Contradiction, footnote: str) -> Figure:
     first, last = violation.witness[0], violation.witness[-1]
-    engine = find(run.manifest.plan.engine)
+    engine = run.manifest.plan.engine
     spans = [
         history_chart.Span(fault_name(fault.fault, engine), fault.began_ns, fault.led_ns)
         for fault in run.rounds
@@ -540,7 +540,7 @@ def _chart_caption(run: ChaosRun) -> str:
         ),
         "A promotion waits 3 s for an unresponsive node, such as a partitioned or paused leader. "
         "It does not wait after a crash, because the leader's machine refuses connections "
-        "immediately.": find(plan.engine).is_own and bool({*results.LEADS_ON, "pause"} & faults),
+        "immediately.": plan.engine.is_own and bool({*results.LEADS_ON, "pause"} & faults),
         "Blocked writes resume in the chart only because the run restored the failed nodes.": any(
             fault.is_blocked for fault in run.rounds
         ),
@@ -600,7 +600,7 @@ def _draw_panels(figure: Figure, run: ChaosRun, faults: Sequence[str]) -> None:
 
 def _draw_panel(axes: Axes, run: ChaosRun, fault: str, *, is_wide: bool) -> None:
     plan = run.manifest.plan
-    axes.set_title(fault_name(fault, find(plan.engine)).capitalize(), size=12, loc="left")
+    axes.set_title(fault_name(fault, plan.engine).capitalize(), size=12, loc="left")
     led_s = _led_s(run, fault)
     if fault != SILENT_FOLLOWER:
         axes.axvspan(0, led_s, color=PALE, alpha=0.6, lw=0)
@@ -645,7 +645,7 @@ def _response_times(run: ChaosRun, fault: str) -> Curves:
     parts = [part for part in run.parts if fault in part.response_ms]
     has_failover = fault != SILENT_FOLLOWER
     return Curves(
-        heading=f"Write latency: {fault_name(fault, find(run.manifest.plan.engine))}",
+        heading=f"Write latency: {fault_name(fault, run.manifest.plan.engine)}",
         caption="The chart shows the latency of acknowledged writes, including those that were "
         "later lost. A gap means that no write was acknowledged."
         + " The shaded area lasts from the fault to the promotion."
@@ -718,8 +718,9 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
 
 def _settings(plan: ChaosPlan) -> dict[str, Any]:
     """Return the settings that tell runs apart, so without seed, k and number of faults."""
-    found = asdict(replace(plan, attached=None, seed=0, kills=0, quorums=()))
-    return found | {"attached": plan.attached.url if plan.attached else None}
+    attached = plan.cluster.attached
+    values = replace(plan, seed=0, kills=0, quorums=()).as_dict()
+    return values | {"attached": attached.url if attached else None}
 
 
 def _case(one: QuorumOutcome) -> Case:

@@ -16,22 +16,24 @@ from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.chaos.plan import ChaosPlan
+from orchestration.compat import manifests
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
-from orchestration.engines.registry import find
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation, unwritten
 from orchestration.histories.register import check_register
 from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
-from orchestration.runs.folder import RunStatus
+from orchestration.runs.folder import CHAOS, RunStatus
+from orchestration.runs.records import read_manifest
 from orchestration.text import ABSENT, count, exact, fixed, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from orchestration.engines.engine import Engine
+    from orchestration.engines.spec import ClusterSpec
 
 
 # --------------------------------------------------------------------------------------------------
@@ -141,6 +143,20 @@ class ChaosManifest(msgspec.Struct, kw_only=True):
     forecast_ms: dict[int, float] = {}
     label: str = ""
 
+    @property
+    def cluster(self) -> ClusterSpec:
+        return self.plan.cluster
+
+    @property
+    def clusters(self) -> tuple[ClusterSpec, ...]:
+        return (self.cluster,)
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the content of ``manifest.json``."""
+        values: dict[str, Any] = msgspec.to_builtins(self)
+        clusters = msgspec.to_builtins(self.clusters)
+        return values | {"kind": CHAOS, "clusters": clusters, "plan": self.plan.as_dict()}
+
 
 class ChaosRun(msgspec.Struct, kw_only=True):
     manifest: ChaosManifest
@@ -150,8 +166,17 @@ class ChaosRun(msgspec.Struct, kw_only=True):
 
 def read(run_dir: Path) -> ChaosRun:
     try:
-        manifest = msgspec.json.decode((run_dir / "manifest.json").read_bytes(), type=ChaosManifest)
-    except (OSError, msgspec.MsgspecError) as problem:
+        values = read_manifest(run_dir)
+        values["plan"] = manifests.plan_of_chaos(values)
+        manifest = msgspec.convert(values, ChaosManifest, str_keys=True)
+    except (
+        OSError,
+        msgspec.MsgspecError,
+        LookupError,
+        TypeError,
+        ValueError,
+        AttributeError,
+    ) as problem:
         raise UsageError(
             f"{run_dir} is not the folder of a chaos run, or its manifest.json cannot be read "
             f"({problem}). To list your runs, use `quorumeter runs`."
@@ -172,11 +197,11 @@ def _completed(one: Round, plan: ChaosPlan) -> Round:
     if one.is_blocked is not None:
         return one
     # The built-in store lowers k in a promotion, to the number of followers that remain.
-    is_short = plan.followers_left(one.fault) < one.k and not find(plan.engine).is_own
+    is_short = plan.followers_left(one.fault) < one.k and not plan.engine.is_own
     return replace(
         one,
         is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
-        is_blocked=is_short and find(plan.engine).fallback_s is None,
+        is_blocked=is_short and plan.engine.fallback_s is None,
     )
 
 
@@ -318,7 +343,7 @@ LEAST_SHARE = 0.5
 
 def summarise(run: ChaosRun) -> ChaosSummary:
     manifest, plan = run.manifest, run.manifest.plan
-    engine = find(plan.engine)
+    engine = plan.engine
     goods = []
     for k in plan.quorums:
         rounds = [round_ for round_ in run.rounds if round_.k == k]
@@ -334,18 +359,18 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         sentence=sentence(goods, plan),
         verdict=verdict,
         status=manifest.status,
-        engine=plan.engine,
+        engine=plan.cluster.engine,
         version=manifest.engine_version or engine.name,
-        ack=plan.ack,
+        ack=plan.cluster.ack,
         rule=plan.rule,
         is_aimed=plan.is_aimed,
-        followers=plan.followers,
+        followers=plan.cluster.followers,
         delay_ms=plan.delay_ms,
         seed=plan.seed,
         most_taken=plan.most_taken,
         is_loss_expected=_is_loss_expected(goods, plan),
-        settings=plan.settings,
-        zones=zones_of_nodes(plan.links or ()),
+        settings=plan.cluster.assignments,
+        zones=zones_of_nodes(plan.cluster.link_per_follower),
         goods=goods,
         command=manifest.command,
     )
@@ -409,8 +434,8 @@ def _outcome_at(
         reads=sum(part.reads for part in parts),
         stale=sum(stale) if stale else None,
         followers_may_fail=guarantees(plan.layout, k).failures_without_blocking,
-        further_losses=_further_failures(plan.followers, k),
-        losses_without_force=find(plan.engine).failures_without_force(plan.followers, k),
+        further_losses=_further_failures(plan.cluster.followers, k),
+        losses_without_force=plan.engine.failures_without_force(plan.cluster.followers, k),
         lost_by_fault={
             fault: sorted(len(one.lost) for one in losing if one.fault == fault)
             for fault in _kinds(losing)
@@ -511,7 +536,7 @@ def counting_condition(*, is_aimed: bool) -> str:
 
 def sentence(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
     """Return the headline: at which k failovers lost data, and at which they did not."""
-    engine = find(plan.engine)
+    engine = plan.engine
     losing = [outcome for outcome in goods if outcome.lost]
     safe = [outcome for outcome in goods if not outcome.lost and outcome.faults]
     sentences = []

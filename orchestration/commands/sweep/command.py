@@ -11,7 +11,7 @@ import msgspec
 from rich import box
 from rich.table import Table
 
-from orchestration.compat import manifests, renamed
+from orchestration.compat import renamed
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_duration
 from orchestration.config.request import SweepRequest
@@ -26,7 +26,6 @@ from orchestration.config.scenario import (
     records_of,
 )
 from orchestration.config.workers import Address
-from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
@@ -200,7 +199,7 @@ def open_run(path: Path) -> Session:
     try:
         found = read_run(folder)
         manifest = read_manifest(folder)
-        scenario = Scenario.from_dict(manifest["scenario"], _cluster_of(manifest))
+        scenario = Scenario.from_dict(manifest["scenario"], found.manifest.cluster)
         request = request_of(manifest)
         _check_same(path, manifest)
     except (UnreadableRunError, msgspec.ValidationError, LookupError, TypeError, ValueError) as why:
@@ -266,14 +265,6 @@ def _check_same(path: Path, manifest: dict[str, Any]) -> None:
             "quorumeter report to see its trials, or begin a new sweep."
         )
     check_same_environment(path, {**manifest["machine"], **manifest["versions"]})
-
-
-def _cluster_of(manifest: dict[str, Any]) -> ClusterSpec:
-    """Return `Scenario.cluster`: the largest cluster, with the first acknowledgment level."""
-    if "clusters" not in manifest:
-        return manifests.cluster_of_scenario(manifest["scenario"], manifest.get("attach", {}))
-    clusters = msgspec.convert(manifest["clusters"], list[ClusterSpec])
-    return max(clusters, key=lambda spec: spec.followers)
 
 
 def request_of(manifest: dict[str, Any]) -> SweepRequest:
