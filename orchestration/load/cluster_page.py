@@ -18,6 +18,7 @@ from urllib.parse import urlencode
 import msgspec
 from werkzeug.wrappers import Request
 
+from orchestration import json_lines
 from orchestration.load.contract import live
 from orchestration.load.options import own_names, why_foreign
 
@@ -110,7 +111,7 @@ def _is_same(given: str | None, secret: str) -> bool:
 def send(message: live.Click | live.Second | live.Offered) -> None:
     """Passes a message on to ``quorumeter web``."""
     with suppress(OSError):  # it has ended
-        sys.stdout.buffer.write(msgspec.json.encode(message) + b"\n")
+        sys.stdout.buffer.write(json_lines.encode(message))
         sys.stdout.buffer.flush()
 
 

@@ -24,7 +24,7 @@ def banned_in(folder):
 @pytest.mark.parametrize("folder", ["orchestration/load", "locustfiles"])
 def test_load_side_may_import_nothing_else_of_the_orchestrator(folder):
     """What runs inside Locust's process sees only orchestration.load and the text formats."""
-    allowed = {"orchestration.load", "orchestration.text", "orchestration.compat"}
+    allowed = {f"orchestration.{name}" for name in ("load", "json_lines", "text", "compat")}
     assert modules_of("orchestration") - allowed <= banned_in(folder)
     assert "kv_app" in banned_in(folder)
 

@@ -1,15 +1,9 @@
-"""Clusters of other vendors' servers on this machine, and the relay that delays their links."""
+"""Clusters of other vendors' servers on this machine."""
 
-import json
 import os
 import secrets
 import shutil
-import socket
-import statistics
 import subprocess
-import sys
-import threading
-import time
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -19,7 +13,7 @@ from urllib.parse import urlsplit
 
 import psutil
 
-from orchestration.analysis.links import same_links
+from orchestration.engines.base.delayed_links import DelayedLinks
 from orchestration.engines.base.programs import (
     find_program,
     make_home,
@@ -32,7 +26,7 @@ from orchestration.engines.engine import Engine
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.runbook import Policy
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.engines.status import ClusterInfo, Node, Promotion, Quorum
 from orchestration.errors import ClusterError, PortTakenError, bad_value
 from orchestration.system import processes
@@ -283,7 +277,7 @@ class LocalServers(Cluster):
         has_delays = self._links is not None
         return ClusterInfo(
             self.spec.ack,
-            self.spec.delay_ms or NO_DELAY,
+            self.spec.delay_ms or NO_DELAY_MS,
             "fifo" if has_delays else "independent",
             f"{self.engine.name} {version_of(self.program)}",
             program=str(self.program),
@@ -353,7 +347,7 @@ class LocalServers(Cluster):
         if self.context.data_dir is not None:
             self.home = make_home(self.context.data_dir / "servers", self.account)
             self.program = reachable(self.program, self.account, self.home)
-        if max(self.spec.delay_ms or NO_DELAY) > 0 and self.spec.followers:
+        if max(self.spec.delay_ms or NO_DELAY_MS) > 0 and self.spec.followers:
             with self.context.held():
                 self._links = DelayedLinks(self.spec, self.context, self.log_of("relay"))
             self._relay_ms = self._links.own_ms()
@@ -392,7 +386,7 @@ class ElectingServers(LocalServers):
 
         With None it is the port of a service that all members call.
         """
-        return f"{HOST}:{self._links.tell('address', index, port)[0] if self._links else port}"
+        return f"{HOST}:{self._links.request('address', index, port)[0] if self._links else port}"
 
     def name_of(self, index: int) -> str:
         return f"member{index + 1}"
@@ -404,12 +398,12 @@ class ElectingServers(LocalServers):
         super().spawn(command, url, index, **variables)
         if self._links is not None:
             path = self.pid_file_of(index)
-            self._links.tell("member", index, self._children[index].pid, path and str(path))
+            self._links.request("member", index, self._children[index].pid, path and str(path))
 
     def lead(self, url: str) -> None:
         super().lead(url)
         if self._links is not None:
-            self._links.tell("lead", self._leader)
+            self._links.request("lead", self._leader)
 
     def find_leader(self) -> None:
         self.has_leader(node.url for node in self._nodes)
@@ -445,7 +439,7 @@ class ElectingServers(LocalServers):
         if self._links is None:
             raise ClusterError(NO_RELAY.format(node_id))
         self._note_isolation(node_id, is_on=is_on)
-        self._links.tell("cut", self.index_of(node_id), is_on)
+        self._links.request("cut", self.index_of(node_id), is_on)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -503,92 +497,3 @@ def choose(rule: str, positions: Mapping[str, int], quorum: Quorum, noun: str = 
 def promoted(url: str, positions: Mapping[str, int], quorum: Quorum) -> Promotion:
     """The result of promoting one of the replicas that `choose` had to choose from."""
     return Promotion(url, is_forced=len(positions) <= quorum.followers - quorum.k)
-
-
-# --------------------------------------------------------------------------------------------------
-# The relay: a process that delays what the leader sends to its followers.
-
-MODULE = "orchestration.engines.base.relay"
-NO_DELAY = (0.0, 0.0)
-PING_TIMEOUT_S = 10.0
-PINGS, PING_BYTES = 200, 100
-
-
-class DelayedLinks:
-    """A link for each follower, which connects to the link's port instead of the leader's."""
-
-    def __init__(self, spec: ClusterSpec, context: ClusterContext, log_path: Path) -> None:
-        ports = free_ports(spec.followers + 1)
-        seed = context.delay_seed or 0
-        # One more link, without a delay, to measure what the relay itself adds.
-        delays = [*spec.link_per_follower, *same_links(1, NO_DELAY)]
-        links = [
-            (port, link.delay_ms, link.ack_ms, seed * (spec.followers + 1) + number)
-            for number, (port, link) in enumerate(zip(ports, delays, strict=True))
-        ]
-        command = [sys.executable, "-m", MODULE, json.dumps(links)]
-        self._ports = ports
-        self._log_path = log_path
-        self.process = processes.spawn(command, os.environ, log_path, context.cores, has_pipes=True)
-
-    def port_for(self, follower: int, leader_port: int) -> int:
-        """Point a follower's link at this port of the leader; returns the link's own port."""
-        self.tell("point", follower, leader_port)
-        return self._ports[follower]
-
-    def chunks(self) -> Sequence[int]:
-        """How many chunks of data each link has delayed so far."""
-        return self.tell("count")[:-1]
-
-    def own_ms(self) -> float:
-        """The median time that the relay itself adds to a round trip."""
-        with socket.create_server((HOST, 0)) as server:
-            threading.Thread(target=_echo, args=(server,), daemon=True).start()
-            port = int(server.getsockname()[1])
-            self.tell("point", len(self._ports) - 1, port)
-            return max(_ping_ms(self._ports[-1]) - _ping_ms(port), 0.0)
-
-    def stop(self) -> None:
-        for pipe in (self.process.stdin, self.process.stdout):
-            if pipe is not None:
-                with suppress(OSError):
-                    pipe.close()
-        self.process.wait()
-
-    def tell(self, *command: object) -> list[int]:
-        """Send one of the commands that `relay` lists, and return its answer."""
-        stdin, stdout = self.process.stdin, self.process.stdout
-        assert stdin is not None  # noqa: S101 - it was started with pipes
-        assert stdout is not None  # noqa: S101 - as above
-        try:
-            stdin.write(f"{json.dumps(command)}\n".encode())
-            answer: list[int] = json.loads(stdout.readline())
-        except (OSError, ValueError) as problem:
-            last = processes.tail(self._log_path)
-            raise ClusterError(
-                "The relay process that delays the links has exited. Last lines of its "
-                f"log:\n{last}"
-            ) from problem
-        return answer
-
-
-def _echo(server: socket.socket) -> None:
-    for _ in range(2):
-        with suppress(OSError):
-            connection, _ = server.accept()
-            with connection:
-                while data := connection.recv(PING_BYTES):
-                    connection.sendall(data)
-
-
-def _ping_ms(port: int) -> float:
-    """Median round-trip time of a message."""
-    times_ms = []
-    with socket.create_connection((HOST, port), PING_TIMEOUT_S) as connection:
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        for _ in range(PINGS):
-            began_s = time.perf_counter()
-            connection.sendall(bytes(PING_BYTES))
-            connection.recv(PING_BYTES, socket.MSG_WAITALL)
-            times_ms.append(1_000 * (time.perf_counter() - began_s))
-    return statistics.median(times_ms)

@@ -1,28 +1,29 @@
 """A TCP relay that delays and cuts the links between servers which cannot do that themselves.
 
-Run it as ``python -m orchestration.engines.base.relay LINKS``. LINKS is JSON: a list of [port,
-quantiles, delay of acknowledgments in ms, seed], one for each follower. The quantiles are pairs of
-a share and ms, with straight lines between them. Each chunk of data to a follower is delayed by a
-time drawn from the quantiles, and none overtakes another. Data to the leader are acknowledgments.
+Run it as ``python -m orchestration.engines.base.relay LINKS``. LINKS is a JSON list with one entry
+per follower: [port, quantiles, acknowledgment delay in ms, seed]. The quantiles are pairs of a
+fraction and a time in ms, interpolated linearly. Each chunk of data sent to a follower is delayed
+by a time drawn from the quantiles, and chunks stay in order. Data sent to the leader counts as
+acknowledgments.
 
-Each line of standard input is a command as a JSON list. Its answer is a JSON list, too: the chunks
-that each link has delayed, unless another is named here.
+Each line of standard input is a command, as a JSON list. The reply is also a JSON list. Unless
+stated otherwise, it has the number of chunks that each link has delayed.
 
-A replica that is told where its primary is connects to the port of its link:
+A replica that is configured with its primary's address connects to the port of its link:
 
-- ``point LINK PORT``: close the link's connections; from now on they go to this port.
+- ``point LINK PORT``: close the link's connections, and forward new ones to this port.
 
-A member that has one address for all others stands behind the relay, which finds out by the
-connecting process who calls:
+A member that advertises one address to all its peers is placed behind the relay, which identifies
+each caller by its process:
 
-- ``address MEMBER PORT``: open a port that leads to this one of a member, and answer with it.
-  MEMBER is null for a service that all members call, without a delay.
-- ``member MEMBER PID PID_FILE``: the process of a member, and the file of a server that it starts.
-- ``lead MEMBER``: this member leads.
-- ``cut MEMBER IS_ON``: end and refuse all connections of a member, or allow them again.
+- ``address MEMBER PORT``: open a port that forwards to the member's PORT, and reply with it.
+  MEMBER is null for a service that all members call without a delay.
+- ``member MEMBER PID PID_FILE``: register a member's process, and the pid file of its server.
+- ``lead MEMBER``: this member is the leader.
+- ``cut MEMBER IS_ON``: close and refuse all connections of a member, or allow them again.
 
-The relay ends with its standard input. It uses threads, since their sleeps are exact to 0.1 ms, and
-those of an event loop only to 1 ms.
+The relay exits when its standard input is closed. It uses threads because their sleeps are
+accurate to 0.1 ms, and those of an event loop only to 1 ms.
 """
 
 from __future__ import annotations
@@ -39,10 +40,11 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import psutil
 
+from orchestration.json_lines import Channel
 from orchestration.system import processes
 
 if TYPE_CHECKING:
@@ -76,9 +78,9 @@ class Link:
     def point(self, target: int) -> None:
         """Send connections to this port from now on, and close existing ones."""
         self._target = target
-        ended, self._open = self._open, []
-        for each in ended:
-            _end(each)
+        connections, self._open = self._open, []
+        for connection in connections:
+            _close(connection)
 
     def draw_ms(self) -> float:
         self.chunks += 1
@@ -112,12 +114,12 @@ class Members:
     def cut(self, member: int, *, is_on: bool) -> None:
         with self._lock:
             self._cut_off = self._cut_off | {member} if is_on else self._cut_off - {member}
-            for each, ends in self._open.items():
+            for connection, ends in self._open.items():
                 if ends & self._cut_off:
-                    _end(each)
+                    _close(connection)
 
     def _connect(self, member: int | None, target: int, near: socket.socket) -> None:
-        # Both refusals come before the look for the caller, which takes long.
+        # Refuse before identifying the caller, which is slow.
         if member in self._cut_off:
             raise ConnectionRefusedError
         port = near.getpeername()[1]
@@ -127,7 +129,11 @@ class Members:
             if (ends := {caller, member}) & self._cut_off:
                 far.close()
                 raise ConnectionRefusedError
-            self._open = {each: of for each, of in self._open.items() if each.fileno() >= 0}
+            self._open = {
+                connection: members
+                for connection, members in self._open.items()
+                if connection.fileno() >= 0
+            }
             self._open |= {near: ends, far: ends}
         delay_ms = self._delay_ms
         _join(near, far, partial(delay_ms, caller, member), partial(delay_ms, member, caller))
@@ -144,23 +150,23 @@ class Members:
         """The member that has connected from this port; None if it is another program."""
         with suppress(psutil.Error):
             if (process := _process_at(port)) is not None:
-                line = {process.pid, *(one.pid for one in process.parents())}
+                ancestry = {process.pid, *(parent.pid for parent in process.parents())}
                 for member, (pid, pid_file) in [*self.processes.items()]:
                     server = processes.server_of(pid_file)
-                    if pid in line or (server is not None and server.pid in line):
+                    if pid in ancestry or (server is not None and server.pid in ancestry):
                         return member
         return None
 
 
 def _process_at(port: int) -> psutil.Process | None:
-    """The process that has connected from this port; takes some 30 ms."""
+    """The process that has connected from this port; takes about 30 ms."""
     with suppress(psutil.AccessDenied):
-        found = (one.pid for one in psutil.net_connections("tcp4") if one.laddr[1:] == (port,))
-        return next(map(psutil.Process, filter(None, found)), None)
-    # On macOS only root gets that list. On Linux each of these looks would take as long.
+        pids = (entry.pid for entry in psutil.net_connections("tcp4") if entry.laddr[1:] == (port,))
+        return next(map(psutil.Process, filter(None, pids)), None)
+    # On macOS only root gets that list. On Linux, this loop takes 30 ms per process.
     for process in psutil.process_iter():
         with suppress(psutil.Error):
-            if any(one.laddr.port == port for one in process.net_connections("tcp4")):
+            if any(entry.laddr.port == port for entry in process.net_connections("tcp4")):
                 return process
     return None
 
@@ -177,21 +183,23 @@ def _listen(port: int, connect: Callable[[socket.socket], None]) -> int:
             except OSError:
                 threading.Timer(REFUSAL_S, near.close).start()
 
-    _start(accept)
+    _start_thread(accept)
     return int(server.getsockname()[1])
 
 
-def _join(near: socket.socket, far: socket.socket, there: Delay | None, back: Delay) -> None:
-    """Pass data on in both directions."""
-    for each in (near, far):
-        each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    _start(partial(_hold_back, near, far, there) if there else partial(_pass_on, near, far))
-    _start(partial(_hold_back, far, near, back))
+def _join(near: socket.socket, far: socket.socket, outbound: Delay | None, inbound: Delay) -> None:
+    """Forward data in both directions."""
+    for connection in (near, far):
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    _start_thread(
+        partial(_forward_delayed, near, far, outbound) if outbound else partial(_forward, near, far)
+    )
+    _start_thread(partial(_forward_delayed, far, near, inbound))
 
 
-def _hold_back(source: socket.socket, sink: socket.socket, delay_ms: Delay) -> None:
+def _forward_delayed(source: socket.socket, sink: socket.socket, delay_ms: Delay) -> None:
     waiting: SimpleQueue[tuple[float, bytes]] = SimpleQueue()
-    _start(partial(_send_due, waiting, sink))
+    _start_thread(partial(_send_due, waiting, sink))
     due_s = 0.0
     with suppress(OSError):
         while data := source.recv(CHUNK_BYTES):
@@ -213,24 +221,24 @@ def _send_due(waiting: SimpleQueue[tuple[float, bytes]], sink: socket.socket) ->
             if not data:
                 break
             sink.sendall(data)
-    _end(sink)
+    _close(sink)
 
 
-def _pass_on(source: socket.socket, sink: socket.socket) -> None:
+def _forward(source: socket.socket, sink: socket.socket) -> None:
     with suppress(OSError):
         while data := source.recv(CHUNK_BYTES):
             sink.sendall(data)
-    _end(sink)
+    _close(sink)
 
 
-def _end(one: socket.socket) -> None:
-    """Close both ways of a connection, so that its threads end."""
+def _close(connection: socket.socket) -> None:
+    """Shut down both directions of a connection, so that its threads exit."""
     with suppress(OSError):
-        one.shutdown(socket.SHUT_RDWR)
-    one.close()
+        connection.shutdown(socket.SHUT_RDWR)
+    connection.close()
 
 
-def _start(work: Callable[[], None]) -> None:
+def _start_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=work, daemon=True).start()
 
 
@@ -238,21 +246,21 @@ def main() -> None:
     """Relay until standard input ends."""
     links = [Link(*settings) for settings in json.loads(sys.argv[1])]
     members = Members(links)
-    for line in sys.stdin:
-        answer = None
-        match json.loads(line):
+    parent: Channel[list[Any]] = Channel.to_parent(list)
+    for command in parent:
+        reply = None
+        match command:
             case ["point", link, port]:
                 links[link].point(port)
             case ["address", member, port]:
-                answer = [members.address(member, port)]
+                reply = [members.address(member, port)]
             case ["member", member, pid, pid_file]:
                 members.processes[member] = pid, pid_file and Path(pid_file)
             case ["lead", member]:
                 members.leader = member
             case ["cut", member, is_on]:
                 members.cut(member, is_on=is_on)
-        sys.stdout.write(json.dumps(answer or [link.chunks for link in links]) + "\n")
-        sys.stdout.flush()
+        parent.send(reply or [link.chunks for link in links])
     os._exit(0)  # does not wait for the threads
 
 

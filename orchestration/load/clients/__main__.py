@@ -1,4 +1,4 @@
-"""Runs a group of clients by the orders that `orchestration.load.contract.clients` describes."""
+"""Runs a group of clients that serves the requests of `orchestration.load.contract.clients`."""
 # ruff: noqa: E402 - gevent has to replace blocking functions before other modules import them
 
 from __future__ import annotations
@@ -14,57 +14,56 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from orchestration.json_lines import Channel
 from orchestration.load.clients.group import Group
 from orchestration.load.contract.clients import ClientsPlan
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from orchestration.load.contract.clients import Look
+Request = list[Any]
 
-# Starts a real thread: a greenlet that waits for a line of stdin would block all others.
-_start: Callable[..., int] = monkey.get_original("_thread", "start_new_thread")
+# A native thread, because a greenlet that reads standard input would block all others.
+_start_thread: Callable[..., int] = monkey.get_original("_thread", "start_new_thread")
 
 
 def main(plan: str) -> None:
     group = Group(msgspec.json.decode(plan, type=ClientsPlan))
-    orders: deque[bytes | None] = deque()
-    _start(_listen, (orders,))
+    parent: Channel[Request] = Channel.to_parent(Request)
+    requests: deque[Request | None] = deque()
+    _start_thread(_receive_requests, (parent, requests))
     while not group.is_over:
-        while orders:
-            _obey(group, orders.popleft())
+        while requests:
+            _handle(requests.popleft(), group, parent)
         group.turn()
 
 
-def _listen(orders: deque[bytes | None]) -> None:
-    # Unbuffered: Python cannot exit while a thread waits for a line of a buffered stream.
-    with open(0, "rb", buffering=0, closefd=False) as stdin:
-        for line in stdin:
-            orders.append(line)
-    orders.append(None)
+def _receive_requests(parent: Channel[Request], requests: deque[Request | None]) -> None:
+    try:
+        for request in parent:
+            requests.append(request)
+    finally:
+        requests.append(None)
 
 
-def _obey(group: Group, line: bytes | None) -> None:
-    if line is None:
-        sys.exit("The clients are stopping, because their parent process has exited.")
-    match msgspec.json.decode(line):
-        case [int(number), "move", url, node]:
+def _handle(request: Request | None, group: Group, parent: Channel[Request]) -> None:
+    def reply(request_id: int, result: object) -> None:
+        parent.send((request_id, result))
+
+    match request:
+        case None:
+            sys.exit("The clients are stopping, because their parent process has exited.")
+        case [int(request_id), "move", url, node]:
             group.move(url, node)
-            _answer(number, None)
-        case [int(number), "await", limit_s]:
-            group.await_ack(partial(_answer, number), limit_s)
-        case [int(number), "look"]:
-            group.look(partial(_answer, number))
-        case [int(number), "end"]:
-            group.end(partial(_answer, number))
-        case unknown:
-            sys.exit(f"The clients received an unknown command: {unknown}")
-
-
-def _answer(number: int, found: Look | int | None) -> None:
-    answer: Any = (number, found)
-    sys.stdout.buffer.write(msgspec.json.encode(answer) + b"\n")
-    sys.stdout.buffer.flush()
+            reply(request_id, None)
+        case [int(request_id), "await", limit_s]:
+            group.await_ack(partial(reply, request_id), limit_s)
+        case [int(request_id), "check"]:
+            group.check_writes(partial(reply, request_id))
+        case [int(request_id), "end"]:
+            group.end(partial(reply, request_id))
+        case _:
+            sys.exit(f"The clients received an unknown command: {request}")
 
 
 if __name__ == "__main__":

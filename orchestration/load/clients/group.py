@@ -1,8 +1,8 @@
 """A group of clients that use one node and record all their operations.
 
 Each client has one operation in flight. If the outcome is unknown, the operation may still take
-effect later: so the client continues under a new name, as Jepsen's clients do. If the store has
-idempotency keys, such a write is repeated once another node leads. It is recorded as one write that
+effect later, so the client continues under a new name, as Jepsen's clients do. If the store has
+idempotency keys, such a write is retried after a failover. It is recorded as one write that
 took from the first request to the last answer.
 """
 
@@ -20,7 +20,7 @@ import gevent
 import msgspec
 
 from orchestration.load.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
-from orchestration.load.contract.clients import ONCE, ONCE_SHARE, READ_SHARE, ClientsPlan, Look
+from orchestration.load.contract.clients import ONCE, ONCE_SHARE, READ_SHARE, ClientsPlan, LossCheck
 from orchestration.load.drivers.base import UNDER_ACKNOWLEDGED, Committed, DriverError, Read, Write
 from orchestration.load.sockets import open_client
 
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
 
 # How long a client waits after an error.
 PAUSE_NS = 20 * NS_PER_MS
-# How often to check for orders.
+# How often to check for requests.
 POLL_NS = 2 * NS_PER_MS
 READERS = 32
-# How long after the end of the load unknown writes are repeated; then they stay unknown.
+# How long writes with an unknown outcome are retried after the load has stopped.
 SETTLE_LIMIT_NS = 15 * NS_PER_S
 
 
-class _Sent(NamedTuple):
+class _SentWrite(NamedTuple):
     """A write, which may be sent more than once."""
 
     process: str
@@ -64,8 +64,8 @@ class Group:
         self._due: list[tuple[int, int, Callable[[], None]]] = []
         self._action_numbers = itertools.count()
         self._acknowledged: dict[str, str] = {}
-        self._unknown: list[_Sent] = []
-        self._resolving: set[_Sent] = set()
+        self._unknown: list[_SentWrite] = []
+        self._resolving: set[_SentWrite] = set()
         self._survived = self._vanished = 0
         self._newest: tuple[int, ...] = ()
         self._is_ending = False
@@ -118,13 +118,13 @@ class Group:
             if self._random.random() < READ_SHARE:
                 self._read(name, key, lambda outcome: self._schedule_next(name, start_ns, outcome))
                 return
-        write = _Sent(name, key, value, self._node, start_ns)
+        write = _SentWrite(name, key, value, self._node, start_ns)
         self._send(self._operation(write), lambda outcome: self._on_written(write, outcome))
 
-    def _operation(self, write: _Sent) -> Write:
+    def _operation(self, write: _SentWrite) -> Write:
         return Write(write.key, write.value, write.value if self._plan.is_idempotent else None)
 
-    def _on_written(self, write: _Sent, outcome: Any) -> None:
+    def _on_written(self, write: _SentWrite, outcome: Any) -> None:
         name = write.process
         if isinstance(outcome, Committed):
             self._record(write, "ok", outcome.position)
@@ -145,7 +145,9 @@ class Group:
         next_ns = max(free_ns, start_ns + self._interval_ns)
         self._schedule(next_ns, partial(self._send_next, name))
 
-    def _record(self, write: _Sent, outcome: str, position: tuple[int, ...] | None = None) -> None:
+    def _record(
+        self, write: _SentWrite, outcome: str, position: tuple[int, ...] | None = None
+    ) -> None:
         end_ns = now_ns()
         if outcome == "ok":
             if self._on_ack is not None:
@@ -187,7 +189,7 @@ class Group:
 
         self._send(Read(key, linearizable=self._plan.is_linearizable), on_read)
 
-    # --- orders ---------------------------------------------------------------------------------
+    # --- requests -------------------------------------------------------------------------------
 
     def move(self, url: str, node: str) -> None:
         """All clients use another node, once it accepts writes; the first call starts the load."""
@@ -225,10 +227,10 @@ class Group:
             then()
 
     def _resolve(self, before: tuple[int, ...]) -> None:
-        """Repeats the writes whose outcome is unknown.
+        """Retries the writes whose outcome is unknown.
 
         Args:
-            before: the newest position that was acknowledged before this node led. If a repeated
+            before: the newest position that was acknowledged before the failover. If a retried
                 write has a position of that epoch or an older one, the first request had survived.
         """
         unknown, self._unknown = self._unknown, []
@@ -236,7 +238,7 @@ class Group:
         for write in unknown:
             self._send_again(write, before)
 
-    def _send_again(self, write: _Sent, before: tuple[int, ...]) -> None:
+    def _send_again(self, write: _SentWrite, before: tuple[int, ...]) -> None:
         def on_written(outcome: Any) -> None:
             if isinstance(outcome, Committed):
                 self._resolving.discard(write)
@@ -253,61 +255,61 @@ class Group:
 
         self._send(self._operation(write), on_written)
 
-    def await_ack(self, answer: Callable[[int | None], None], limit_s: float) -> None:
-        """Answers with the time of the next acknowledgment, or with None after the limit."""
+    def await_ack(self, reply: Callable[[int | None], None], limit_s: float) -> None:
+        """Replies with the time of the next acknowledgment, or with None after the limit."""
 
         def give_up() -> None:
-            if self._on_ack is answer:
+            if self._on_ack is reply:
                 self._on_ack = None
-                answer(None)
+                reply(None)
 
-        self._on_ack = answer
+        self._on_ack = reply
         self._schedule(now_ns() + round(limit_s * NS_PER_S), give_up)
 
-    def look(self, answer: Callable[[Look], None]) -> None:
-        """Reads the `ONCE` keys whose writes were acknowledged since the last look, and answers."""
-        left = list(self._acknowledged.items())
+    def check_writes(self, reply: Callable[[LossCheck], None]) -> None:
+        """Reads the `ONCE` keys whose writes were acknowledged since the last check."""
+        unread = list(self._acknowledged.items())
         self._acknowledged = {}
-        count, lost = len(left), []
-        busy = 0
+        count, lost = len(unread), []
+        in_flight = 0
 
         def on_read(key: str, value: str, name: str, outcome: Any) -> None:
-            nonlocal busy
-            busy -= 1
+            nonlocal in_flight
+            in_flight -= 1
             if isinstance(outcome, Exception):
-                left.append((key, value))
-                self._schedule(now_ns() + PAUSE_NS, lambda: begin(name))
+                unread.append((key, value))
+                self._schedule(now_ns() + PAUSE_NS, lambda: read_next(name))
                 return
             if outcome != value:
                 lost.append(key)
-            begin(name)
+            read_next(name)
 
-        def begin(name: str) -> None:
-            nonlocal busy
-            if left:
-                busy += 1
-                key, value = left.pop()
+        def read_next(name: str) -> None:
+            nonlocal in_flight
+            if unread:
+                in_flight += 1
+                key, value = unread.pop()
                 self._read(name, key, partial(on_read, key, value, name))
-            elif not busy:
-                busy = -1  # so that no other reader answers, too
-                answer(self._found(count, lost))
+            elif not in_flight:
+                in_flight = -1  # so that only one reader replies
+                reply(self._loss_check(count, lost))
 
         for _ in range(min(READERS, count) or 1):
-            begin(self._new_name())
+            read_next(self._new_name())
 
-    def end(self, answer: Callable[[Look], None]) -> None:
-        """Stops the load, resolves unknown writes, and answers with the last `look`."""
+    def end(self, reply: Callable[[LossCheck], None]) -> None:
+        """Stops the load, resolves unknown writes, and replies with the last `LossCheck`."""
         self._is_ending = True
         deadline_ns = now_ns() + SETTLE_LIMIT_NS
 
-        def close(found: Look) -> None:
+        def close(check: LossCheck) -> None:
             if self._client is not None:
                 self._close(self._client)
             for write in (*self._unknown, *self._resolving):
                 self._record(write, "unknown")
             self._history.close()
             self.is_over = True
-            answer(found)
+            reply(check)
 
         def settle() -> None:
             client = self._client
@@ -315,14 +317,14 @@ class Group:
             if client is not None and not client.in_flight and self._unknown and not is_late:
                 self._resolve(())
             if (client is not None and not client.in_flight and not self._resolving) or is_late:
-                self.look(close)
+                self.check_writes(close)
             else:
                 self._schedule(now_ns() + PAUSE_NS, settle)
 
         settle()
 
-    def _found(self, read: int, lost: list[str]) -> Look:
-        found = Look(
+    def _loss_check(self, read: int, lost: list[str]) -> LossCheck:
+        check = LossCheck(
             read=read,
             lost=tuple(lost),
             survived=self._survived,
@@ -330,10 +332,10 @@ class Group:
             unsure=len(self._unknown) + len(self._resolving),
         )
         self._survived = self._vanished = 0
-        return found
+        return check
 
 
-LINES_AT_ONCE = 1_000
+LINES_PER_FLUSH = 1_000
 
 _encode = msgspec.json.Encoder().encode
 
@@ -349,7 +351,7 @@ class HistoryWriter:
         """Adds an operation, without fields that are None."""
         line = {name: value for name, value in fields.items() if value is not None}
         self._lines.append(_encode(line))
-        if len(self._lines) >= LINES_AT_ONCE:
+        if len(self._lines) >= LINES_PER_FLUSH:
             self.flush()
 
     def flush(self) -> None:

@@ -1,16 +1,16 @@
 """Messages to and from the program that runs a group of clients during faults.
 
 It is started as ``python -m orchestration.load.clients PLAN``, with a `ClientsPlan` as JSON. Each
-line of its standard input is an order, a JSON list that begins with a number of its own. The answer
-to order 3 is a line ``[3, ANSWER]``.
+line of its standard input is a request: a JSON list that begins with a unique id. The reply to
+request 3 is the line ``[3, REPLY]``.
 
-- ``[1, "move", URL, NODE]``: send all further requests to this node, and give up open ones.
-- ``[2, "await", SECONDS]``: answered once the next write is acknowledged, with the time in ns; or
-  with null if none is within that time.
-- ``[3, "look"]``: read the `ONCE` keys whose writes were acknowledged since the last look; answered
-  by a `Look`.
-- ``[4, "end"]``: stop the load, find out the outcomes of unknown writes, and end; answered by a
-  `Look`.
+- ``[1, "move", URL, NODE]``: send all further operations to this node, and abandon open ones.
+- ``[2, "await", SECONDS]``: reply with the time in ns once the next write is acknowledged, or with
+  null if none is acknowledged in time.
+- ``[3, "check"]``: read the `ONCE` keys whose writes were acknowledged since the last check, and
+  reply with a `LossCheck`.
+- ``[4, "end"]``: stop the load, resolve writes with an unknown outcome, reply with a `LossCheck`,
+  and exit.
 """
 
 from __future__ import annotations
@@ -19,13 +19,15 @@ from dataclasses import dataclass
 from typing import Final
 
 MODULE: Final = "orchestration.load.clients"
+# A reply lists every lost key; this is enough for several million.
+MAX_REPLY_BYTES: Final = 256 * 1024 * 1024
 # Keys with this prefix are written once, so that no later write hides a loss. All other keys are
-# written and read again and again.
+# written and read repeatedly.
 ONCE: Final = "once-"
 ONCE_SHARE: Final = 0.5
 READ_SHARE: Final = 0.5  # of operations on the other keys
 WATCHED_SHARE: Final = ONCE_SHARE / (ONCE_SHARE + (1 - ONCE_SHARE) * (1 - READ_SHARE))
-"""The share of writes whose loss is detected."""
+"""The fraction of writes whose loss is detected."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +37,7 @@ class ClientsPlan:
     group: str  # part of the names of its clients, keys and values
     clients: int  # how many; each has one operation in flight at a time
     rate_per_s: float  # the most operations per second of all clients together
-    keys: int  # how many keys are written again and again, by all groups
+    keys: int  # how many keys are written repeatedly, by all groups
     seed: int  # for keys and operations
     is_linearizable: bool  # whether reads request the newest value
     is_idempotent: bool  # whether the store applies a write and its retries once
@@ -44,11 +46,11 @@ class ClientsPlan:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Look:
-    """What became of the writes since the last look."""
+class LossCheck:
+    """The fate of the writes since the previous check."""
 
-    read: int = 0  # how many acknowledged writes were read, of `ONCE` keys
-    lost: tuple[str, ...] = ()  # the keys of those that are gone
-    survived: int = 0  # how many writes without an answer the store had when they were repeated
-    vanished: int = 0  # how many of these it did not have
-    unsure: int = 0  # how many outcomes are still unknown
+    read: int = 0  # acknowledged writes to `ONCE` keys that were read back
+    lost: tuple[str, ...] = ()  # the keys of those that are missing
+    survived: int = 0  # unanswered writes that the store already had when they were retried
+    vanished: int = 0  # unanswered writes that it did not have
+    unsure: int = 0  # writes whose outcome is still unknown

@@ -38,7 +38,7 @@ class Clients:
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
-    def tell(self, *words):
+    def request(self, *words):
         assert self.process.stdin is not None
         assert self.process.stdout is not None
         self.process.stdin.write(json.dumps([7, *words]) + "\n")
@@ -51,67 +51,77 @@ class Clients:
 @pytest.fixture
 def clients(tmp_path):
     """Four clients without a node yet."""
-    found = Clients(tmp_path / "history.jsonl")
-    with found.process:
+    group = Clients(tmp_path / "history.jsonl")
+    with group.process:
         try:
-            yield found
+            yield group
         finally:
-            found.process.kill()
+            group.process.kill()
 
 
 def test_what_clients_do_is_a_valid_history(clients, leader_url, tmp_path):
     """At their rate; half of the writes go to keys of their own, which are read again."""
-    assert clients.tell("look")["read"] == 0  # without a node, clients wait
-    clients.tell("move", leader_url, "leader")
+    assert clients.request("check")["read"] == 0  # without a node, clients wait
+    clients.request("move", leader_url, "leader")
     began_s = time.monotonic()
-    looks: list[dict[str, Any]] = []
-    while sum(look["read"] for look in looks) < 60:
-        looks.append(clients.tell("look"))
+    checks: list[dict[str, Any]] = []
+    while sum(check["read"] for check in checks) < 60:
+        checks.append(clients.request("check"))
     took_s = time.monotonic() - began_s
-    looks.append(clients.tell("end"))
+    checks.append(clients.request("end"))
     assert clients.process.wait(timeout=10) == 0
-    assert all(look["lost"] == [] and look["unsure"] == 0 for look in looks)
+    assert all(check["lost"] == [] and check["unsure"] == 0 for check in checks)
 
     history = read_history(tmp_path / "history.jsonl")
-    found = judge(history)
-    assert found.verdict == "valid", found.reason
-    once = [one for one in history if one.is_write and one.is_ok and str(one.key).startswith(ONCE)]
-    assert len({one.key for one in once}) == len(once) == sum(look["read"] for look in looks)
-    others = [one for one in history if not str(one.key).startswith(ONCE)]
-    assert len({one.key for one in others}) == 3
+    judgment = judge(history)
+    assert judgment.verdict == "valid", judgment.reason
+    once = [
+        operation
+        for operation in history
+        if operation.is_write and operation.is_ok and str(operation.key).startswith(ONCE)
+    ]
+    assert (
+        len({operation.key for operation in once})
+        == len(once)
+        == sum(check["read"] for check in checks)
+    )
+    others = [operation for operation in history if not str(operation.key).startswith(ONCE)]
+    assert len({operation.key for operation in others}) == 3
     assert len(once) + len(others) <= 400 * (took_s + 1)
-    assert {one.node for one in history} == {"leader"}
+    assert {operation.node for operation in history} == {"leader"}
 
 
 def test_clients_tell_at_once_of_the_next_acknowledged_write(clients, leader_url, tmp_path):
     """So that a fault can be aimed at it."""
-    assert clients.tell("await", 0.1) is None  # without a node, no write is acknowledged
-    clients.tell("move", leader_url, "leader")
+    assert clients.request("await", 0.1) is None  # without a node, no write is acknowledged
+    clients.request("move", leader_url, "leader")
     began_ns = time.perf_counter_ns()
-    told_ns = [clients.tell("await", 60) for _ in range(3)]
+    told_ns = [clients.request("await", 60) for _ in range(3)]
     ended_ns = time.perf_counter_ns()
-    clients.tell("end")
+    clients.request("end")
     assert [began_ns, *told_ns, ended_ns] == sorted([began_ns, *told_ns, ended_ns])
     acknowledged = {
-        one.end_ns for one in read_history(tmp_path / "history.jsonl") if one.is_write and one.is_ok
+        operation.end_ns
+        for operation in read_history(tmp_path / "history.jsonl")
+        if operation.is_write and operation.is_ok
     }
     assert set(told_ns) <= acknowledged
 
 
 def test_clients_of_a_leader_that_is_gone_go_on_at_the_next_one(clients, leader_url, tmp_path):
-    """Refused writes are recorded as failed; a look waits for a node that answers."""
-    clients.tell("move", NOBODY, "nobody")
-    clients.tell("move", leader_url, "leader")
+    """Refused writes are recorded as failed; a check waits for a node that answers."""
+    clients.request("move", NOBODY, "nobody")
+    clients.request("move", leader_url, "leader")
     read = 0
     while read < 5:
-        read += clients.tell("look")["read"]
-    clients.tell("end")
+        read += clients.request("check")["read"]
+    clients.request("end")
     # The node may hold what another test has written: here only the clients count.
     history = read_history(tmp_path / "history.jsonl")
-    assert sum(one.is_ok and one.is_write for one in history) >= read
+    assert sum(operation.is_ok and operation.is_write for operation in history) >= read
 
 
-def test_clients_end_with_who_gives_their_orders(clients):
+def test_clients_end_with_their_parent(clients):
     """Otherwise they would run for ever."""
     assert clients.process.stdin is not None
     clients.process.stdin.close()

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from orchestration.engines.base.local import DelayedLinks
+from orchestration.engines.base.delayed_links import DelayedLinks
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from tests.orchestration.clusters import described
@@ -21,8 +21,8 @@ DELAY_MS = (20.0, 30.0)
 @contextmanager
 def links(folder, followers=2):
     """A relay for as long as the block lasts."""
-    order = described(followers=followers, delay_ms=DELAY_MS, delay_seed=7)
-    relay = DelayedLinks(order, folder / "relay.log")
+    spec, context = described(followers=followers, delay_ms=DELAY_MS, delay_seed=7)
+    relay = DelayedLinks(spec, context, folder / "relay.log")
     try:
         yield relay
     finally:
@@ -111,14 +111,14 @@ def members(folder):
     """Three members behind a relay, of which 0 leads, and a function that has one call another."""
     with ExitStack() as stack:
         relay, port = stack.enter_context(links(folder)), stack.enter_context(leader(b""))
-        ports = {one: relay.tell("address", one, port)[0] for one in (0, 1, 2, None)}
+        ports = {member: relay.request("address", member, port)[0] for member in (0, 1, 2, None)}
         callers = {}
-        for one in (0, 1, 2, "client"):
+        for member in (0, 1, 2, "client"):
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
             started = subprocess.Popen([sys.executable, "-c", MEMBER], **pipes)
-            callers[one] = stack.enter_context(started)
-            if one != "client":
-                relay.tell("member", one, started.pid, None)
+            callers[member] = stack.enter_context(started)
+            if member != "client":
+                relay.request("member", member, started.pid, None)
 
         def call(caller, called):
             """Return the ms of a round trip, and by how many chunks each link's count grew."""
@@ -136,23 +136,23 @@ def test_what_goes_to_a_follower_is_delayed_by_its_link_whoever_has_connected(tm
             took_ms, grown = call(*ends)
             assert (took_ms >= DELAY_MS[0], grown) == (True, chunks)
         assert call("client", 1)[1] == call(1, None)[1] == [0, 0]
-        relay.tell("lead", 2)
+        relay.request("lead", 2)
         assert call(2, 0)[1] == [0, 2], "the old leader has the link of the new one"
 
 
 def test_a_cut_ends_the_connections_that_are_open(tmp_path):
     with links(tmp_path) as relay, leader(b"1") as port:
-        (at,) = relay.tell("address", 1, port)
+        (at,) = relay.request("address", 1, port)
         with socket.create_connection(("127.0.0.1", at), timeout=10) as caller:
             assert caller.recv(1) == b"1"
-            relay.tell("cut", 1, True)
+            relay.request("cut", 1, True)
             assert caller.recv(1) == b""
 
 
 def test_a_member_that_is_cut_off_neither_calls_nor_is_called(tmp_path):
     with members(tmp_path) as (relay, call):
-        relay.tell("cut", 1, True)
+        relay.request("cut", 1, True)
         pairs = [(1, 0), (0, 1), (1, None), (2, 0), (0, None)]
         assert [call(*ends)[0] >= 0 for ends in pairs] == [False, False, False, True, True]
-        relay.tell("cut", 1, False)
+        relay.request("cut", 1, False)
         assert call(1, 0)[0] >= 0
