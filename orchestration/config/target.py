@@ -1,7 +1,7 @@
-"""Checks the URL of an existing deployment; pure.
+"""Checks the address of an existing cluster, without connecting to it.
 
-An accepted URL appears in reports, so it must not contain a password. A refused one is never
-repeated in the error, because it may contain a password in a form that is not recognized.
+An accepted address appears in reports, so it must not contain a password. A refused one is
+never repeated in the error, because it may contain a password in a form that is not recognized.
 """
 
 import re
@@ -13,13 +13,10 @@ from orchestration.engines.engine import Engine
 from orchestration.errors import UsageError
 from orchestration.load.contract.passwords import has_password
 from orchestration.system import network
+from orchestration.text import series
 
 PASSWORD_VARIABLE = "QUORUMETER_PASSWORD"  # noqa: S105 - the name of the variable, not a secret
 HTTP_SCHEMES = ("http", "https")
-FORMS = (
-    "postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT, mongodb://USER@HOST:PORT, "
-    "valkey://HOST:PORT, redis://HOST:PORT, or http://HOST:PORT for the built-in store and etcd"
-)
 
 
 def refuse_passwords(arguments: Sequence[str]) -> None:
@@ -41,14 +38,24 @@ def _password_error(name: str) -> UsageError:
 
 
 def parse_target(text: str, name: str) -> str:
-    """The URL of a leader of any engine."""
+    """Return the address of a cluster or a node of any engine, as it will be stored."""
     if has_password(text):
         raise _password_error(name)
     if scheme_of(text) in HTTP_SCHEMES:
         return network.parse_load_url(text, name)
     if (engine := engine_of(text)) is None:
-        raise UsageError(f"{name} must be a URL of one of these forms: {FORMS}.")
+        raise _form_error(name)
     return engine.parse_address(text, name)
+
+
+def _form_error(name: str) -> UsageError:
+    schemes = [scheme for engine in registry.all_engines().values() for scheme in engine.schemes]
+    return UsageError(
+        f"{name} is not an address that Quorumeter recognizes. Use a URL such as "
+        "postgresql://USER@HOST:PORT/DATABASE, a JDBC or SQLAlchemy URL, or a libpq connection "
+        "string such as 'host=HOST dbname=DATABASE' or service=NAME. The URL schemes are "
+        f"{series([*dict.fromkeys(schemes)])}, and http for the built-in store and etcd."
+    )
 
 
 def engines_of(address: str) -> list[Engine]:

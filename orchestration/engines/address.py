@@ -3,8 +3,9 @@
 An error never repeats the address, which may contain a password in an unrecognized form.
 """
 
+import re
 from collections.abc import Mapping
-from urllib.parse import SplitResult, parse_qsl, urlsplit
+from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from orchestration.errors import UsageError
 
@@ -12,6 +13,27 @@ from orchestration.errors import UsageError
 def scheme_of(address: str) -> str:
     scheme, is_url, _ = address.partition("://")
     return scheme if is_url else ""
+
+
+def without_driver(address: str) -> str:
+    """Return a JDBC or SQLAlchemy URL without the part that selects a driver.
+
+    Both "jdbc:mysql://db1" and "mysql+pymysql://db1" become "mysql://db1". This is only for engines
+    in whose own schemes a plus sign means nothing, unlike in "mongodb+srv".
+    """
+    return re.sub(r"^(?:jdbc:)?(\w+)(?:\+\w+)?://", r"\1://", address)
+
+
+def hosts_of(url: str) -> list[str]:
+    """Return the host names, IP addresses and socket paths in a URL, which may list several."""
+    location, _, query = url.partition("://")[2].partition("?")
+    parameters = dict(parse_qsl(query))
+    for name in ("hostaddr", "host", "unix_socket", "socket"):
+        if name in parameters:
+            return parameters[name].split(",")
+    servers = location.partition("/")[0].rpartition("@")[2].split(",")
+    hosts = (re.sub(r":\d*$", "", server).strip("[]") for server in servers)
+    return [unquote(host) for host in hosts if host]
 
 
 def split_single_host(url: str) -> SplitResult | None:

@@ -3,23 +3,25 @@
 import ipaddress
 from collections.abc import Iterable
 from contextlib import suppress
-from urllib.parse import parse_qs, unquote, urlsplit
+from urllib.parse import urlsplit
 
 import psutil
 
+from orchestration.engines.address import hosts_of, scheme_of
 from orchestration.engines.engine import Engine
 
 
 def is_on_this_machine(url: str) -> bool:
-    """Whether the URL names a loopback address or a Unix socket. No name is looked up."""
+    """Whether the URL names only loopback addresses and Unix sockets. No name is looked up."""
+    # A client that is given no host uses its default socket.
+    return bool(scheme_of(url)) and all(map(_is_local, hosts_of(url)))
+
+
+def _is_local(host: str) -> bool:
+    host = host.rstrip(".").lower()
+    if not host or host.startswith(("/", "@")) or host.rpartition(".")[2] == "localhost":
+        return True
     try:
-        parts = urlsplit(url)
-        hosts = parse_qs(parts.query).get("host") or [unquote(parts.hostname or "")]
-        host = hosts[-1].rstrip(".")
-        if not host:
-            return bool(parts.scheme)  # libpq then uses its default socket
-        if host.startswith("/") or host.rpartition(".")[2] == "localhost":
-            return True
         address = ipaddress.ip_address(host)
     except ValueError:
         return False

@@ -1,4 +1,4 @@
-"""Recognises a password in a connection string, so that the string is not printed or stored."""
+"""Recognizes a password in a connection string, so that the string is not printed or stored."""
 
 import re
 from urllib.parse import unquote
@@ -7,14 +7,15 @@ _PATTERNS = (
     # scheme://user:password@host. The password may contain any character, even unescaped.
     r"://[^:]*:.*@",
     # user:password@host, as Go's drivers and others take it. One letter would be a Windows drive.
-    r"^(?:--[\w-]+=)?[a-z][\w.%-]+:(?!//|\w+://).*@",
+    r"^(?:--[\w-]+=)?(?!jdbc:[\w:]+://)[a-z][\w.%-]+:(?!//|\w+://).*@",
     # A parameter of a URL, or a keyword of a libpq, JDBC, ODBC or .NET connection string.
-    r"(?:^|[?&;,=\s])\w*(?:password|passwd|pwd|client_secret)\s*=",
+    r"(?:^|[?&;,=(\s])[\w.-]*(?:password\d?|passwd|pwd|client_secret|scram_\w+_key)\s*=",
 )
 _PASSWORD = re.compile("|".join(_PATTERNS), re.IGNORECASE | re.DOTALL)
 # URL parameters in whose value an @ is common, and does not end a password.
 _NAME_OR_PATH = re.compile(
-    r"[?&](?:user|host|app(?:lication_)?name|passfile|ssl(?:\w*cert|key|crl)|tls\w*file)=[^&]*",
+    r"[?&](?:user|host|app(?:lication_?)?name|passfile|(?:unix_)?socket|tls\w*file"
+    r"|ssl[_-]?(?:\w*cert|key|crl|ca))=[^&]*",
     re.IGNORECASE,
 )
 
