@@ -58,8 +58,9 @@ _OF_REGISTRY: Final = {
     **dict.fromkeys(("Ack", "DelayModel", "Place", "DELAY_MODELS"), f"{_ENGINES}.spec"),
     **{
         name: f"{_ENGINES}.{name.lower()}"
-        for name in ("KV", "VALKEY", "POSTGRES", "ETCD", "NATS", "MARIADB", "MYSQL", "MONGODB")
+        for name in ("KV", "VALKEY", "POSTGRES", "ETCD", "NATS", "MYSQL", "MONGODB")
     },
+    "MARIADB": f"{_ENGINES}.mysql",
     "REDIS": f"{_ENGINES}.valkey",
     "PATRONI": f"{_ENGINES}.patroni",
 }

@@ -27,7 +27,7 @@ _BUILT_IN: Final = (
     "orchestration.engines.postgres:POSTGRES",
     "orchestration.engines.etcd:ETCD",
     "orchestration.engines.nats:NATS",
-    "orchestration.engines.mariadb:MARIADB",
+    "orchestration.engines.mysql:MARIADB",
     "orchestration.engines.mysql:MYSQL",
     "orchestration.engines.mongodb:MONGODB",
     "orchestration.engines.patroni:PATRONI",

@@ -1,16 +1,83 @@
-"""The engine mysql, as far as it differs from mariadb."""
+"""MySQL and MariaDB, with semi-synchronous replication.
+
+`queries`, `local` and `attached` have what the two share; `mysql` and `mariadb` have the rest.
+"""
 
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.engine import Manual, Program
-from orchestration.engines.mariadb import MARIADB
+from orchestration.engines.engine import Engine, Manual, Program
+
+MARIADB: Final = Engine(
+    name="mariadb",
+    title="MariaDB, semi-synchronous (k is 0 or 1)",
+    module="orchestration.engines.mysql.mariadb",
+    has_one_thread=False,
+    places={"local": 8.0, "attached": 0.0},
+    schemes=("mysql", "mariadb"),
+    reads=("leader", "followers"),
+    acks={
+        "memory": (
+            "the replica has appended the write to its relay log, but has not flushed it to disk"
+        ),
+        "fsync": (
+            "the replica has flushed the write to its relay log, and the primary has flushed it "
+            "to disk"
+        ),
+    },
+    largest_k=1,
+    library="pymysql[rsa]",
+    promise=(
+        "A commit that a replica acknowledged survives the failure of the primary, provided that "
+        "this replica is promoted. After a timeout, replication becomes asynchronous. Clients "
+        "get no error; only a status variable shows the change."
+    ),
+    program=Program(
+        "mariadbd",
+        places=("/usr/sbin/mariadbd", "/usr/sbin/mysqld"),
+        package="mariadb-server",
+        says="MariaDB",  # MySQL has a mysqld, too
+    ),
+    has_password=True,
+    password_variable="MYSQL_PWD",  # noqa: S106 - a name
+    needs_disk=True,
+    settings={
+        "rpl_semi_sync_master_wait_point": {
+            "AFTER_SYNC": "a write becomes visible only after a replica has acknowledged it",
+            "AFTER_COMMIT": "a write becomes visible before a replica has acknowledged it",
+        },
+        "rpl_semi_sync_master_timeout": {
+            # Shorter than the default of 10 s, at which the load generator gives up.
+            "5000": "a commit waits up to 5 s, and then replication becomes asynchronous",
+            "4294967295": "a commit waits up to 49 days",
+        },
+    },
+    delay_ms=(0.0, 0.0),
+    promotes=("quorum", "most-received", "most-applied"),
+    runbook="orchestration.engines.mysql.runbook",
+    leader_noun="primary",
+    follower_noun="replica",
+    default_ack="fsync",
+    fallback_s=5.0,
+    has_row_locks=True,
+    url_parameters={"ssl-mode": ("DISABLED",), "charset": ("utf8mb4",)},
+    manual=Manual(
+        too_few=(
+            "commits block until `rpl_semi_sync_master_timeout` expires, and then succeed "
+            "without waiting for a replica"
+        ),
+        next_leader=(
+            "Promote a replica manually, or use a tool such as MaxScale to automate failover."
+        ),
+    ),
+    lag_unit="transaction",
+)
 
 MYSQL: Final = replace(
     MARIADB,
     name="mysql",
     title="MySQL, semi-synchronous",
-    module="orchestration.engines.mysql.cluster",
+    module="orchestration.engines.mysql.mysql",
     client="mariadb",
     places={"local": 15.0, "attached": 0.0},
     acks={
@@ -45,5 +112,4 @@ MYSQL: Final = replace(
             "Promote a replica manually, or use a tool such as Orchestrator to automate failover."
         ),
     ),
-    lag_unit="entry",
 )

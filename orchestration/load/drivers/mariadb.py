@@ -1,7 +1,7 @@
 """The client of MariaDB and MySQL, with PyMySQL: a connection for each request in flight.
 
 A commit that has stopped waiting for a replica succeeds, and its client is not told. So the cluster
-counts such commits (`orchestration.engines.mariadb.cluster`).
+counts such commits (`orchestration.engines.mysql.queries`).
 """
 
 from __future__ import annotations

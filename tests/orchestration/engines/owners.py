@@ -3,8 +3,8 @@
 from base64 import b64encode
 
 from orchestration.engines.etcd.cluster import EtcdCluster
-from orchestration.engines.mariadb.cluster import MariadbCluster
 from orchestration.engines.mongodb.cluster import MongoCluster
+from orchestration.engines.mysql.local import LocalSemiSync
 from orchestration.engines.postgres.cluster import PostgresCluster
 from orchestration.engines.valkey.cluster import ask
 
@@ -29,7 +29,7 @@ def move_in(theirs):
             theirs.set_quorum(1)
             theirs._ask(url, "DROP SCHEMA quorumeter CASCADE")
             theirs._ask(url, "CREATE TABLE own AS SELECT generate_series(1, 9) AS id")
-        case MariadbCluster():
+        case LocalSemiSync():
             theirs.set_quorum(1)
             theirs._ask(url, "DROP DATABASE quorumeter")
             theirs._ask(url, "CREATE DATABASE own")
@@ -82,7 +82,7 @@ def admit(theirs, rights, secret):
             theirs._ask(url, f"CREATE ROLE {GUEST} LOGIN PASSWORD '{secret}'")
             for right in rights:
                 theirs._ask(url, f"GRANT {right} TO {GUEST}")
-        case MariadbCluster():
+        case LocalSemiSync():
             theirs._ask(url, f"CREATE USER {GUEST} IDENTIFIED BY '{secret}'")
             for right in rights:
                 theirs._ask(url, f"GRANT {right} TO {GUEST}")
@@ -115,7 +115,7 @@ def dismiss(theirs, secret):
         case PostgresCluster():
             theirs._ask(url, f"DROP OWNED BY {GUEST}")
             theirs._ask(url, f"DROP ROLE {GUEST}")
-        case MariadbCluster():
+        case LocalSemiSync():
             theirs._ask(url, f"DROP USER {GUEST}")
         case MongoCluster():
             theirs._ask(url, {"dropUser": GUEST})
@@ -154,7 +154,7 @@ def seen(theirs):
                 "SELECT nspname FROM pg_namespace WHERE nspname !~ '^pg_(toast_)?temp' ORDER BY 1"
             )
             return [theirs._ask(url, query) for query in (settings, schemas, "TABLE own")]
-        case MariadbCluster():
+        case LocalSemiSync():
             found = theirs._ask(url, "SHOW GLOBAL VARIABLES")
             settings = [one for one in found if not one[0].startswith(RESTLESS)]
             return [

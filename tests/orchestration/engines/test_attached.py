@@ -18,8 +18,8 @@ from orchestration.engines import faults, registry
 from orchestration.engines.base.attached import AttachedServers
 from orchestration.engines.base.local import LocalServers
 from orchestration.engines.etcd.cluster import OURS, EtcdServers
-from orchestration.engines.mariadb.cluster import number_of
-from orchestration.engines.mysql.cluster import count_of
+from orchestration.engines.mysql.mariadb import number_of
+from orchestration.engines.mysql.mysql import count_of
 from orchestration.engines.postgres.cluster import PostgresCluster, quorum_of
 from orchestration.engines.postgres.runbook import literal
 from orchestration.engines.status import FollowerPosition, Positions, Quorum

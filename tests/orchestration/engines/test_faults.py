@@ -15,7 +15,7 @@ from orchestration.engines import faults
 from orchestration.engines.base.local import NOWHERE, wait_until
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.mariadb import MARIADB
+from orchestration.engines.mysql import MARIADB
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.registry import ENGINES
 from orchestration.engines.status import Node

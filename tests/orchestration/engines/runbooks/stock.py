@@ -9,9 +9,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.mariadb.cluster import ACCOUNTS_FILE, MariadbCluster
 from orchestration.engines.mongodb.cluster import MongoCluster
-from orchestration.engines.mysql.cluster import MysqlCluster
+from orchestration.engines.mysql.local import ACCOUNTS_FILE
+from orchestration.engines.mysql.mariadb import MariadbCluster
+from orchestration.engines.mysql.mysql import MysqlCluster
 from orchestration.engines.patroni.cluster import PatroniCluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres.cluster import PostgresCluster

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from orchestration.engines.mariadb.cluster import number_of
-from orchestration.engines.mysql.cluster import count_of
+from orchestration.engines.mysql.mariadb import number_of
+from orchestration.engines.mysql.mysql import count_of
 from orchestration.errors import ClusterError
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import wait_until

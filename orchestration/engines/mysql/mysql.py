@@ -1,4 +1,4 @@
-"""MySQL, where it differs from MariaDB: a commit waits for k replicas, and GTIDs are sets.
+"""What is specific to MySQL: a commit waits for k replicas, and GTIDs are sets.
 
 Version 8.0.22 brought the words source and replica into statements, and 8.0.26 a plugin that has
 them in its variables. A deployment may have the older words in either.
@@ -9,12 +9,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any
 
-from orchestration.engines.mariadb.cluster import (
-    EMPTY,
-    AttachedMariadb,
-    MariadbCluster,
-    MariadbServers,
-)
+from orchestration.engines.mysql.attached import AttachedSemiSync
+from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
+from orchestration.engines.mysql.queries import SemiSyncQueries
 from orchestration.errors import ClusterError
 
 if TYPE_CHECKING:
@@ -28,25 +25,29 @@ if TYPE_CHECKING:
 SWITCHES = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'rpl_semi_sync_(master|source)_enabled'"
 
 
-class MysqlServers(MariadbServers):
-    """Queries for local and attached MySQL."""
+class MysqlQueries(SemiSyncQueries):
+    def _applied(self, url: str) -> int:
+        """How many transactions a server has executed."""
+        return count_of(self._executed(url))
+
+    def _executed(self, url: str) -> str:
+        return str(self._ask(url, "SELECT @@global.gtid_executed")[0][0])
 
     def _settings_for(self, k: int) -> dict[str, int]:
-        found = self._ask(self.leader_url, SWITCHES)
-        if not found:
+        switches = self._ask(self.leader_url, SWITCHES)
+        if not switches:
             raise ClusterError(
                 f"Semi-synchronous replication is not installed on {self.leader_url}. Install "
                 "the plugin rpl_semi_sync_source on the source, and rpl_semi_sync_replica on "
                 "its replicas."
             )
-        switch = found[0][0]
+        switch = switches[0][0]
         count = "rpl_semi_sync_source_wait_for_replica_count"
         if "master" in switch:
             count = "rpl_semi_sync_master_wait_for_slave_count"
         return {count: k, switch: 1} if k else {switch: 0}
 
     def _replication(self, url: str) -> dict[str, Any]:
-        """As MariaDB's, with the older names of the columns."""
         return {
             name.replace("Replica_", "Slave_").replace("Source_", "Master_"): value
             for name, value in self._show(url, "REPLICA STATUS", "SLAVE STATUS").items()
@@ -69,7 +70,7 @@ SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1
 """
 
 
-class MysqlCluster(MysqlServers, MariadbCluster):
+class MysqlCluster(MysqlQueries, LocalSemiSync):
     """Servers on this machine."""
 
     accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
@@ -94,10 +95,6 @@ class MysqlCluster(MysqlServers, MariadbCluster):
     def _copy_data(self, url: str) -> None:
         self._dump_and_load(url, "mysqldump", "mysql", "--set-gtid-purged=ON")
 
-    def _applied(self, url: str) -> int:
-        """How many transactions a server has executed."""
-        return count_of(self._ask(url, "SELECT @@global.gtid_executed")[0][0])
-
     def _received(self, url: str, replication: Mapping[str, Any]) -> int:
         sets = replication["Retrieved_Gtid_Set"], replication["Executed_Gtid_Set"]
         ((waiting,),) = self._ask(url, "SELECT GTID_SUBTRACT(%s, %s)", *sets)
@@ -117,7 +114,7 @@ def count_of(gtids: str) -> int:
 FILE_BYTES = 2**32
 
 
-class AttachedMysql(MysqlServers, AttachedMariadb):
+class AttachedMysql(MysqlQueries, AttachedSemiSync):
     """An existing deployment with semi-synchronous replication, with or without GTIDs."""
 
     settings_of_k = 2
@@ -132,13 +129,21 @@ class AttachedMysql(MysqlServers, AttachedMariadb):
         return may_not if self._is_denied(f"SET GLOBAL {switch} = 'neither'") else ""
 
     def _applied(self, url: str) -> int:
-        """The byte of the primary's binary logs up to which a server has come."""
+        if self._ask(self.leader_url, "SELECT @@global.gtid_mode") != [("ON",)]:
+            return self._applied_bytes(url)
+        # A replica's own transactions must not make up for those of the source that it lacks.
+        executed = self._executed(self.leader_url)
+        ((missing,),) = self._ask(url, "SELECT GTID_SUBTRACT(%s, @@global.gtid_executed)", executed)
+        return count_of(executed) - count_of(missing)
+
+    def _applied_bytes(self, url: str) -> int:
+        """Return the offset in the source's binary logs that a server has reached."""
         if url == self.leader_url:
-            found = self._show(url, "BINARY LOG STATUS", "MASTER STATUS")
-            file, byte = found.get("File"), found.get("Position", 0)
+            status = self._show(url, "BINARY LOG STATUS", "MASTER STATUS")
+            file, byte = status.get("File"), status.get("Position", 0)
         else:
-            found = self._replication(url)
-            file, byte = found.get("Relay_Master_Log_File"), found.get("Exec_Master_Log_Pos", 0)
+            status = self._replication(url)
+            file, byte = status.get("Relay_Master_Log_File"), status.get("Exec_Master_Log_Pos", 0)
         return int(file.rpartition(".")[2]) * FILE_BYTES + int(byte) if file else 0
 
 

@@ -16,7 +16,6 @@ DEFAULT_TIMEOUT_MS = 10_000
 LONGEST_TIMEOUT_MS = 2**32 - 1
 SYNC_SETTINGS = ("sync_binlog", "innodb_flush_log_at_trx_commit", "sync_relay_log")
 SYNC_VALUES = {"memory": (0, 2, 0), "fsync": (1, 1, 1)}
-REPLICA_COUNT = "rpl_semi_sync_source_wait_for_replica_count"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +25,8 @@ class Dialect:
     Attributes:
         source: the prefix of the variables of the server that takes writes.
         replica: the prefix of the variables of its replicas.
+        replica_count: the variable for k; empty if a commit waits for at most one replica.
+        logs_by_default: whether a server has a binary log unless it is disabled.
         prerequisites: settings without which the others have no effect, or a failover fails.
         prerequisites_text: sentences on when they apply.
         catch_up: has a replica apply all that it has received, and shows its GTID position.
@@ -33,6 +34,8 @@ class Dialect:
 
     source: str
     replica: str
+    replica_count: str
+    logs_by_default: bool
     prerequisites: dict[str, str | int]
     prerequisites_text: str
     keyword: str
@@ -44,6 +47,8 @@ class Dialect:
 MYSQL_DIALECT = Dialect(
     source="rpl_semi_sync_source",
     replica="rpl_semi_sync_replica",
+    replica_count="rpl_semi_sync_source_wait_for_replica_count",
+    logs_by_default=True,
     prerequisites={"plugin_load_add": "semisync_source.so;semisync_replica.so"},
     prerequisites_text=(
         "These names require MySQL 8.0.26 or later. Omit the first setting if both plugins are "
@@ -60,6 +65,8 @@ MYSQL_DIALECT = Dialect(
 MARIADB_DIALECT = Dialect(
     source="rpl_semi_sync_master",
     replica="rpl_semi_sync_slave",
+    replica_count="",
+    logs_by_default=False,
     prerequisites={"log_slave_updates": 1},
     prerequisites_text=(
         "A replica needs a binary log to be promoted. Omit `log_bin` if it is already set."
@@ -83,14 +90,13 @@ def parameters(policy: Policy, *, is_source: bool) -> dict[str, str | int]:
     replicas of its own each time it applies a transaction.
     """
     dialect = dialect_of(policy.engine)
-    is_mysql = dialect is MYSQL_DIALECT
     return {
         **dialect.prerequisites,
-        # MariaDB has no binary log by default. A source has one already, and must keep its name.
-        **({} if is_mysql or is_source else {"log_bin": "binlog"}),
+        # A source has a binary log already, and must keep its name.
+        **({} if dialect.logs_by_default or is_source else {"log_bin": "binlog"}),
         f"{dialect.source}_enabled": int(is_source and policy.k > 0),
         f"{dialect.replica}_enabled": 1,
-        **({REPLICA_COUNT: max(policy.k, 1)} if is_mysql else {}),
+        **({dialect.replica_count: max(policy.k, 1)} if dialect.replica_count else {}),
         **{name: policy.setting(name) for name in policy.engine.settings},
         **dict(zip(SYNC_SETTINGS, SYNC_VALUES[policy.ack], strict=True)),
     }

@@ -1,0 +1,195 @@
+"""An existing cluster with semi-synchronous replication."""
+
+from __future__ import annotations
+
+import math
+import secrets
+from abc import abstractmethod
+from typing import TYPE_CHECKING
+
+from orchestration.engines.base.attached import AttachedServers
+from orchestration.engines.mysql import MARIADB, MYSQL
+from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
+from orchestration.engines.mysql.runbook import dialect_of
+from orchestration.engines.status import Quorum
+from orchestration.errors import ClusterError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from orchestration.engines.engine import Engine
+
+
+# What a run does to its table. There is no table of this name, so that these statements only fail,
+# and the error says whether the user lacks the right.
+STATEMENTS = (
+    "DROP TABLE quorumeter.{0}",
+    "SELECT 1 FROM quorumeter.{0}",
+    "INSERT INTO quorumeter.{0} VALUES ()",
+    "UPDATE quorumeter.{0} SET value = ''",
+    "DELETE FROM quorumeter.{0}",
+)
+# ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
+DENIED = frozenset({1044, 1142, 1227})
+FILTERED = (
+    "Cannot measure {url}: binlog-do-db or binlog-ignore-db keeps the test database out of "
+    "the binary log. Its commits would wait for no replica, and creating its table could "
+    "stop replication. Use a staging system without that filter."
+)
+# Each of these variables is set on a member of a cluster that replicates in another way.
+OTHER_TOPOLOGIES = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
+
+
+class AttachedSemiSync(SemiSyncQueries, AttachedServers):
+    """An existing deployment with semi-synchronous replication."""
+
+    place = "the database quorumeter"
+
+    def has_place(self) -> bool:
+        return bool(self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"))
+
+    def make_place(self) -> None:
+        before = self._last_logged()
+        self._ask(self.leader_url, "CREATE DATABASE quorumeter")
+        if before is not None and self._last_logged() == before:
+            self._ask(self.leader_url, "DROP DATABASE quorumeter")  # not logged either
+            raise ClusterError(FILTERED.format(url=self.leader_url))
+        self._ask(self.leader_url, CREATE)
+
+    def remove_place(self) -> None:
+        """Remove our table, and the database if nothing else is in it."""
+        self._ask(self.leader_url, f"DROP TABLE IF EXISTS {TABLE}")
+        if not self._ask(self.leader_url, "SHOW TABLES FROM quorumeter"):
+            self._ask(self.leader_url, "DROP DATABASE quorumeter")
+
+    def identify(self) -> Engine:
+        return MARIADB if "MariaDB" in self._version() else MYSQL
+
+    def examine(self) -> None:
+        no_table = f"none_{secrets.token_hex(8)}"
+        if any(self._is_denied(statement.format(no_table)) for statement in STATEMENTS):
+            ((account,),) = self._ask(self.leader_url, "SELECT CURRENT_USER()")
+            raise ClusterError(
+                f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
+                f"quorumeter. Run GRANT ALL ON quorumeter.* TO {quoted_account(account)}."
+            )
+        self._refuse_filter()
+
+    def _refuse_filter(self) -> None:
+        log = self._show(self.leader_url, "BINARY LOG STATUS", "MASTER STATUS")
+        if log.get("Binlog_Do_DB") or "quorumeter" in log.get("Binlog_Ignore_DB", "").split(","):
+            raise ClusterError(FILTERED.format(url=self.leader_url))
+
+    def caveats(self) -> list[str]:
+        caveats = ["Every semi-synchronous replica can acknowledge a commit, even a delayed one."]
+        if len(self.follower_urls) < self.quorum().followers:
+            caveats.append(
+                "It is not known whether the replicas flush their relay logs to disk, so the "
+                "acknowledgment level is reported as memory. To check their settings, pass the URL "
+                "of every replica with --follower."
+            )
+        return caveats
+
+    def quorum(self) -> Quorum:
+        """How many replicas commits wait for now, and how many can acknowledge them."""
+        if (actual := self.identify()) is not self.engine:
+            raise ClusterError(
+                f"The server at {self.leader_url} runs {actual.name}, not {self.engine.name}. Pass "
+                f"--engine {actual.name}."
+            )
+        self._refuse_other_topologies()
+        # The product of a count and a switch, or the switch alone.
+        k, replicas = math.prod(self._settings_now().values()), int(self._semi_sync()["clients"])
+        self._refuse_replica(has_replicas=replicas > 0)
+        if not replicas:
+            variable = dialect_of(self.engine).replica
+            raise ClusterError(
+                f"{self.leader_url} has no semi-synchronous replica, so there is no write quorum "
+                f"to measure. If its replicas are asynchronous, set {variable}_enabled = 1 on "
+                "each, and restart its replication I/O thread."
+            )
+        return Quorum(min(k, replicas), replicas, is_fixed=bool(self.why_fixed()))
+
+    def _refuse_other_topologies(self) -> None:
+        query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN %s"
+        for name, value in self._ask(self.leader_url, query, tuple(OTHER_TOPOLOGIES)):
+            if value not in {None, "", "OFF"}:
+                raise ClusterError(
+                    f"{self.leader_url} is a member of a {OTHER_TOPOLOGIES[name]} cluster, which "
+                    "has no write quorum to choose. Only semi-synchronous replication can be "
+                    "measured."
+                )
+
+    def _refuse_replica(self, *, has_replicas: bool) -> None:
+        """Refuse a server that replicates; a former replica keeps its status after a failover."""
+        status = self._replication(self.leader_url)
+        if not status:
+            return
+        if not has_replicas:
+            raise ClusterError(
+                f"{self.leader_url} is a replica. Use the URL of its {self.engine.leader_noun}."
+            )
+        if {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}:
+            raise ClusterError(
+                f"{self.leader_url} has replicas, but also replicates from "
+                f"{status['Master_Host']}. If replication forms a chain, use the URL of the "
+                f"{self.engine.leader_noun} at its top. Circular replication cannot be measured."
+            )
+
+    @abstractmethod
+    def why_fixed(self) -> str:
+        """Return the privilege that the user lacks to change k, as a clause; "" if none."""
+
+    def set_quorum(self, k: int) -> None:
+        super().set_quorum(k)
+        if not self.quorum().is_fixed:
+            self.tell_quorum(k)
+
+    def setting(self) -> Mapping[str, str]:
+        settings = {} if self.quorum().is_fixed else self._settings_now()
+        return {name: str(value) for name, value in settings.items()}
+
+    def restore(self, setting: Mapping[str, str]) -> None:
+        for name, value in self._settings_now().items():
+            if value != int(setting[name]):
+                self._ask(self.leader_url, f"SET GLOBAL {name} = {int(setting[name])}")
+
+    def by_hand(self, setting: Mapping[str, str]) -> str:
+        statements = [f"DROP TABLE IF EXISTS {TABLE}", "DROP DATABASE IF EXISTS quorumeter"]
+        statements += [f"SET GLOBAL {name} = {value}" for name, value in setting.items()]
+        return "; ".join(statements) + ";"
+
+    def ack(self) -> str:
+        """Return "fsync" only if the primary syncs, and every replica is known to."""
+        (source,) = self._ask(
+            self.leader_url, "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit"
+        )
+        replicas = [self._ask(url, "SELECT @@sync_relay_log")[0][0] for url in self.follower_urls]
+        has_all = len(replicas) >= self.quorum().followers
+        return "fsync" if has_all and {*source, *replicas} == {1} else "memory"
+
+    def _last_logged(self) -> str | None:
+        """Return the GTID of this session's last transaction; None if the server does not tell."""
+        return None
+
+    def _version(self) -> str:
+        return str(self._ask(self.leader_url, "SELECT version()")[0][0])
+
+    def _settings_now(self) -> dict[str, int]:
+        names = self._settings_for(1)
+        return {name: int(self._ask(self.leader_url, f"SELECT @@{name}")[0][0]) for name in names}
+
+    def _is_denied(self, statement: str) -> bool:
+        """Whether the user lacks the right; other failures do not count."""
+        try:
+            self._ask(self.leader_url, statement)
+        except ClusterError as problem:
+            reason = problem.__cause__
+            return bool(reason and reason.args and reason.args[0] in DENIED)
+        return False
+
+
+def quoted_account(account: str) -> str:
+    """Return an account as SQL requires it: `app-1`@`10.%` for app-1@10.%."""
+    user, _, host = account.rpartition("@")
+    return "@".join("`" + part.replace("`", "``") + "`" for part in (user, host))

@@ -1,0 +1,231 @@
+"""A semi-synchronous cluster on this machine: starts the servers, and promotes a replica."""
+
+from __future__ import annotations
+
+import shutil
+from abc import abstractmethod
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, ClassVar
+from urllib.parse import urlsplit
+
+from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.local import LocalServers, check_rule, choose, promoted
+from orchestration.engines.base.programs import give
+from orchestration.engines.mysql import runbook as semisync
+from orchestration.engines.mysql.queries import CREATE, USER, SemiSyncQueries
+from orchestration.engines.polling import wait_until
+from orchestration.engines.status import Positions
+from orchestration.errors import ClusterError
+from orchestration.system.network import HOST
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+    from pathlib import Path
+
+    import psutil
+
+    from orchestration.engines.status import Promotion
+
+
+ACCOUNTS_FILE = "accounts.sql"
+# The folder with the empty database.
+EMPTY = "empty"
+
+
+class LocalSemiSync(SemiSyncQueries, LocalServers):
+    """Servers on this machine; each starts from a copy of one empty database."""
+
+    refuses_root = True
+    ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: (
+        process.kill()  # a clean shutdown takes longer, for data that is deleted anyway
+    )
+    accounts: ClassVar[str]
+    """Statements after which only our user can log in. Each server executes them itself."""
+    replica: ClassVar[str]
+    """The word for a replica in statements."""
+    change: ClassVar[str]
+    """The statement that points a replica at a host and port, with a user and password."""
+    _tail: int | None = None
+    """The position that all replicas have to reach for `is_ready`."""
+
+    def launch(self, ports: Sequence[int]) -> None:
+        self._tail = None
+        self._make_database()
+        accounts = self.home / ACCOUNTS_FILE
+        accounts.touch(mode=0o600)
+        accounts.write_text(
+            self.accounts.format(user=USER, host=HOST, secret=self.secret), encoding="ascii"
+        )
+        give(accounts, self.account)
+        for index, port in enumerate(ports):
+            self._copy_empty(index)
+            self.spawn(self._command(index, port), f"mysql://{USER}@{HOST}:{port}")
+
+    def _command(self, index: int, port: int) -> list[str | Path]:
+        options = {
+            "datadir": self.home / str(index),
+            # Not shared: a server that starts removes all temporary tables there.
+            "tmpdir": self.home / str(index),
+            "port": port,
+            "bind-address": HOST,
+            "socket": self.home / f"{index}.sock",
+            "pid-file": self.home / f"{index}.pid",
+            "server-id": index + 1,
+            "log_bin": "binlog",
+            "report-host": HOST,  # so that the primary can tell clients where its replicas are
+            "init-file": self.home / ACCOUNTS_FILE,
+            "skip-name-resolve": 1,
+            "innodb-buffer-pool-size": "64M",
+            "max-connections": 300,
+            **self._own_options(),
+            # `tell_quorum` turns the leader into a source.
+            **semisync.parameters(self.policy(0), is_source=False),
+        }
+        words = [f"--{name}={value}" for name, value in options.items()]
+        return [self.program, "--no-defaults", *words]
+
+    @abstractmethod
+    def _own_options(self) -> dict[str, object]:
+        """Return the server options that only this engine has."""
+
+    def rejoin(self, index: int) -> None:
+        """Start an empty server in place of one that has ended; `is_ready` has it follow.
+
+        With its own data a former primary could not follow: it may have writes that no other has.
+        Its clients have to leave before it gets the table, since it would take their writes.
+        """
+        url = self.nodes[index].url
+        self._forget(url)
+        shutil.rmtree(self.home / str(index))
+        self._copy_empty(index)
+        self.spawn(self._command(index, urlsplit(url).port or 0), url, index=index)
+        self._tail = None
+
+    def is_ready(self) -> bool:
+        if not self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"):
+            self._ask(self.leader_url, "CREATE DATABASE quorumeter")
+            self._ask(self.leader_url, CREATE)
+        for index, node in enumerate(self.nodes):
+            is_running = self._children[index].poll() is None
+            if is_running and node.url != self.leader_url and not self._replication(node.url):
+                self._copy_data(node.url)
+                self._follow(index)
+        tail, followers = self.positions()
+        if self._tail is None:  # kept, since under load replicas never reach the latest position
+            self._tail = tail
+        return all((position or 0) >= self._tail for _, position in followers) and all(
+            self._replication(url)["Slave_IO_Running"] == "Yes" for url in self.follower_urls
+        )
+
+    def stop(self) -> None:
+        close_all(self._connections)
+        super().stop()
+
+    def set_quorum(self, k: int) -> None:
+        super().set_quorum(k)
+        self.tell_quorum(k)
+
+    def _lacks_replica(self) -> bool:
+        # A restarted server replicates only after `is_ready` has given it its data.
+        with suppress(ClusterError):
+            return self.is_degraded() or not all(map(self._replication, self.follower_urls))
+        return True
+
+    def positions(self) -> Positions:
+        names = {node.url: node.node_id for node in self.nodes}
+        leader, followers = super().positions()
+        return Positions(
+            leader, tuple(follower._replace(name=names[follower.name]) for follower in followers)
+        )
+
+    def promote(self, rule: str) -> Promotion:
+        check_rule(rule, self.engine.promotes)
+        quorum, stop = self.quorum(), f"STOP {self.replica}"
+        # By "most-applied" all threads stop, and what a replica has only received is lost.
+        thread = "" if rule == "most-applied" else "IO_THREAD"
+        answering = self._replica_positions(rule)
+        choose(rule, answering, quorum, "replica")  # or raise an error
+        # A replica that has received more than the new primary could not follow it: so all stop,
+        # at the same time, since each waits for a second if the old primary is frozen.
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda url: self._ask(url, f"{stop} {thread}"), answering))
+        chosen = choose(rule, positions := self._replica_positions(rule), quorum, "replica")
+        wait_until(
+            lambda: (self.position(chosen) or 0) >= positions[chosen],
+            "the replica has not applied all transactions that it received",
+        )
+        self._ask(chosen, stop)
+        self._ask(chosen, f"RESET {self.replica} ALL")
+        self.lead(chosen)
+        for index, node in enumerate(self.nodes):
+            if node.url in positions.keys() - {chosen}:
+                self._ask(node.url, stop)
+                self._follow(index)
+        # The new primary has its own settings: until k is set there, commits wait for no replica.
+        self.tell_quorum(quorum.k, replicas=len(positions) - 1)
+        self._tail = None
+        return promoted(chosen, positions, quorum)
+
+    def _replica_positions(self, rule: str) -> dict[str, int]:
+        """The position of each replica that answers and has a primary, by URL."""
+        positions = {}
+        for url in self.follower_urls:
+            with suppress(ClusterError):
+                if replication := self._replication(url):
+                    is_applied = rule == "most-applied"
+                    positions[url] = (
+                        self._applied(url) if is_applied else self._received(url, replication)
+                    )
+        return positions
+
+    @abstractmethod
+    def _received(self, url: str, replication: Mapping[str, Any]) -> int:
+        """Return the position of a replica once it has applied all that it has received."""
+
+    @abstractmethod
+    def _make_database(self) -> None:
+        """Create the folder `EMPTY`."""
+
+    def _tool(self, name: str) -> Path:
+        """Another program of the same installation."""
+        beside = self.program.with_name(name)
+        # Debian has the server in sbin, and its tools in bin.
+        return beside if beside.exists() else self.program.parents[1] / "bin" / name
+
+    @abstractmethod
+    def _copy_data(self, url: str) -> None:
+        """Copy the primary's data to an empty server, with the position where replication resumes.
+
+        Replicating everything from the first write would take longer after each failover.
+        """
+
+    def _dump_and_load(self, url: str, dump: str, client: str, *options: str) -> None:
+        path = self.home / f"{urlsplit(url).port}.sql"
+        self.run(
+            *self._client(dump, self.leader_url),
+            *("--single-transaction", *options, f"--result-file={path}"),
+            *("--databases", "quorumeter"),
+            MYSQL_PWD=self.secret,
+        )
+        # The server's own log must have only transactions of the primary.
+        load = (*self._client(client, url), "--init-command=SET sql_log_bin = 0")
+        with path.open("rb") as statements:
+            self.run(*load, stdin=statements, MYSQL_PWD=self.secret)
+
+    def _client(self, name: str, url: str) -> list[str | Path]:
+        """The command of a client program, which reads the password from MYSQL_PWD."""
+        login = (f"--host={HOST}", f"--port={urlsplit(url).port}", f"--user={USER}")
+        return [self._tool(name), "--no-defaults", *login]
+
+    def _follow(self, index: int) -> None:
+        """Have a server replicate from the primary, starting where its data ends."""
+        port = self.link_to_leader(index, urlsplit(self.leader_url).port or 0)
+        url = self.nodes[index].url
+        self._ask(url, self.change, HOST, port, USER, self.secret)
+        self._ask(url, f"START {self.replica}")
+
+    def _copy_empty(self, index: int) -> None:
+        folder = self.home / str(index)
+        shutil.copytree(self.home / EMPTY, folder)
+        give(folder, self.account)

@@ -1,0 +1,187 @@
+"""Queries that MySQL and MariaDB share, for local and existing clusters.
+
+If too few replicas acknowledge a commit in time, the primary stops waiting, and clients get no
+error: only a status variable counts the unacknowledged commits.
+"""
+
+from __future__ import annotations
+
+import re
+import weakref
+from abc import abstractmethod
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote, urlsplit
+
+from orchestration.engines.base.connections import close_all
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.status import FollowerPosition, Positions, Written
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.installation import command_to_install
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    import pymysql
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.spec import ClusterSpec
+
+
+USER = "quorumeter"
+DEFAULT_PORT = 3306
+CONNECT_TIMEOUT_S = 5
+# Shorter than the timeout of the client: a statement that it has given up must not run later.
+SHORT_LOCK_WAITS = "SET lock_wait_timeout = 3"
+# The numbers of errors that come from the client library, not from the server.
+CLIENT_ERRORS = range(2_000, 3_000)
+PARSE_ERROR = 1_064
+TABLE = "quorumeter.kv"
+CREATE = f"""
+CREATE TABLE IF NOT EXISTS {TABLE} (name VARBINARY(1024) PRIMARY KEY, value LONGTEXT NOT NULL)
+CHARACTER SET utf8mb4
+"""
+WRITES = ("Com_insert", "Com_delete")
+SEMI_SYNC = re.compile("Rpl_semi_sync_(?:master|source)_(.*)")
+
+
+class SemiSyncQueries(Cluster):
+    """The part of a cluster that only sends statements to its servers."""
+
+    secret: str
+    engine: Engine
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        super().__init__(engine, spec, context)  # type: ignore[call-arg]  # calls a subclass's other base
+        self._connections: dict[str, pymysql.Connection[Any]] = {}
+        # Closes connections that were opened before `start` or after `stop`.
+        weakref.finalize(self, close_all, self._connections)
+
+    def tell_quorum(self, k: int, replicas: int | None = None) -> None:
+        """Set k on the primary, and return once commits wait for k replicas.
+
+        Args:
+            k: how many replicas a commit waits for.
+            replicas: how many have to be connected; None is all.
+        """
+        expected = self.quorum().followers if replicas is None else replicas
+        for name, value in self._settings_for(k).items():
+            self._ask(self.leader_url, f"SET GLOBAL {name} = {value}")
+
+        def holds() -> bool:
+            status = self._semi_sync()
+            is_on = status["status"] == "ON"
+            if is_on == bool(k) and (not k or int(status["clients"]) >= expected):
+                return True
+            # SET GLOBAL has taken effect. The status may stay OFF until the replicas return.
+            return replicas is None and self._lacks_replica()
+
+        problem = f"the {self.engine.leader_noun} is not replicating with k={k} to all its replicas"
+        wait_until(holds, problem)
+
+    def _lacks_replica(self) -> bool:
+        """Whether a replica is known to be down, so that waiting for it is pointless."""
+        return False
+
+    def written(self) -> Written:
+        status = self._status("Com_%")
+        # No start time: MariaDB reports only its uptime.
+        return Written(self.leader_url, sum(int(status[name]) for name in WRITES))
+
+    def unconfirmed(self) -> int:
+        """How many commits too few replicas acknowledged since the start."""
+        return int(self._semi_sync()["no_tx"])
+
+    def check(self) -> None:
+        self._ask(self.leader_url, "SELECT 1")
+
+    def positions(self) -> Positions:
+        """The `position` of each server."""
+        followers = [FollowerPosition(url, self.position(url)) for url in self.follower_urls]
+        return Positions(self.position(self.leader_url) or 0, tuple(followers))
+
+    def position(self, url: str) -> int | None:
+        """How far a server has come; None if it does not answer."""
+        with suppress(ClusterError):
+            return self._applied(url)
+        return None
+
+    def contents(self, url: str) -> Mapping[str, str]:
+        rows = self._ask(url, f"SELECT name, value FROM {TABLE}")  # noqa: S608 - a name of our own
+        return {name.decode(errors="replace"): value for name, value in rows}
+
+    @abstractmethod
+    def _applied(self, url: str) -> int:
+        """Return the position up to which a server has applied the primary's transactions."""
+
+    @abstractmethod
+    def _settings_for(self, k: int) -> dict[str, int]:
+        """Return the variables that make commits wait for k replicas, in the order to set them."""
+
+    @abstractmethod
+    def _replication(self, url: str) -> dict[str, Any]:
+        """Return a server's replication status, with MariaDB's column names; empty for none."""
+
+    def _show(self, url: str, what: str, older: str) -> dict[str, Any]:
+        """The first row of a SHOW statement, in the older words if the server needs them."""
+        try:
+            rows = self._ask_by_name(url, f"SHOW {what}")
+        except ClusterError as problem:
+            if problem.__cause__ is None or problem.__cause__.args[:1] != (PARSE_ERROR,):
+                raise
+            rows = self._ask_by_name(url, f"SHOW {older}")
+        return next(iter(rows), {})
+
+    def _semi_sync(self) -> dict[str, str]:
+        """The primary's status variables on its waits, by the end of their names: "no_tx"."""
+        status = self._status("Rpl_semi_sync_%").items()
+        return {name[1]: value for whole, value in status if (name := SEMI_SYNC.match(whole))}
+
+    def _status(self, pattern: str) -> dict[str, str]:
+        return dict(self._ask(self.leader_url, "SHOW GLOBAL STATUS LIKE %s", pattern))
+
+    def _ask(self, url: str, query: str, *values: object) -> list[tuple[Any, ...]]:
+        """Rows of a query; ClusterError if the server does not answer."""
+        return [tuple(row.values()) for row in self._ask_by_name(url, query, *values)]
+
+    def _ask_by_name(self, url: str, query: str, *values: object) -> list[dict[str, Any]]:
+        """As `_ask`, but each row maps the names of its columns to values."""
+        try:
+            import pymysql  # noqa: PLC0415 - an optional dependency
+        except ImportError as problem:
+            raise ClusterError(self.engine.missing_client()) from problem
+        try:
+            if url not in self._connections:
+                self._connections[url] = pymysql.connect(
+                    host=urlsplit(url).hostname,
+                    port=urlsplit(url).port or DEFAULT_PORT,
+                    user=unquote(urlsplit(url).username or USER),
+                    password=self.secret,
+                    autocommit=True,
+                    charset="utf8mb4",
+                    ssl_disabled=True,  # as in the load generator's client
+                    connect_timeout=CONNECT_TIMEOUT_S,
+                    read_timeout=CONNECT_TIMEOUT_S,
+                    init_command=SHORT_LOCK_WAITS,
+                )
+            with self._connections[url].cursor(pymysql.cursors.DictCursor) as cursor:
+                cursor.execute(query, values or None)
+                return list(cursor.fetchall())
+        except RuntimeError as problem:  # MySQL's login needs a package that pymysql does not bring
+            raise ClusterError(
+                f"Logging in to {url} requires another Python package. Install it with: "
+                f"{command_to_install(self.engine.library)}"
+            ) from problem
+        except (pymysql.Error, OSError) as problem:
+            self._forget(url)
+            number = problem.args[0] if isinstance(problem, pymysql.Error) and problem.args else 0
+            if number and number not in CLIENT_ERRORS:
+                raise RefusedError(f"{url} reported an error: {problem}") from problem
+            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+
+    def _forget(self, url: str) -> None:
+        if connection := self._connections.pop(url, None):
+            with suppress(Exception):  # pymysql raises an error if it is closed already
+                connection.close()
