@@ -120,6 +120,13 @@ class Channel(Generic[MessageT]):
             while True:
                 yield self.receive()
 
+    def valid_messages(self) -> Iterator[MessageT]:
+        """Like iteration, but skip invalid lines, such as a child's own output."""
+        while True:
+            with suppress(InvalidMessageError):
+                yield from self
+                return
+
     def send(self, message: object) -> None:
         """Raises `ChannelClosedError`."""
         unsent = memoryview(encode(message))

@@ -9,39 +9,40 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import psutil
 
 from orchestration.errors import ClusterError, UsageError
+from orchestration.json_lines import ChannelError
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note
 from orchestration.trials.locust import locust_environment, locustfile_path
-from orchestration.trials.workers import (
+from orchestration.trials.locust_process import describe_exit, locust_spawner
+from orchestration.trials.worker_protocol import (
     Began,
     Begin,
     End,
     Ended,
     Hello,
-    LostError,
     Refusal,
-    Wire,
-    forking,
-    how_ended,
+    open_channel,
     quorumeter_version,
 )
 
 if TYPE_CHECKING:
     from orchestration.config.workers import Address
-    from orchestration.trials.workers import Locust, Start
+    from orchestration.system.forking import Process
+    from orchestration.trials.locust_process import Spawn
+    from orchestration.trials.worker_protocol import Message, WorkerChannel
 
 POLL_S = 0.1
 CONNECT_TIMEOUT_S = 5.0
 RETRY_S = 0.5
-# Locust's worker ends soon after its master.
+# Locust's worker exits soon after its master.
 GRACE_S = 5.0
 
 
@@ -50,20 +51,20 @@ def work(sweep: Address) -> int:
 
     Raises:
         ClusterError: The connection to the sweep was lost during a trial.
-        UsageError: The sweep has another version.
+        UsageError: The sweep runs a different version.
     """
     with (
         tempfile.TemporaryDirectory(prefix="quorumeter-worker-") as folder,
         SignalGuard(watch_parent=True),
         processes.no_child_left(),
-        forking(Path(folder)) as start,
-        closing(_connected(sweep)) as wire,
+        locust_spawner() as spawn,
+        _connect(sweep) as channel,
     ):
         print_note(
             f"Connected to the sweep at {sweep}. Press Ctrl-C to stop this worker, which "
             "invalidates the running trial."
         )
-        _Worker(sweep.host, Path(folder), start, wire).serve()
+        _Worker(sweep.host, Path(folder), spawn, channel).serve()
     print_note(f"The sweep at {sweep} has ended.")
     return 0
 
@@ -71,55 +72,58 @@ def work(sweep: Address) -> int:
 class _Worker:
     """Runs a Locust worker for each trial; Locust's master is on the host of the sweep."""
 
-    def __init__(self, host: str, folder: Path, start: Start, wire: Wire) -> None:
-        self._host, self._folder, self._start, self._wire = host, folder, start, wire
-        self._locust: Locust | None = None
+    def __init__(self, host: str, folder: Path, spawn: Spawn, channel: WorkerChannel) -> None:
+        self._host, self._folder, self._spawn, self._channel = host, folder, spawn, channel
+        self._locust: Process | None = None
 
     def serve(self) -> None:
-        """Carry out the sweep's orders; return when it closes the connection between two trials."""
+        """Handle the sweep's messages; return when it disconnects between trials."""
         name = f"{platform.node()} (process {os.getpid()})"
         try:
-            self._wire.send(Hello(quorumeter_version(), name))
+            self._channel.send(Hello(quorumeter_version(), name))
             while True:
-                message = self._wire.receive(POLL_S)
-                if isinstance(message, Refusal):
-                    raise UsageError(message.reason)
-                if isinstance(message, Begin):
-                    self._begin(message)
-                elif isinstance(message, End):
-                    self._end(GRACE_S)
-                self._report_end()
-        except LostError as error:
+                with suppress(TimeoutError):
+                    self._handle(self._channel.receive(POLL_S))
+                self._report_exit()
+        except ChannelError as error:
             if self._locust is not None:
                 raise ClusterError(
                     "The connection to the sweep was lost during a trial. Restart the worker."
                 ) from error
         finally:
-            self._end(0.0)
+            self._stop_locust(0.0)
 
-    def _begin(self, order: Begin) -> None:
+    def _handle(self, message: Message) -> None:
+        if isinstance(message, Refusal):
+            raise UsageError(message.reason)
+        if isinstance(message, Begin):
+            self._begin(message)
+        elif isinstance(message, End):
+            self._stop_locust(GRACE_S)
+
+    def _begin(self, message: Begin) -> None:
         command = [
             *(sys.executable, "-m", "locust", "--worker", "--headless", "--only-summary"),
-            f"--locustfile={locustfile_path(order.scenario)}",
+            f"--locustfile={locustfile_path(message.scenario)}",
             f"--master-host={self._host}",
-            f"--master-port={order.port}",
+            f"--master-port={message.port}",
         ]
-        self._locust = self._start(command, locust_environment(self._folder), self._log_path, ())
-        self._wire.send(Began(self._locust.pid))
+        self._locust = self._spawn(command, locust_environment(self._folder), self._log_path, ())
+        self._channel.send(Began(self._locust.pid))
 
-    def _report_end(self) -> None:
-        """Inform the sweep if Locust has ended."""
+    def _report_exit(self) -> None:
+        """Inform the sweep if Locust has exited."""
         locust = self._locust
         if locust is None or (exit_code := locust.poll()) is None:
             return
         self._locust = None
         if exit_code:
-            ended = how_ended(locust.pid, exit_code)
-            print_note(f"{ended}. Its log ends with:\n{processes.tail(self._log_path)}")
-        self._wire.send(Ended(exit_code))
+            outcome = describe_exit(locust.pid, exit_code)
+            print_note(f"{outcome}. Its log ends with:\n{processes.tail(self._log_path)}")
+        self._channel.send(Ended(exit_code))
 
-    def _end(self, grace_s: float) -> None:
-        """Stop Locust if it does not end by itself within ``grace_s``."""
+    def _stop_locust(self, grace_s: float) -> None:
+        """Stop Locust if it does not exit by itself within ``grace_s``."""
         if self._locust is None:
             return
         with suppress(subprocess.TimeoutExpired):
@@ -134,14 +138,14 @@ class _Worker:
         return self._folder / "locust.log"
 
 
-def _connected(sweep: Address) -> Wire:
+def _connect(sweep: Address) -> WorkerChannel:
     """Connect to the sweep; retry until it listens, even if its host name is still unknown."""
     reasons: set[str] = set()
     while True:
         try:
-            return Wire(socket.create_connection(sweep, CONNECT_TIMEOUT_S))
+            return open_channel(socket.create_connection(sweep, CONNECT_TIMEOUT_S))
         except OSError as error:
-            if (why := error.strerror or str(error)) not in reasons:
-                print_note(f"Waiting for a sweep to start at {sweep} ({why}).")
-                reasons.add(why)
+            if (reason := error.strerror or str(error)) not in reasons:
+                print_note(f"Waiting for a sweep to start at {sweep} ({reason}).")
+                reasons.add(reason)
             time.sleep(RETRY_S)

@@ -108,7 +108,7 @@ def _is_same(given: str | None, secret: str) -> bool:
     return hmac.compare_digest((given or "").encode(), secret.encode())
 
 
-def send(message: live.Click | live.Second | live.Offered) -> None:
+def send(message: live.Message) -> None:
     """Passes a message on to ``quorumeter web``."""
     with suppress(OSError):  # it has ended
         sys.stdout.buffer.write(json_lines.encode(message))

@@ -13,10 +13,9 @@ from contextlib import suppress
 from dataclasses import dataclass, fields
 from pathlib import Path
 
-import psutil
-
 from orchestration.config.scenario import PlannedTrial, Scenario, Workload
 from orchestration.errors import QuorumeterError
+from orchestration.load.contract import user_folders
 from orchestration.load.contract.plan import (
     CLIENT_TIMEOUT_S,
     DEFAULT_ENGINE,
@@ -34,9 +33,11 @@ from orchestration.load.contract.results import (
     timeline_path,
 )
 from orchestration.system import processes
+from orchestration.system.forking import Process
 from orchestration.system.network import HOST, free_ports
 from orchestration.system.processes import Cores
-from orchestration.trials.workers import Locust, Start, Workers, how_ended
+from orchestration.trials.locust_process import LocustProcesses, Spawn, describe_exit
+from orchestration.trials.workers import Workers
 
 OnPoll = Callable[[Sequence[int]], None]
 """Called every `POLL_INTERVAL_S` with the pids of the load processes."""
@@ -45,8 +46,8 @@ OnPoll = Callable[[Sequence[int]], None]
 # Locust gets the store's token in its environment, which other users cannot read.
 SECRET_VARIABLE = "CLUSTER_TOKEN"  # noqa: S105 - the name of the variable, not a secret
 
-# Runs the load of a trial against the leader at a URL, with a folder for its files. Calls the two
-# functions each second and more often, and returns the result or raises a LoadgenError.
+# Runs the load of a trial against the leader at a URL, with a folder for its files. Calls the first
+# callback once per second and the second at every poll. Returns the result or raises LoadgenError.
 TrialRunner = Callable[
     [PlannedTrial, str, Path, Callable[[TimelineRow], None], OnPoll], TrialResult
 ]
@@ -57,7 +58,7 @@ def make_runner(
     cores: Cores,
     *,
     has_html: bool = False,
-    start: Start = processes.spawn,
+    start: Spawn = processes.spawn,
     secret: str = "",
     workers: Workers | None = None,
 ) -> TrialRunner:
@@ -98,9 +99,9 @@ def locustfile_of(workload: Workload) -> str:
 
 
 def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
-    chosen = {setting.name: getattr(scenario, setting.name) for setting in fields(LoadSettings)}
+    settings = {setting.name: getattr(scenario, setting.name) for setting in fields(LoadSettings)}
     return LoadPlan(
-        **{name: value for name, value in chosen.items() if value is not None},
+        **{name: value for name, value in settings.items() if value is not None},
         rate_per_s=trial.rate_per_s or scenario.rate_per_s or 0.0,
         warmup_s=scenario.warmup_s,
         duration_s=trial.duration_s or scenario.duration_s or 0.0,
@@ -115,14 +116,13 @@ def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
 # --------------------------------------------------------------------------------------------------
 # Runs Locust for one trial.
 #
-# Locust needs a process of its own, since gevent changes the standard library. Each trial has a new
-# process: with the memory and connections of an earlier trial its results would depend on that.
+# Locust needs its own process, because gevent patches the standard library. Each trial gets a new
+# process, so that the memory and connections of earlier trials cannot affect its results.
 
 POLL_INTERVAL_S = 0.25
 # For Locust's start, the requests in flight at the end, and Locust's reports.
 DEADLINE_SLACK_S = CLIENT_TIMEOUT_S + 40.0
-TERMINATE_TIMEOUT_S = 3.0
-# The scenarios that write all keys before their load begins, and how slow that may be.
+# The scenarios that write all keys before their load begins, and the slowest rates allowed.
 SCENARIOS_WITH_RECORDS = ("ycsb",)
 SLOW_LOADING_KEYS_PER_S = 200.0
 SLOW_LOADING_BYTES_PER_S = 1024 * 1024.0
@@ -152,7 +152,7 @@ class LocustRun:
 
     Attributes:
         scenario: name of a locustfile, without ".py".
-        url: the leader's address, as the engine's client takes it.
+        url: the leader's address, in the form that the engine's client accepts.
         folder: for logs and results of this trial; it is created.
         plan: the load; it must have an end.
         engine: the name of the engine's client, a module of ``orchestration.load.drivers``.
@@ -177,7 +177,7 @@ class LocustRun:
 
     @property
     def longest_s(self) -> float:
-        """After this time the run has failed."""
+        """The time limit of the run."""
         plan = self.plan
         if plan.duration_s > 0:
             planned_s = plan.warmup_s + plan.duration_s
@@ -201,9 +201,9 @@ def run_locust(
     *,
     on_progress: Callable[[TimelineRow], None] = lambda _: None,
     on_poll: OnPoll = lambda _: None,
-    start: Start = processes.spawn,
+    start: Spawn = processes.spawn,
 ) -> TrialResult:
-    """Run one trial; all of its processes have ended when this returns.
+    """Run one trial; all of its processes have exited when this returns.
 
     Args:
         on_progress: called each second with a row that merges those of all processes.
@@ -212,66 +212,66 @@ def run_locust(
     """
     folder, workers = locust_run.folder, locust_run.workers
     log_path = folder / LOG_FILE_NAME
-    _make_empty(folder)
+    _clear_results(folder)
     if workers is not None:
         workers.gather()
     progress = _Progress(locust_run, on_progress)
     variables = locust_environment(folder) | dict(locust_run.environment or {})
     locust = start(command_line(locust_run), variables, log_path, locust_run.cores)
-    running = _LocustProcesses(locust)
+    running = LocustProcesses(locust)
     deadline_s = time.monotonic() + locust_run.longest_s
     try:
         if workers is not None:
             workers.begin(locust_run.scenario)
-        while not _has_ended(locust):
-            problem = _why_lost(locust_run, running)
+        while not _has_exited(locust):
+            problem = _loss_reason(locust_run, running)
             if time.monotonic() > deadline_s:
                 problem = (
                     f"Locust did not finish within {locust_run.longest_s:,.0f} s and was stopped"
                 )
             if problem:
-                running.end()  # first, so that the log is complete
+                running.stop()  # first, so that the log is complete
                 raise LoadgenError(problem, log_path)
             on_poll(running.pids if workers is None else workers.pids)
             progress.report()
     finally:
-        running.end()
+        running.stop()
         if workers is not None:
             workers.end()
     progress.report()
-    ended = how_ended(locust.pid, locust.wait())
+    outcome = describe_exit(locust.pid, locust.wait())
     try:
         result = read_trial(folder, locust_run.processes)
     except ResultsError as error:
         refusals = _REFUSAL.findall(processes.tail(log_path))
-        why = f": {refusals[-1]}" if refusals else f" and left no result ({error})"
-        raise LoadgenError(f"{ended}{why}", log_path) from error
+        cause = f": {refusals[-1]}" if refusals else f" and left no result ({error})"
+        raise LoadgenError(f"{outcome}{cause}", log_path) from error
     if locust.returncode != 0:
-        raise LoadgenError(ended, log_path)
+        raise LoadgenError(outcome, log_path)
     return result
 
 
-def _has_ended(locust: Locust) -> bool:
-    """Whether Locust ends within `POLL_INTERVAL_S`."""
+def _has_exited(locust: Process) -> bool:
+    """Whether Locust exits within `POLL_INTERVAL_S`."""
     with suppress(subprocess.TimeoutExpired):
         locust.wait(POLL_INTERVAL_S)
         return True
     return False
 
 
-def _why_lost(locust_run: LocustRun, running: "_LocustProcesses") -> str:
+def _loss_reason(locust_run: LocustRun, running: LocustProcesses) -> str:
     """Why a load process is lost, or ""; Locust itself would wait for it until the deadline."""
     if locust_run.workers is not None:
-        return locust_run.workers.why_lost()
+        return locust_run.workers.loss_reason()
     if locust_run.processes == 1:
         return ""
     running.sample()
-    ended = running.ended_children()
-    if len(ended) <= len(list(locust_run.folder.glob(RESULT_PATTERN))):
+    exited = running.exited_children()
+    if len(exited) <= len(list(locust_run.folder.glob(RESULT_PATTERN))):
         return ""
     return (
         "Locust lost a load process, which left no result and may have run out of memory "
-        f"(exited processes: {', '.join(map(str, ended))})"
+        f"(exited processes: {', '.join(map(str, exited))})"
     )
 
 
@@ -321,62 +321,24 @@ def command_line(locust_run: LocustRun) -> list[str]:
 
 
 def locust_environment(folder: Path) -> dict[str, str]:
-    """An environment without the user's settings for Locust: LOCUST_ variables, ``~/.locust.conf``.
+    """An environment without the user's Locust settings: LOCUST_ variables, ``~/.locust.conf``.
 
-    So the home is another folder; packages in the user's real home can still be imported.
+    The home directory becomes ``folder``; packages in the user's real home can still be imported.
     """
     home = str(folder.resolve())
     inherited = {
         name: value for name, value in os.environ.items() if not name.upper().startswith("LOCUST_")
     }
     user_base = {"PYTHONUSERBASE": site.getuserbase()} if site.ENABLE_USER_SITE else {}
-    return inherited | user_base | {"HOME": home, "USERPROFILE": home}
+    return inherited | user_base | user_folders.as_variables() | {"HOME": home, "USERPROFILE": home}
 
 
-def _make_empty(folder: Path) -> None:
+def _clear_results(folder: Path) -> None:
     """Create the folder, or delete the results of an earlier attempt from it."""
     folder.mkdir(parents=True, exist_ok=True)
     for pattern in (RESULT_PATTERN, "timeline-*.csv", "locust*"):
         for path in folder.glob(pattern):
             path.unlink()
-
-
-class _LocustProcesses:
-    """Locust's main process and the processes that it has forked."""
-
-    def __init__(self, locust: Locust) -> None:
-        self._locust = locust
-        self._parent = processes.mark(locust.pid)
-        self._children: set[processes.ProcessMark] = set()
-        # The children with a share of the load. Helpers end so soon that they are seen only once.
-        self._workers: set[processes.ProcessMark] = set()
-
-    @property
-    def pids(self) -> list[int]:
-        return [self._locust.pid, *(mark.pid for mark in self._children)]
-
-    def sample(self) -> None:
-        """Note all children, since after the parent's end they could not be found."""
-        with suppress(psutil.Error):
-            for child in psutil.Process(self._locust.pid).children(recursive=True):
-                mark = processes.mark(child.pid)
-                if mark in self._children:
-                    self._workers.add(mark)
-                self._children.add(mark)
-
-    def ended_children(self) -> list[int]:
-        """The pids of load processes that have ended."""
-        return sorted(mark.pid for mark in self._workers if processes.find(mark) is None)
-
-    def end(self) -> None:
-        """End all processes, after `TERMINATE_TIMEOUT_S` in which they can write results."""
-        if self._locust.poll() is None:
-            self.sample()
-            self._locust.terminate()
-            with suppress(subprocess.TimeoutExpired):
-                self._locust.wait(TERMINATE_TIMEOUT_S)
-        processes.stop([self._parent, *self._children])
-        self._locust.wait()
 
 
 class _Progress:

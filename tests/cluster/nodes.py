@@ -21,7 +21,8 @@ import pytest
 from xprocess import ProcessStarter
 
 from orchestration.engines.kv.cluster import NODE_VARIABLES
-from orchestration.engines.kv.forking import IS_POSSIBLE, Template
+from orchestration.engines.kv.forking import CAN_FORK, PRELOAD
+from orchestration.system.forking import ForkServer
 from orchestration.system.network import free_ports
 
 if TYPE_CHECKING:
@@ -152,11 +153,11 @@ class Cluster:
         )
         # The start id keeps the name, and so the file with the pid, this session's own.
         name = f"{node.name}-{node.start_id}"
-        if node.code == ROOT and IS_POSSIBLE:
-            node.log = Path(self.xprocess.rootdir) / f"{name}.log"
-            node.process = template_of(self.xprocess).start(environment, node.log)
-            return
         command = (sys.executable, "-P", "-m", "kv_app")
+        if node.code == ROOT and CAN_FORK:
+            node.log = Path(self.xprocess.rootdir) / f"{name}.log"
+            node.process = fork_server().spawn(command, environment, node.log, name=node.name)
+            return
         started = run(self.xprocess, name, command, env=environment)
         node.process, node.log = started.popen, Path(started.info[0].logpath)
 
@@ -258,9 +259,8 @@ def run(xprocess, name, command, **options):
 
 
 @cache
-def template_of(xprocess):
-    name = f"template-{secrets.token_hex(8)}"
-    return Template(lambda command, passed: run(xprocess, name, command, pass_fds=(passed,)))
+def fork_server():
+    return ForkServer(PRELOAD, clean_environment(PYTHONPATH=str(ROOT)))
 
 
 def plan_cluster(

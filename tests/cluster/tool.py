@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 ROOT = Path(__file__).parents[2]
-TEMPLATE = "orchestration.load.template"
 MARK = "QUORUMETER_TEST_MARK"
 # Stamps of trials that say more of the machine than of the store.
 BUSY = {"generator-bound", "saturated", "machine-bound"}
@@ -92,14 +91,12 @@ class Tool:
 
     def load(self) -> list[psutil.Process]:
         """The Locust of the trial under way: a fork of the process that has imported it."""
-        forks = self.processes(TEMPLATE)
-        pids = {process.pid for process in forks}
-        found = []
-        for process in forks:
+        forks = []
+        for process in self.processes("locust.main"):
             with contextlib.suppress(psutil.Error):
-                if process.ppid() in pids:
-                    found.append(process)
-        return found
+                if process.name() == "locust":
+                    forks.append(process)
+        return forks
 
     def node(self, node_id: str) -> psutil.Process:
         """The process of one node, once it runs."""
@@ -109,8 +106,8 @@ class Tool:
                 with contextlib.suppress(psutil.Error):
                     if process.environ().get("NODE_ID") == node_id:
                         return process
-            # A node that was forked has the name, and its template's environment.
-            forks = self.processes("kv_app.template")
+            # A node that was forked has the name, and its fork server's environment.
+            forks = self.processes("kv_app.main")
             return next((process for process in forks if process.name() == node_id), None)
 
         process: psutil.Process = wait_until(find, f"{node_id} runs")

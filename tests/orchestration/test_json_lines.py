@@ -62,6 +62,13 @@ def test_long_line_is_rejected_before_its_end_arrives(connection):
     assert channel.receive() == [2]
 
 
+def test_other_output_can_be_skipped(connection):
+    channel, peer = connection
+    peer.sendall(b"[1]\nwarning\n[2]\n")
+    peer.close()
+    assert list(channel.valid_messages()) == [[1], [2]]
+
+
 def test_incomplete_last_line_is_discarded(connection):
     channel, peer = connection
     peer.sendall(b"[1]\n[2]")

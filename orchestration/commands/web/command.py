@@ -1,7 +1,6 @@
 """Runs ``quorumeter web``: a cluster, Locust's web UI and the live page, until Ctrl-C."""
 
 import errno
-import io
 import secrets
 import socket
 import sys
@@ -14,7 +13,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from queue import Empty, Full, Queue
-from typing import Any
 
 import httpx
 import msgspec
@@ -39,8 +37,9 @@ from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.state import StateFile, state_folder
 from orchestration.errors import ClusterError, QuorumeterError, UsageError
+from orchestration.json_lines import Channel
 from orchestration.load.contract import live
-from orchestration.load.contract.live import Click, Offered, Second, Steering
+from orchestration.load.contract.live import Click, Second, Steering
 from orchestration.report.media import render_template
 from orchestration.runner.clusters import ask_consent, password_of, resolve_cluster
 from orchestration.system import processes
@@ -125,7 +124,7 @@ def serve(
         if locust.poll() is None:
             tasks = [
                 threads.submit(playground.watch),
-                threads.submit(playground.listen, locust.stdout),
+                threads.submit(playground.listen, Channel.to_child(locust, live.Message)),
             ]
             if quorum is not None:
                 playground.clicks.put(Click("k", str(quorum)))
@@ -323,11 +322,10 @@ class Playground:
         while not self.is_over.wait(LOOK_S):
             self._look()
 
-    def listen(self, pipe: Any) -> None:
+    def listen(self, channel: Channel[live.Message]) -> None:
         """Take Locust's messages until it ends."""
-        for line in io.BufferedReader(pipe):
-            with suppress(msgspec.MsgspecError), self._changing() as at_s:
-                message: Any = msgspec.json.decode(line, type=Click | Second | Offered)
+        for message in channel.valid_messages():
+            with self._changing() as at_s:
                 if isinstance(message, Click):
                     try:
                         self.clicks.put_nowait(message)

@@ -6,14 +6,10 @@ import re
 import secrets
 import signal
 import sys
-import threading
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-
-import psutil
 
 from orchestration.analysis.links import range_of
 from orchestration.engines.base.local import check_rule
@@ -21,7 +17,7 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv import FORCED, KV
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient, by_url, newest_leader
 from orchestration.engines.kv.digests import check_parity
-from orchestration.engines.kv.forking import IS_POSSIBLE, Forked, Template
+from orchestration.engines.kv.forking import CAN_FORK, fork_server_for
 from orchestration.engines.kv.runbook import quorum_variables
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
@@ -38,6 +34,7 @@ from orchestration.engines.status import (
 )
 from orchestration.errors import ClusterError, PortTakenError
 from orchestration.system import processes
+from orchestration.system.forking import Process
 from orchestration.system.network import HOST, free_ports
 
 # --------------------------------------------------------------------------------------------------
@@ -246,7 +243,7 @@ class LocalCluster(KvCluster):
         self.is_forked = not outlives
         self.start_id = ""
         self._environment = dict(os.environ if environment is None else environment)
-        self._children: list[tuple[processes.Child | Forked, LocalNode]] = []
+        self._children: list[tuple[Process, LocalNode]] = []
         self._leader = 0
 
     @property
@@ -330,7 +327,7 @@ class LocalCluster(KvCluster):
             return list(range(self._port, self._port + count))
         return free_ports(count)
 
-    def _spawn(self, variables: Mapping[str, str]) -> tuple[processes.Child | Forked, LocalNode]:
+    def _spawn(self, variables: Mapping[str, str]) -> tuple[Process, LocalNode]:
         node_id = variables["NODE_ID"]
         log_path = self._log_dir / f"{node_id}.log"
         log_start = log_path.stat().st_size if log_path.exists() else 0
@@ -393,41 +390,15 @@ def spawn_node(
     *,
     outlives: bool = False,
     is_forked: bool = False,
-) -> processes.Child | Forked:
+) -> Process:
     """Start the process of a node with these settings; the environment's are ignored."""
     inherited = {k: v for k, v in environment.items() if k not in NODE_VARIABLES}
     settings = {**inherited, **variables}
-    if IS_POSSIBLE and is_forked:
-        with suppress(OSError):
-            node = _template(inherited, log_path).start(settings, log_path)
-            if cores:
-                psutil.Process(node.pid).cpu_affinity(list(cores))
-            return node
     command = [sys.executable, "-m", "kv_app"]
+    if CAN_FORK and is_forked:
+        server = fork_server_for(inherited)
+        return server.spawn(command, settings, log_path, cores, name=variables["NODE_ID"])
     return processes.spawn(command, settings, log_path, cores, outlives=outlives)
-
-
-# A template ends with the thread that has started it, as all processes do. So each has its own.
-_of_thread = threading.local()
-
-
-def _template(environment: Mapping[str, str], log_path: Path) -> Template:
-    """Return a template that runs, and has imported the code that this environment names.
-
-    None is replaced while it runs: its nodes would end with it.
-    """
-    code = environment.get("PYTHONPATH")
-    known: dict[str | None, tuple[processes.Child, Template]]
-    known = _of_thread.__dict__.setdefault("templates", {})
-    if code not in known or known[code][0].poll() is not None:
-        started: list[processes.Child] = []
-
-        def run(command: Sequence[str], inherited: int) -> None:
-            started.append(processes.spawn(command, environment, log_path, inherited=[inherited]))
-
-        template = Template(run)
-        known[code] = started[0], template
-    return known[code][1]
 
 
 def node_environments(

@@ -57,3 +57,7 @@ class Offered(msgspec.Struct, frozen=True, tag=True):
     rate_per_s: float = 0
     users: int = 0  # of a closed loop
     write_quorum: int | None = None
+
+
+Message = Click | Second | Offered
+"""What Locust's process writes to its standard output, as JSON lines."""

@@ -151,7 +151,7 @@ def test_a_worker_waits_for_the_name_of_the_sweep_too(address, monkeypatch, caps
     monkeypatch.setattr(socket, "getaddrinfo", found_later)
     monkeypatch.setattr(worker, "RETRY_S", 0.0)
     with socket.create_server(address):
-        worker._connected(address._replace(host="sweep.example")).close()
+        worker._connect(address._replace(host="sweep.example")).close()
     told = capsys.readouterr().err
     assert told.count("Waiting for a sweep to start at sweep.example") == 1
     assert "Name or service not known" in told
@@ -177,10 +177,10 @@ def test_a_worker_of_another_version_is_refused(tmp_path, address):
     other = Elsewhere(tmp_path / "other", address)
     other.first_line()
     with Workers(WorkerOptions(1, address), tmp_path, say=told.append, version="9.9") as workers:
-        server = workers._listening()
+        server = workers._server_socket()
         while not told:
             workers._admit(server)
-        assert not workers._present
+        assert not workers._joined
         code, words = other.end()
     assert re.search(r"runs quorumeter \S+, but the sweep runs 9\.9\. Install the same", told[0])
     assert (code, told[0] in words) == (64, True), words
@@ -211,9 +211,9 @@ def test_a_port_that_is_taken_is_reported_before_any_wait(tmp_path, address, tak
 def test_strangers_at_the_port_are_no_workers(tmp_path, address):
     """What is no worker is sent away, and the sweep goes on waiting."""
     with Workers(WorkerOptions(1, address), tmp_path, say=print) as workers:
-        server = workers._listening()
+        server = workers._server_socket()
         with socket.create_connection(address) as stranger:
             stranger.sendall(b"GET / HTTP/1.1\r\n\r\n")
             workers._admit(server)
             assert stranger.recv(1) == b""
-        assert not workers._present
+        assert not workers._joined

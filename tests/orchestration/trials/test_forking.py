@@ -10,7 +10,7 @@ import pytest
 
 from orchestration.system import processes
 from orchestration.trials.locust import locust_environment
-from orchestration.trials.workers import forking
+from orchestration.trials.locust_process import locust_spawner
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="Windows cannot fork")
 LOCUST = (sys.executable, "-m", "locust")
@@ -22,8 +22,8 @@ time.sleep(60)
 
 
 @pytest.fixture(scope="module")
-def start(tmp_path_factory):
-    with forking(tmp_path_factory.mktemp("template")) as start:
+def start():
+    with locust_spawner() as start:
         yield start
 
 
@@ -61,8 +61,8 @@ def test_it_works_in_its_folder_with_its_variables_alone(start, tmp_path):
     """Nothing of the trial before reaches the next one."""
     for name, hidden in (("first", {"HIDDEN": "token"}), ("second", {})):
         locust = sleeping(start, tmp_path / name, **hidden)
-        told = (tmp_path / name / "locust.log").read_text().split()
-        assert told == [str(tmp_path / name), name, hidden.get("HIDDEN", "None")]
+        printed = (tmp_path / name / "locust.log").read_text().split()
+        assert printed == [str(tmp_path / name), name, hidden.get("HIDDEN", "None")]
         assert locust.poll() is None
         locust.terminate()
         assert locust.wait(10) == -signal.SIGTERM
@@ -71,7 +71,7 @@ def test_it_works_in_its_folder_with_its_variables_alone(start, tmp_path):
 @pytest.mark.skipif(sys.platform != "linux", reason="no other system tells a child")
 def test_it_does_not_outlive_what_it_was_forked_from(tmp_path):
     """A tool that is killed leaves no load behind."""
-    with forking(tmp_path) as start:
+    with locust_spawner() as start:
         locust = sleeping(start, tmp_path / "trial")
         process = psutil.Process(locust.pid)
     psutil.wait_procs([process], timeout=10)
@@ -82,7 +82,7 @@ def test_it_does_not_outlive_what_it_was_forked_from(tmp_path):
 def test_one_that_cannot_be_forked_says_why_in_its_own_log(tmp_path):
     """A broken installation is told where the message of a failed trial looks for the reason."""
     (tmp_path / "locust.py").write_text("raise ImportError('broken here')")
-    with forking(tmp_path) as start, processes.no_child_left():
+    with locust_spawner() as start, processes.no_child_left():
         locust = started(start, tmp_path / "trial", PYTHONPATH=str(tmp_path))
         assert locust.wait(30) != 0
     assert "broken here" in (tmp_path / "trial" / "locust.log").read_text()

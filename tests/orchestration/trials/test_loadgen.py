@@ -26,7 +26,7 @@ from orchestration.trials.locust import (
     locust_environment,
     locustfile_path,
 )
-from orchestration.trials.workers import how_ended
+from orchestration.trials.locust_process import describe_exit
 
 # No two alike, and none the default.
 ODD_PLAN = LoadPlan(
@@ -172,7 +172,7 @@ def test_locust_reads_no_settings_of_the_users_folders(tmp_path, monkeypatch):
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no such signals")
 def test_how_locust_ended_is_told_with_the_signal(code, words):
     """Not a negative exit code, for which one would have to know the convention."""
-    assert re.search(words, how_ended(7, code))
+    assert re.search(words, describe_exit(7, code))
 
 
 def test_unknown_scenario_is_refused_with_the_known_ones():

@@ -15,6 +15,7 @@ from orchestration.engines.kv.cluster import (
     LocalCluster,
     node_environments,
 )
+from orchestration.engines.kv.forking import fork_server_for
 from orchestration.errors import PortTakenError
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -189,12 +190,10 @@ def test_nodes_with_a_disk_have_a_folder_each(tmp_path):
     assert folders == [str(tmp_path / "leader"), str(tmp_path / "follower1")]
 
 
-@pytest.mark.skipif(not kv_cluster.IS_POSSIBLE, reason="nodes are forked on Linux alone")
-def test_nodes_of_other_code_are_not_forked_from_the_same_template(tmp_path):
+def test_nodes_of_other_code_are_not_forked_from_the_same_server():
     """A copy of the store, as campaigns break it, has its own, and the first one goes on."""
     first, other, again = (
-        kv_cluster._template({**os.environ, "PYTHONPATH": code}, tmp_path / "log")
-        for code in ("/one", "/other", "/one")
+        fork_server_for({**os.environ, "PYTHONPATH": code}) for code in ("/one", "/other", "/one")
     )
     assert first is again
     assert other is not first
