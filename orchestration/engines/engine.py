@@ -130,6 +130,8 @@ class Engine:
         manual: what its operators have to know about k.
         runbook: the module with its configuration and procedures, see
             `orchestration.engines.runbook`; if empty, advice is made from ``manual``.
+        observer: the module with which ``estimate`` reads a cluster, see
+            `orchestration.engines.observer`; empty if the engine has none.
         leader_noun: what its documentation calls the leader.
         follower_noun: what it calls a follower.
         default_ack: its own default, if that is stronger than the first of ``acks``. Advice never
@@ -147,6 +149,10 @@ class Engine:
             followers in priority order, and not for the fastest.
         delays_own_links: whether the nodes inject link delays and partitions themselves. Otherwise
             a TCP relay does, which only local clusters can have.
+        discovers_followers: whether the replica check reads the data of an existing cluster's
+            followers even without ``--follower``.
+        promotion_note: sentences on how long a promotion waits for a leader that is partitioned or
+            paused, for the report of a failover test.
         reports_waits: whether its clusters have the capability `ReportsWaits`.
         forced_rule: the rule that promotes a follower even if that can lose data.
         attached_faults: the faults that can be injected into an existing cluster.
@@ -191,6 +197,7 @@ class Engine:
     is_kept: bool = True
     manual: Manual = Manual()
     runbook: str = ""
+    observer: str = ""
     leader_noun: str = "leader"
     follower_noun: str = "follower"
     default_ack: Ack = ""
@@ -202,6 +209,8 @@ class Engine:
     url_parameters: Mapping[str, tuple[str, ...]] | None = None
     priority_settings: frozenset[str] = frozenset()
     delays_own_links: bool = False
+    discovers_followers: bool = False
+    promotion_note: str = ""
     reports_waits: bool = False
     forced_rule: str = "most-received"
     attached_faults: tuple[str, ...] = ()
@@ -254,6 +263,22 @@ class Engine:
     def is_server(self, process: "psutil.Process") -> bool:
         """Whether a process is one of this engine's servers, and not a tunnel or a proxy."""
         return bool(self.program.name) and process.name().startswith(self.program.name)
+
+    def reconnect(self, url: str) -> bool:
+        """End a partition that a killed run left behind; return whether the node had one.
+
+        Only an engine with `attached_faults` needs this.
+
+        Raises:
+            ClusterError: The node is unreachable.
+        """
+        del url
+        return False
+
+    def can_lower_quorum(self, followers: int, reachable: int) -> bool:
+        """Whether k can be lowered while writes are blocked by unreachable followers."""
+        del followers, reachable
+        return True
 
     def uses_disk(self, ack: Ack) -> bool:
         """Whether local nodes need a data folder at this acknowledgment level."""
@@ -323,6 +348,14 @@ class Engine:
             check_parameters(parts.query, self.url_parameters, self.name, option)
         return address
 
+    def stored_password(self, address: str) -> str:
+        """Return the password for an address from the client's own files; "" if they have none.
+
+        An engine needs this only if its driver does not read those files itself.
+        """
+        del address
+        return ""
+
     def parse_settings(self, texts: Sequence[str]) -> dict[str, str]:
         """Parse the values of ``--set``, such as "synchronous_standbys=FIRST".
 
@@ -355,6 +388,12 @@ class Engine:
         self._check_links(spec)
         if spec.attached is None:
             self._check_followers(spec)
+
+    def check_reads(self, spec: ClusterSpec, nodes: str) -> None:
+        """Raise `UsageError` unless these nodes, the value of ``--read-from``, can serve reads."""
+        del spec
+        if nodes not in self.reads:
+            raise UsageError(f"--read-from {nodes} is not supported for {self.name}. Omit it.")
 
     def check_place(self, place: Place) -> None:
         if place not in self.places:

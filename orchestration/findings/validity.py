@@ -10,7 +10,7 @@ from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED
 from orchestration.analysis.wait import choose_wait, steady_spacing_ms
 from orchestration.config.thresholds import OPERATIONS
-from orchestration.engines.registry import engine_or_default
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.runs.records import WRITE, Stamp
 from orchestration.trials.audit import (
@@ -208,6 +208,6 @@ def model_of(row: TrialRow) -> QuorumWait | str:
     rate = row.rate if row.workload in {"", "writes"} and row.processes == 1 else None
     links = row.links or (row.delay_ms and same_links(row.followers, row.delay_ms))
     if links:
-        links = engine_or_default(row.engine).counting_links(links, row.k, row.engine_settings)
+        links = recorded_engine(row.engine).counting_links(links, row.k, row.engine_settings)
     spacing_ms = steady_spacing_ms(rate, row.arrivals, row.warmup_s, links)
     return choose_wait(links, row.k, row.delay_model, spacing_ms=spacing_ms)

@@ -6,8 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from orchestration.config.scenario import BURN_IN
-from orchestration.engines.kv import KV
-from orchestration.engines.registry import known
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import merge_reasons
 from orchestration.text import ABSENT, count, exact, fixed, series
 from orchestration.trials.local_target import is_on_this_machine
@@ -24,31 +23,25 @@ if TYPE_CHECKING:
 # --------------------------------------------------------------------------------------------------
 # The conditions of a run in words: settings, machine, what an acknowledgment means.
 
-ACK_MEANINGS: Mapping[str, str] = {
-    **{str(ack): meaning for ack, meaning in KV.acks.items()},
-    "memory and fsync": "the follower has the write in memory or on disk (both were measured)",
+# What a run can report in place of one of the engine's levels.
+_OTHER_ACKS: Mapping[str, str] = {
     "mixed": "some nodes have the write on disk (fsync), and others only in memory",
     "unknown": "unknown, because the cluster did not start",
 }
 
 
 def engine_of(manifest: Manifest) -> Engine:
-    """Return the engine whose terms a report uses; the built-in store for an unknown one."""
-    return known(manifest.engine) or KV
+    return recorded_engine(manifest.cluster.engine)
 
 
-def store_name(kind: str) -> str:
-    """Return what a manifest's ``engine`` stands for: "the built-in store", or "postgres"."""
-    return "the built-in store" if known(kind) is KV else kind
-
-
-def ack_meaning(ack: str, engine: str = KV.name) -> str:
+def ack_meaning(ack: str, engine: str) -> str:
     """Return what an acknowledgment guarantees about a follower, as a clause."""
-    store = known(engine)
-    if store is KV or store is None:
-        return ACK_MEANINGS.get(ack, f"the engine's own definition of {ack} applies")
-    meanings = {str(name): meaning for name, meaning in store.acks.items()}
-    texts = [meanings.get(mode, ACK_MEANINGS.get(mode, mode)) for mode in ack.split(" and ")]
+    meanings = {str(level): text for level, text in recorded_engine(engine).acks.items()}
+    meanings.update(_OTHER_ACKS)
+    texts = [
+        meanings.get(level, f"the engine's own definition of {level} applies")
+        for level in ack.split(" and ")
+    ]
     return texts[0] if len(texts) == 1 else f"{'; or '.join(texts)} (each was measured)"
 
 
@@ -84,8 +77,8 @@ def network(run: Run) -> str:
         return f"The results include the cluster's own network as it was during this run{added}."
     if not has_delays:
         return "No link delays were injected, so the results do not include a real network."
-    injector = "The leader" if known(manifest.engine) is KV else "A TCP relay"
-    ends = "containers" if manifest.engine == "compose" else "processes on one machine"
+    injector = "The leader" if engine_of(manifest).delays_own_links else "A TCP relay"
+    ends = "containers" if manifest.cluster.place == "compose" else "processes on one machine"
     return (
         f"{injector} injected the link delays between {ends}. On a real network, delays are "
         "correlated and have long tails, which these results do not show."
@@ -93,7 +86,7 @@ def network(run: Run) -> str:
 
 
 def is_attached(manifest: Manifest) -> bool:
-    return "attached" in {manifest.engine, manifest.scenario.get("place")}
+    return manifest.cluster.place == "attached"
 
 
 def cores(manifest: Manifest) -> str:
@@ -189,9 +182,10 @@ def footnote(run: Run, how: str = "") -> str:
     if run.rows:
         first = run.rows[0]
         sizes = sorted({row.followers for row in run.rows})
-        followers = count(sizes[-1], engine_of(manifest).follower_noun)
+        engine = engine_of(manifest)
+        followers = count(sizes[-1], engine.follower_noun)
         sentences.append(
-            f"Measured on {store_name(manifest.engine)} with {'up to ' * (len(sizes) > 1)}"
+            f"Measured on {engine.display_name} with {'up to ' * (len(sizes) > 1)}"
             f"{followers} and {delays(first)}. {how or f'Load: {load(first)}, {trials(run.rows)}'}."
         )
     labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}

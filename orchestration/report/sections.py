@@ -6,7 +6,6 @@ import math
 import shlex
 from typing import TYPE_CHECKING, Any
 
-from orchestration.engines.registry import known
 from orchestration.findings import wording
 from orchestration.findings.cells import PARITIES
 from orchestration.findings.threshold_results import finding
@@ -76,19 +75,18 @@ def acknowledgment(run: Run, *more: str) -> Prose:
 
 
 def _engine(run: Run) -> list[str]:
-    """Return a paragraph on a real database: which followers count, and which version ran."""
+    """Return a paragraph on the server, if it is installed separately: its quorum and version."""
     manifest = run.manifest
-    engine = known(manifest.engine)
-    if engine is None or engine.is_own:
+    engine = wording.engine_of(manifest)
+    if not engine.program.name:
         return []
-    waits_for = engine.who_counts("k", manifest.scenario.get("settings") or ())
+    waits_for = engine.who_counts("k", manifest.cluster.assignments)
     program = f" ({code(manifest.engine_program)})" if manifest.engine_program else ""
     text = (
         f"With k above 0, a write on {engine.name} waits for {waits_for}. This run used "
-        f"{literal(manifest.engine_version or engine.name)}{program}. Documented guarantee: "
-        f"{engine.promise}"
+        f"{literal(manifest.engine_version or engine.name)}{program}."
     )
-    return [text]
+    return [f"{text} Documented guarantee: {engine.promise}" if engine.promise else text]
 
 
 def settings(run: Run, **changes: Any) -> ClusterInfo:

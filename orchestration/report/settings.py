@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from orchestration.analysis.links import Link
-from orchestration.engines.kv import KV
-from orchestration.engines.registry import known
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import exact, ms
 
 if TYPE_CHECKING:
@@ -71,8 +70,8 @@ def value_text(name: str, value: Any) -> str:
         return "none"
     if name == "links":
         return _links(value)
-    if name == "engine" and known(str(value)) is KV:
-        return "the built-in store"
+    if name == "engine":
+        return recorded_engine(str(value)).display_name
     if name == "seed":
         return str(value)  # without separators, so that it can be pasted after --seed
     parts = [_scalar(part) for part in (value if isinstance(value, list | tuple) else [value])]

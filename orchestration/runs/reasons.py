@@ -10,8 +10,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
-from orchestration.engines.kv import KV
-from orchestration.engines.registry import known
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import fixed, latency_decimals, plural
 
 T = TypeVar("T")
@@ -178,9 +177,9 @@ class Reason(msgspec.Struct, frozen=True):
     code: str
     values: Mapping[str, Value] = {}
 
-    def describe(self, engine: str = KV.name) -> str:
+    def describe(self, engine: str = "") -> str:
         """Return the reason as a clause, in the terms of the engine that a run names."""
-        terms = known(engine) or KV
+        terms = recorded_engine(engine)
         nouns = {"leader": terms.leader_noun, "follower": terms.follower_noun}
         return _ValueFormatter().vformat(_WORDINGS[self.code].clause, (), {**self.values, **nouns})
 

@@ -27,9 +27,8 @@ from orchestration.commands.chaos.results import (
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import MEANINGS, SILENT_FOLLOWER
-from orchestration.engines.kv import KV
-from orchestration.engines.registry import find
-from orchestration.errors import OF_VERDICT, ExitCode
+from orchestration.engines.registry import DEFAULT_ENGINE
+from orchestration.errors import OF_VERDICT, ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.histories.operation import Operation, acted
 from orchestration.report import charts as report_charts
@@ -47,7 +46,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.markup import literal
-from orchestration.runner.run_types import Kind
+from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import MOST_VIOLATED, to_json
 from orchestration.text import ABSENT, count, exact, fixed, plural, series
 
@@ -88,7 +87,7 @@ LISTED_OPERATIONS = 3
 
 
 def document(run: ChaosRun, summary: ChaosSummary) -> Document:
-    plan, engine = run.manifest.plan, find(summary.engine)
+    plan, engine = run.manifest.plan, run.manifest.plan.engine
     return Document(
         name=summary.run,
         sentence=summary.sentence,
@@ -148,7 +147,7 @@ def _missing(plan: ChaosPlan, summary: ChaosSummary) -> str | None:
 
 
 def _notes(run: ChaosRun, summary: ChaosSummary) -> Iterator[str]:
-    plan, engine = run.manifest.plan, find(summary.engine)
+    plan, engine = run.manifest.plan, run.manifest.plan.engine
     for outcome in summary.goods:
         at_k = f"At k={outcome.k}"
         # If faults caused data loss, that is the first reason, and the headline already has it.
@@ -280,7 +279,7 @@ def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     return Table(
         heading="Write downtime (RTO)",
         columns=[_quorums(goods), *downtimes] if downtimes else [],
-        caption=lambda _: " ".join(text for text, applies in sentences.items() if applies),
+        caption=lambda _: " ".join(text for text, applies in sentences.items() if text and applies),
     )
 
 
@@ -395,7 +394,7 @@ def _time_to_promotion(fault: Round) -> str:
 def describe_cluster(plan: ChaosPlan) -> str:
     """Return "postgres with 2 standbys and link delays of 0 to 5 ms"."""
     engine = plan.engine
-    name = "the built-in store" if engine.is_own else engine.name
+    name = engine.display_name
     low, high = map(exact, plan.delay_ms)
     span = low if low == high else f"{low} to {high}"
     delays = f"link delays of {span} ms" if max(plan.delay_ms) else "no link delays"
@@ -538,14 +537,12 @@ def _chart_caption(run: ChaosRun) -> str:
         "Writes in the hatched area were acknowledged and then lost.": any(
             fault.k == 0 and fault.lost and fault.fault in results.LEADS_ON for fault in run.rounds
         ),
-        "A promotion waits 3 s for an unresponsive node, such as a partitioned or paused leader. "
-        "It does not wait after a crash, because the leader's machine refuses connections "
-        "immediately.": plan.engine.is_own and bool({*results.LEADS_ON, "pause"} & faults),
+        plan.engine.promotion_note: bool({*results.LEADS_ON, "pause"} & faults),
         "Blocked writes resume in the chart only because the run restored the failed nodes.": any(
             fault.is_blocked for fault in run.rounds
         ),
     }
-    return " ".join(text for text, applies in sentences.items() if applies)
+    return " ".join(text for text, applies in sentences.items() if text and applies)
 
 
 def draw_faults(run: ChaosRun, footnote: str) -> Figure:
@@ -708,19 +705,26 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
         cases=[_case(one) for one in summary.goods],
         sentence=summary.sentence,
         settings=_settings(run.manifest.plan),
-        usual=_settings(
-            make_plan(ChaosRequest(cluster=ClusterRequest(engine=summary.engine)), fresh_seed=0)
-        )
-        | {"engine": KV.name},
+        usual=_usual_settings(summary.engine),
     )
     return {"summary.json": to_json(summary), "junit.xml": junit.render(suite)}
 
 
 def _settings(plan: ChaosPlan) -> dict[str, Any]:
     """Return the settings that tell runs apart, so without seed, k and number of faults."""
-    attached = plan.cluster.attached
+    spec = plan.cluster
     values = replace(plan, seed=0, kills=0, quorums=()).as_dict()
-    return values | {"attached": attached.url if attached else None}
+    if spec.attached:
+        return values | {"attached": spec.attached.url}
+    return values | {"delay_model": spec.delay_model or plan.engine.delay_models[0]}
+
+
+def _usual_settings(engine: str) -> dict[str, Any]:
+    try:
+        plan = make_plan(ChaosRequest(cluster=ClusterRequest(engine=engine)), fresh_seed=0)
+    except UsageError:  # the engine is not installed
+        return {"engine": DEFAULT_ENGINE.name}
+    return _settings(plan) | {"engine": DEFAULT_ENGINE.name}
 
 
 def _case(one: QuorumOutcome) -> Case:
@@ -734,7 +738,7 @@ def _case(one: QuorumOutcome) -> Case:
     )
 
 
-KIND = Kind(
+RUN_TYPE = RunType(
     read=read,
     summarise=summarise,
     document=document,

@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from orchestration.analysis.links import same_links
 from orchestration.config import limits
 from orchestration.config.limits import format_quorums
-from orchestration.engines.kv import KV
-from orchestration.engines.registry import ENGINES
 from orchestration.findings import wording
 from orchestration.load.contract.passwords import has_password
 from orchestration.runs.reasons import Code
@@ -100,8 +98,8 @@ def _own_words(run: Run, cells: Sequence[Cell]) -> list[str] | None:
     if not has_delay:
         if not _has_plain_range(run):
             return None
-        engine = ENGINES.get(run.manifest.engine, KV)
-        if engine.delay_ms and first.delay_ms and (first.delay_ms[1] or engine.is_own):
+        default_ms = wording.engine_of(run.manifest).delay_ms
+        if default_ms and first.delay_ms and max(*first.delay_ms, *default_ms):
             given.append(("--delay", ":".join(map(_number, first.delay_ms))))
     options = [*_cluster(run, cells), *given, *_load(run)]
     return ["quorumeter", "sweep", *(word for option in options for word in option)]
@@ -116,27 +114,28 @@ def _has_plain_range(run: Run) -> bool:
 
 def _cluster(run: Run, cells: Sequence[Cell]) -> Iterator[tuple[str, ...]]:
     """Yield the options for a cluster like the run's, if another command started the sweep."""
-    manifest, kind = run.manifest, run.manifest.engine
-    engine, is_attached = ENGINES.get(kind, KV), wording.is_attached(manifest)
-    is_started = kind in {"local", engine.name} and not is_attached
-    if is_attached:
+    manifest, spec = run.manifest, run.manifest.cluster
+    engine, is_started = wording.engine_of(manifest), spec.place == "local"
+    if spec.attached:
         yield "--attach", manifest.leader_url
-        yield from (("--follower", url) for url in manifest.attach.get("reached_urls", ()))
-        yield from (("--replica", name) for name in manifest.attach.get("replica_names", ()))
-    elif kind != "local":
-        yield "--engine", kind
+        yield from (("--follower", url) for url in spec.attached.follower_urls)
+        yield from (("--replica", name) for name in spec.attached.replica_names)
+    else:
+        yield "--engine", engine.name
+        if not is_started:
+            yield "--in", spec.place
     if is_started and engine.axis == "k":
         yield "--followers", str(manifest.followers)
     if engine.axis == "size":
         yield "--size", ",".join(str(2 * k + 1) for k in sorted({cell.k for cell in cells}))
     else:
         yield "--k", format_quorums(cell.k for cell in cells)
-    if run.rows[0].delay_model != engine.delay_models[0] and engine.is_own and not is_attached:
+    if run.rows[0].delay_model in engine.delay_models[1:] and not spec.attached:
         yield "--delay-model", run.rows[0].delay_model
     acks = list(dict.fromkeys(cell.ack for cell in cells))
-    if is_started and acks != [next(iter(engine.acks))]:
+    if is_started and acks != [*engine.acks][:1]:
         yield "--ack", ",".join(acks)
-    for setting in manifest.scenario.get("settings") or ():
+    for setting in spec.assignments:
         yield "--set", setting
     if manifest.scenario.get("is_pinned"):
         yield ("--pin",)

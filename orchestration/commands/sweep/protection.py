@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from orchestration.analysis.guarantees import guarantees, layout_of
 from orchestration.analysis.links import each_of, same_links
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.registry import engine_or_default
 from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
 
@@ -80,7 +79,7 @@ def _availability(promised: Guarantees, trial: TrialRow, engine: Engine) -> str:
     if not (spare := promised.failures_without_blocking):
         return f"Availability: if any {follower} is down, {engine.manual.too_few}."
     text = f"Availability: writes continue with up to {spare} of {count(trial.followers, follower)}"
-    if trial.k and engine_or_default(trial.engine).waits_for_first(trial.engine_settings):
+    if trial.k and engine.waits_for_first(trial.engine_settings):
         return f"{text} down. They pause until a failed synchronous {follower} is replaced."
     return f"{text} down."
 

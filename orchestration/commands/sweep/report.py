@@ -13,8 +13,6 @@ from orchestration.commands.sweep.headline import STATUS_MEANINGS, page_decimals
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
-from orchestration.engines.kv import KV
-from orchestration.engines.registry import known
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
 from orchestration.findings.cells import PARITIES, response_times
@@ -35,7 +33,7 @@ from orchestration.report.document import (
 )
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
-from orchestration.runner.run_types import Kind
+from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import CHART_FILE, PERF_SUMMARY_FILE, to_json
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import read_run
@@ -217,7 +215,7 @@ def _replica_check(run: Run) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
     if run.rows and not any(row.parity.replicas for row in run.rows):
         return f"No {follower} was compared with the {leader}."
-    if not wording.is_attached(manifest) or known(manifest.engine) is KV:
+    if not wording.is_attached(manifest) or engine.discovers_followers:
         return f"After each trial, every {follower} was compared with the {leader}, key by key."
     if manifest.attach.get("reached_urls"):
         return (
@@ -452,7 +450,7 @@ def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
 # --------------------------------------------------------------------------------------------------
 # A sweep as a kind of run.
 
-KIND = Kind(
+RUN_TYPE = RunType(
     read=read_run,
     summarise=summarise,
     document=document,

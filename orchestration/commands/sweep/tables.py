@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from orchestration.analysis.links import each_of, nearest_first
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import OPERATIONS
-from orchestration.engines.registry import engine_or_default
 from orchestration.findings import wording
 from orchestration.findings.notes import merge_notes
 from orchestration.findings.wording import labels, listed, with_ends, with_interval
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code
 from orchestration.text import ABSENT, exact, fixed, latency_decimals, plural, series
 
@@ -74,7 +74,7 @@ def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
 
 def zone_waited_for(trial: TrialRow) -> str:
     """Return the zone of the follower that usually completes the quorum: "b", "b or c", or ""."""
-    links = engine_or_default(trial.engine).counting_links(
+    links = recorded_engine(trial.engine).counting_links(
         each_of(trial.links, trial.followers), trial.k, trial.engine_settings
     )
     if not 0 < trial.k <= len(links):

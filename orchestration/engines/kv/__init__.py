@@ -32,6 +32,18 @@ class BuiltInStore(Engine):
     def is_server(self, process: "psutil.Process") -> bool:
         return any("kv_app" in word for word in process.cmdline())
 
+    def reconnect(self, url: str) -> bool:
+        # Importing the HTTP client would slow down every command.
+        from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient  # noqa: PLC0415
+
+        with NodeClient.from_environment() as control:
+            if is_isolated := bool(control.status(url, timeout_s=LOOK_TIMEOUT_S).get("isolated")):
+                control.isolate(url, is_on=False)
+        return is_isolated
+
+    def can_lower_quorum(self, followers: int, reachable: int) -> bool:
+        return 2 * reachable >= followers
+
     def check(self, spec: ClusterSpec) -> None:
         super().check(spec)
         if spec.attached and spec.attached.replica_names:
@@ -71,6 +83,12 @@ KV: Final = BuiltInStore(
         ),
     ),
     delays_own_links=True,
+    discovers_followers=True,
+    promotion_note=(
+        "A promotion waits 3 s for an unresponsive node, such as a partitioned or paused leader. "
+        "It does not wait after a crash, because the leader's machine refuses connections "
+        "immediately."
+    ),
     reports_waits=True,
     forced_rule=FORCED,
     attached_faults=("isolate",),

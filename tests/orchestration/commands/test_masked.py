@@ -154,7 +154,7 @@ def test_next_command_has_what_tells_the_cluster(make_run, capsys):
     ("engine", "expected"),
     [
         ("attached", f"--attach {simulated.LEADER_URL} --k 0-5 --delay 0:100 "),
-        ("compose", "--engine compose --k 0-5 --delay 0:100 "),
+        ("compose", "--engine kv --in compose --k 0-5 --delay 0:100 "),
         ("valkey", "--engine valkey --followers 5 --k 0-5 --delay 0:100 "),
     ],
 )

@@ -5,6 +5,7 @@ import pytest
 
 from orchestration.analysis.links import Link
 from orchestration.commands.sweep.results import summarise
+from orchestration.findings import wording
 from tests.orchestration.report import simulated
 
 LOSES = "a failure of the leader's zone (a) can lose acknowledged writes"
@@ -65,3 +66,14 @@ def test_a_guarantee_comes_with_its_conditions(make_run, manifest, condition):
 def test_a_run_whose_replicas_differ_claims_no_guarantee(make_run):
     summary = summarise(make_run(simulated.sweep([1], trials=1, parity={"status": "mismatch"})))
     assert (summary.guarantees, summary.verdict) == ([], "violated")
+
+
+def test_a_run_whose_engine_is_not_installed_is_not_described_as_the_built_in_store(make_run):
+    rows = simulated.sweep([0, 1], trials=1, engine="absent")
+    run = make_run(rows, engine="absent", scenario={"place": "local"})
+    assert "Measured on absent with 5 followers" in wording.footnote(run)
+    assert "the engine's own definition of memory applies" in wording.footnote(run)
+    assert wording.network(run).startswith("A TCP relay")
+    assert "the leader rejects writes" not in " ".join(
+        guarantees(make_run, [""], 1, engine="absent")
+    )

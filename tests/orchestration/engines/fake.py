@@ -1,4 +1,4 @@
-"""A whole engine, a dict behind a socket: its cluster. `fake_driver` has the client."""
+"""An engine that needs no process: a dict behind a socket. `fake_driver` has its client."""
 
 import json
 import socket
@@ -8,9 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from orchestration.engines.cluster import ClusterOrder
-
 from orchestration.engines.protocol import Cluster
+from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import ClusterInfo, Quorum
 from orchestration.errors import ClusterError
 
@@ -28,8 +27,8 @@ class _Answer(socketserver.StreamRequestHandler):
 class _FakeCluster(Cluster):
     leader_url, follower_urls = "", {}
 
-    def __init__(self, order: ClusterOrder) -> None:
-        self._quorum = Quorum(0, order.followers)
+    def __init__(self, _engine: object, spec: ClusterSpec, _context: object) -> None:
+        self._quorum = Quorum(0, spec.followers)
 
     def start(self) -> None:
         self._server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), _Answer)
@@ -69,4 +68,4 @@ def ask(url: str, *request: str) -> Any:
         raise ClusterError(f"{url} does not answer: {problem}") from problem
 
 
-make_cluster = _FakeCluster
+create_cluster = _FakeCluster

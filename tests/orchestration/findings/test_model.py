@@ -67,7 +67,7 @@ def test_links_that_did_not_carry_the_writes_one_by_one_have_no_model(make_run):
 def test_writes_that_wait_for_certain_standbys_have_the_model_of_their_links(make_run):
     """With FIRST a quick third one is no help at k=2, and the report says so."""
     links = tuple(Link(((0.0, at), (1.0, 2.0 * at))) for at in (50.0, 1.0, 2.0))
-    row = simulated.trial(2, n=3, links=msgspec.to_builtins(links))
+    row = simulated.trial(2, n=3, engine="postgres", links=msgspec.to_builtins(links))
     for text, counted in (("FIRST", links[:2]), (" FIRST", links[:2]), ("ANY", links)):
         settings = {"settings": [f"synchronous_standbys={text}"]}
         run = make_run([row], engine="postgres", scenario=settings)
