@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.valkey import REDIS
-from orchestration.engines.valkey import cluster as valkey
+from orchestration.engines.valkey import client as valkey
 from orchestration.text import count
 from tests.bench.native import Target, set_and_wait_concurrently
 from tests.bench.store import require_replicas, run_engine, run_store

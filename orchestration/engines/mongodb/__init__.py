@@ -2,7 +2,15 @@
 
 from typing import Final
 
+from orchestration.engines.address import check_parameters
 from orchestration.engines.engine import OWN_RULE, Engine, Manual, Program
+from orchestration.engines.mongodb.address import (
+    SRV_SCHEME,
+    ConnectionString,
+    check_connection_string,
+)
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError
 
 # Those that the client applies as they are given.
 MONGODB_OPTIONS: Final = (
@@ -11,15 +19,37 @@ MONGODB_OPTIONS: Final = (
     *("tlsAllowInvalidCertificates", "tlsAllowInvalidHostnames", "tlsDisableOCSPEndpointCheck"),
     *("connectTimeoutMS", "serverSelectionTimeoutMS", "heartbeatFrequencyMS", "maxIdleTimeMS"),
     *("maxPoolSize", "maxConnecting", "waitQueueTimeoutMS", "compressors", "zlibCompressionLevel"),
+    "srvServiceName",
 )
-MONGODB: Final = Engine(
+
+
+class MongoEngine(Engine):
+    """Also accepts seed lists and ``mongodb+srv`` names."""
+
+    def parse_address(self, address: str, option: str) -> str:
+        query = ConnectionString.split(address).query
+        check_parameters(query, self.url_parameters or {}, self.name, option)
+        check_connection_string(address, option)
+        return address
+
+    def check(self, spec: ClusterSpec) -> None:
+        super().check(spec)
+        for url in spec.attached.follower_urls if spec.attached else ():
+            if not (self.recognizes(url) and ConnectionString.split(url).is_one_host):
+                raise UsageError(
+                    "--follower must be the URL of one secondary, mongodb://USER@HOST:PORT. Repeat "
+                    "the option for each secondary."
+                )
+
+
+MONGODB: Final = MongoEngine(
     name="mongodb",
     title="MongoDB with w = k + 1",
     module="orchestration.engines.mongodb.cluster",
     reads=("leader", "followers"),
     has_one_thread=False,
     places={"local": 8.0, "attached": 0.0},
-    schemes=("mongodb",),
+    schemes=("mongodb", SRV_SCHEME),
     quorum_is_of="client",
     acks={
         "memory": "the secondary has applied the write in memory (j: false)",
@@ -57,7 +87,7 @@ MONGODB: Final = Engine(
         **dict.fromkeys(MONGODB_OPTIONS, ()),
         "w": ("majority",),  # --k sets any other
         "wtimeoutMS": ("5000",),
-        "directConnection": ("true",),
+        "directConnection": ("true", "false"),
         "readPreference": ("primary",),
         "retryWrites": ("false",),  # a retry would hide an error
         "retryReads": ("false",),

@@ -8,17 +8,25 @@ from __future__ import annotations
 
 import secrets
 import weakref
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, ClassVar
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import urlencode, urlsplit
 
-from orchestration.engines.base.attached import AttachedServers, Replica
+from orchestration.engines.base.attached import AttachedCluster, Replica
+from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.connections import close_all
-from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.mongodb import MONGODB, runbook
+from orchestration.engines.mongodb.address import ConnectionString
+from orchestration.engines.mongodb.client import (
+    ANSWER_TIMEOUT_MS,
+    CLIENT_ADDRESS_TAG,
+    create_client,
+    find_primary,
+    translated_errors,
+)
 from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST
@@ -31,9 +39,9 @@ if TYPE_CHECKING:
 
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
     from orchestration.engines.spec import ClusterSpec
 
-ANSWER_TIMEOUT_MS = 5_000
 DATABASE, COLLECTION = "quorumeter", "kv"
 # Our own writes wait for no secondary; by default they would for a majority.
 ALONE = {"writeConcern": {"w": 1}}
@@ -41,14 +49,14 @@ UNAUTHORIZED = 13
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
 
-class MongoServers(Cluster):
+class MongoServers(BaseCluster):
     """Commands for local and attached MongoDB."""
 
     secret: str
     connect_timeout_ms: ClassVar[int] = ANSWER_TIMEOUT_MS
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        super().__init__(engine, spec, context)  # type: ignore[call-arg]  # calls a subclass's other base
+        super().__init__(engine, spec, context)
         self._clients: dict[str, MongoClient[Any]] = {}
         # Closes clients that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._clients)
@@ -90,42 +98,19 @@ class MongoServers(Cluster):
     @contextmanager
     def _client(self, url: str, secret: str = "") -> Iterator[MongoClient[Any]]:
         """The client of a member; its errors become a ClusterError."""
+        self.refuse_if_frozen(url)
         try:
-            import pymongo  # noqa: PLC0415 - an optional dependency
-        except ImportError as problem:
-            raise ClusterError(MONGODB.missing_client()) from problem
-        try:
-            if url not in self._clients:
-                given = {name.lower(): value for name, value in parse_qsl(urlsplit(url).query)}
-                password = (secret or self.secret) if urlsplit(url).username else None
-                if password == "" and given.get("authmechanism", "SCRAM").startswith("SCRAM"):
-                    raise ClusterError(
-                        f"{url} has a user name, but no password is set. Set QUORUMETER_PASSWORD."
+            with translated_errors(url):
+                if url not in self._clients:
+                    self._clients[url] = create_client(
+                        url, secret or self.secret, self.connect_timeout_ms, is_direct=True
                     )
-                self._clients[url] = pymongo.MongoClient(
-                    url,
-                    password=password,
-                    directConnection=True,
-                    serverSelectionTimeoutMS=given.get(
-                        "serverselectiontimeoutms", self.connect_timeout_ms
-                    ),
-                    socketTimeoutMS=ANSWER_TIMEOUT_MS,
-                )
-            yield self._clients[url]
-        except pymongo.errors.OperationFailure as problem:
-            if problem.code == UNAUTHORIZED:  # a login while the member started can be lost
+                yield self._clients[url]
+        except RefusedError as error:
+            # A login while the member started can be lost.
+            if getattr(error.__cause__, "code", None) == UNAUTHORIZED:
                 self._clients.pop(url).close()
-            reason = (problem.details or {}).get("errmsg", problem)
-            raise RefusedError(f"{url} reported an error: {reason}") from problem
-        except pymongo.errors.NotPrimaryError as problem:
-            reason = dict(problem.details).get("errmsg", problem)
-            raise RefusedError(f"{url} reported an error: {reason}") from problem
-        except pymongo.errors.ConfigurationError as problem:
-            raise ClusterError(f"The MongoDB client cannot use {url}: {problem}") from problem
-        except pymongo.errors.PyMongoError as problem:
-            # The rest is the library's whole view of the deployment.
-            reason = str(problem).partition(" (configured")[0].partition(", Timeout:")[0]
-            raise ClusterError(f"The connection to {url} failed: {reason}") from problem
+            raise
 
 
 def _applied_ms(member: Mapping[str, Any]) -> int | None:
@@ -144,7 +129,7 @@ SYSTEM_URL = "mongodb://__system@{address}/?authSource=local"
 HEARTBEATS = 5  # in one election timeout, as by default
 
 
-class MongoCluster(MongoServers, ElectingServers):
+class MongoCluster(MongoServers, ElectingCluster):
     """Members on this machine; the first one leads at first."""
 
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: (
@@ -220,8 +205,7 @@ class MongoCluster(MongoServers, ElectingServers):
     def _config(self, addresses: Sequence[str]) -> dict[str, Any]:
         timeout_ms = int(self.setting("electionTimeoutMillis"))
         members = [
-            # The tag has the address for clients, which need no relay.
-            {"_id": index, "host": host, "tags": {DATABASE: address}}
+            {"_id": index, "host": host, "tags": {CLIENT_ADDRESS_TAG: address}}
             for index, (host, address) in enumerate(zip(self._hosts, addresses, strict=True))
         ]
         settings = {
@@ -274,10 +258,23 @@ ACTIONS = frozenset(
 )
 
 
-class AttachedMongo(MongoServers, AttachedServers):
+class AttachedMongo(MongoServers, AttachedCluster):
     """An existing replica set; the URL says whether writes wait for journals or for a majority."""
 
     place = "the database quorumeter"
+    _primary_url = ""
+
+    @property
+    def leader_url(self) -> str:
+        """The primary at the first use, so that the load and the commands go to one server."""
+        self._primary_url = self._primary_url or find_primary(self.location.url, self.secret)
+        return self._primary_url
+
+    @property
+    def journal_key(self) -> str:
+        """The address with its seeds in order, because the collection outlives a failover."""
+        hosts = ConnectionString.split(self.location.url).hosts
+        return self.location.url.replace(hosts, ",".join(sorted(hosts.split(","))), 1)
 
     def has_place(self) -> bool:
         with self._client(self.leader_url) as client:
@@ -312,6 +309,11 @@ class AttachedMongo(MongoServers, AttachedServers):
             advice = "The replica set has no primary. Try again after it has elected one."
             if "primary" in hello:
                 advice = f"Use the URL of its primary, {hello['primary']}."
+            if "primary" in hello and ConnectionString.split(self.location.url).is_direct:
+                advice += (
+                    f" To find it automatically, pass the URL parameter replicaSet="
+                    f"{hello['setName']} without directConnection."
+                )
             raise ClusterError(f"{self.leader_url} is {role}. {advice}")
         status, counted = self._status(self.leader_url), self.counted()
         followers = sum(m["state"] == SECONDARY and m["name"] in counted for m in status["members"])
@@ -331,10 +333,17 @@ class AttachedMongo(MongoServers, AttachedServers):
         ]
 
     def caveats(self) -> list[str]:
-        is_any_left_out = len(self.replicas()) > len(self.counted())
-        return [
-            "With a numeric w, any secondary can acknowledge a write, even an excluded one."
-        ] * is_any_left_out
+        sentences = []
+        if self.leader_url != self.location.url:
+            sentences.append(
+                f"{ConnectionString.split(self.leader_url).hosts} is the current primary of "
+                f"{self.location.url}. The load does not follow a failover."
+            )
+        if len(self.replicas()) > len(self.counted()):
+            sentences.append(
+                "With a numeric w, any secondary can acknowledge a write, even an excluded one."
+            )
+        return sentences
 
     def positions(self) -> Positions:
         (leader, followers), counted = super().positions(), self.counted()
@@ -357,6 +366,12 @@ class AttachedMongo(MongoServers, AttachedServers):
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting
         return f'db.getSiblingDB("{DATABASE}").{COLLECTION}.drop()'
+
+    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+        # After a failover, only the new primary can drop the collection.
+        with suppress(ClusterError):
+            self._primary_url = find_primary(self.location.url, self.secret)
+        return super().cleanup_steps(setting)
 
     def stop(self) -> None:
         try:

@@ -3,15 +3,56 @@
 from dataclasses import replace
 from typing import Final
 
+from orchestration.engines.address import check_parameters, scheme_of
 from orchestration.engines.engine import Engine, Manual, Program
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.valkey.address import SENTINEL_USER, SentinelAddress, is_sentinel_address
+from orchestration.errors import UsageError
 
-VALKEY: Final = Engine(
+
+class ValkeyEngine(Engine):
+    """Also accepts the address of Sentinels."""
+
+    def recognizes(self, address: str) -> bool:
+        return super().recognizes(address) or self._is_tls(address)
+
+    def _is_tls(self, address: str) -> bool:
+        return scheme_of(address).partition("+")[0] == f"{self.name}s"
+
+    def parse_address(self, address: str, option: str) -> str:
+        if self._is_tls(address):
+            raise UsageError(
+                f"{option}: TLS is not supported for {self.name}. Use {self.name}:// with a port "
+                "that accepts connections without TLS, or with a local TLS tunnel."
+            )
+        if not is_sentinel_address(address):
+            return super().parse_address(address, option)
+        if (sentinels := SentinelAddress.parse(address)) is None:
+            raise UsageError(
+                f"{option} must have the form {self.name}+sentinel://HOST:PORT,HOST:PORT/SERVICE, "
+                "optionally followed by /DATABASE. SERVICE is the name under which the Sentinels "
+                "monitor the primary, such as mymaster, and DATABASE is a number."
+            )
+        permitted = {**(self.url_parameters or {}), SENTINEL_USER: ()}
+        check_parameters(sentinels.query, permitted, self.name, option)
+        return address
+
+    def check(self, spec: ClusterSpec) -> None:
+        super().check(spec)
+        if spec.attached and any(map(is_sentinel_address, spec.attached.follower_urls)):
+            raise UsageError(
+                f"--follower must be the URL of one replica, {self.name}://HOST:PORT. Pass the "
+                "address of the Sentinels with --attach."
+            )
+
+
+VALKEY: Final = ValkeyEngine(
     name="valkey",
     title="Valkey with WAIT k",
     module="orchestration.engines.valkey.cluster",
     reads=("leader", "followers"),
     places={"local": 1.5, "attached": 0.0},
-    schemes=("valkey",),
+    schemes=("valkey", "valkey+sentinel"),
     quorum_is_of="client",
     acks={
         "memory": "the replica has the write in memory, where a power failure can erase it",
@@ -49,7 +90,7 @@ REDIS: Final = replace(
     name="redis",
     title="Redis with WAIT k",
     client="valkey",
-    schemes=("redis",),
+    schemes=("redis", "redis+sentinel"),
     acks={kind: VALKEY.acks[kind] for kind in ("memory", "fsync")},
     program=Program(
         "redis-server", package="redis-server", conda="redis-server", says="Redis", oldest="7.0"

@@ -14,31 +14,34 @@ from __future__ import annotations
 import secrets
 import shlex
 import socket
-from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar
-from urllib.parse import unquote, urlsplit
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, ClassVar
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from orchestration.engines.base.attached import AttachedServers, Replica
-from orchestration.engines.base.local import LocalServers, check_rule, choose, promoted
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.base.attached import AttachedCluster, Replica
+from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.valkey import runbook
-from orchestration.errors import ClusterError, RefusedError, UsageError
+from orchestration.engines.valkey.address import DEFAULT_PORT, SentinelAddress
+from orchestration.engines.valkey.client import ask
+from orchestration.engines.valkey.sentinel import find_primary
+from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from pathlib import Path
 
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
+    from orchestration.engines.protocol import Cluster
     from orchestration.engines.spec import ClusterSpec
     from orchestration.engines.status import Promotion
 
-ANSWER_TIMEOUT_S = 5.0
-DEFAULT_PORT = 6379
 SCAN_KEYS = 1_000
 # The last logical database that servers have by default.
 DATABASE = 15
@@ -59,7 +62,7 @@ SETTINGS = {
 OFFSETS = {"most-applied": "slave_repl_offset"}
 
 
-class ValkeyServers(Cluster):
+class ValkeyServers(BaseCluster):
     """Commands for local and attached Valkey and Redis."""
 
     secret: str
@@ -100,10 +103,11 @@ class ValkeyServers(Cluster):
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
     def _ask(self, url: str, *words: str) -> Any:
+        self.refuse_if_frozen(url)
         return ask(url, *words, secret=self.secret)
 
 
-class ValkeyCluster(ValkeyServers, LocalServers):
+class ValkeyCluster(ValkeyServers, LocalCluster):
     _sent_to: int | None = None
     """The position that all replicas have to reach for `is_ready`."""
 
@@ -185,7 +189,7 @@ class ValkeyCluster(ValkeyServers, LocalServers):
         return folder
 
 
-class AttachedValkey(ValkeyServers, AttachedServers):
+class AttachedValkey(ValkeyServers, AttachedCluster):
     """An existing deployment; clients send k, so no setting is changed."""
 
     pattern = f"{PREFIX}*"
@@ -193,17 +197,44 @@ class AttachedValkey(ValkeyServers, AttachedServers):
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
         super().__init__(engine, spec, context)
         url, follower_urls = self.location.url, self.location.follower_urls
-        if any(urlsplit(each).username for each in (url, *follower_urls)) and not context.secret:
+        if any(map(_has_user, (url, *follower_urls))) and not context.secret:
             # Not repeated: valkey-cli reads a single word before the @ as the password.
             raise UsageError(
                 "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD. "
                 "If the text before the @ is the password, also remove it from the URL."
             )
+        self._sentinels = SentinelAddress.parse(url)
+        if self._sentinels is None:
+            url = _with_database(url)
+        elif not self._sentinels.database:
+            self._sentinels = self._sentinels._replace(database=str(DATABASE))
         self.location = replace(
-            self.location,
-            url=_with_database(url),
-            follower_urls=tuple(map(_with_database, follower_urls)),
+            self.location, url=url, follower_urls=tuple(map(_with_database, follower_urls))
         )
+        self._primary_url = ""
+
+    @property
+    def leader_url(self) -> str:
+        """The primary at the first use, so that the load and the commands go to one server."""
+        self._primary_url = self._primary_url or self._find_primary()
+        return self._primary_url
+
+    @property
+    def journal_key(self) -> str:
+        """The address with its Sentinels in order, because the keys outlive a failover."""
+        if self._sentinels is None:
+            return self.location.url
+        address = self._sentinels
+        return repr((sorted(address.sentinels), address.service, address.database))
+
+    def _find_primary(self) -> str:
+        return find_primary(self._sentinels, self.secret) if self._sentinels else self.location.url
+
+    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+        # After a failover, only the new primary can delete the keys.
+        with suppress(ClusterError):
+            self._primary_url = self._find_primary()
+        return super().cleanup_steps(setting)
 
     @property
     def place(self) -> str:
@@ -247,7 +278,12 @@ class AttachedValkey(ValkeyServers, AttachedServers):
         """The number of connected replicas; k is 0, since clients send it."""
         info = self._info(urlsplit(self.leader_url)._replace(path="").geturl())  # without SELECT
         if "sentinel" in {info.get("redis_mode"), info.get("server_mode")}:
-            raise ClusterError(f"{self.leader_url} is a Sentinel. Use the URL of the primary.")
+            sentinel = urlsplit(self.leader_url).netloc
+            raise ClusterError(
+                f"{self.leader_url} is a Sentinel. Use the URL of the primary, or "
+                f"{self.engine.name}+sentinel://{sentinel}/SERVICE with the name under which it "
+                "monitors the primary."
+            )
         version = info.get("redis_version", "")
         if int(version.partition(".")[0] or OLDEST) < OLDEST:
             raise ClusterError(
@@ -278,13 +314,18 @@ class AttachedValkey(ValkeyServers, AttachedServers):
         return [Replica(name, why if name in unfit else "") for name in names]
 
     def caveats(self) -> list[str]:
-        return [
-            (
-                "WAIT accepts an acknowledgment from any replica, even one that is never "
-                "promoted (replica-priority 0). The priority is checked only for replicas "
-                "that you pass with --follower."
-            )
-        ]
+        any_replica = (
+            "WAIT accepts an acknowledgment from any replica, even one that is never "
+            "promoted (replica-priority 0). The priority is checked only for replicas "
+            "that you pass with --follower."
+        )
+        if self._sentinels is None:
+            return [any_replica]
+        primary = (
+            f"{self.leader_url} is the current primary of the service {self._sentinels.service}. "
+            "The load does not follow a failover."
+        )
+        return [primary, any_replica]
 
     def ack(self) -> str:
         """From the settings of the append-only file, if readable."""
@@ -319,6 +360,11 @@ def _name_of(replica: Mapping[str, str]) -> str:
     return f"{replica['ip']}:{replica['port']}"
 
 
+def _has_user(url: str) -> bool:
+    sentinels = SentinelAddress.parse(url)
+    return bool(sentinels.login if sentinels else urlsplit(url).username)
+
+
 def _with_database(url: str) -> str:
     """The URL with the number of a logical database, by default `DATABASE`."""
     parts = urlsplit(url)
@@ -334,61 +380,3 @@ def _succeeded(info: Mapping[str, str], command: str) -> int:
 
 def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
     return (AttachedValkey if spec.attached else ValkeyCluster)(engine, spec, context)
-
-
-def ask(url: str, *words: str, secret: str = "") -> Any:
-    """The server's answer to one command."""
-    return ask_all(url, [words], secret=secret)[-1]
-
-
-def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") -> list[Any]:
-    """Send commands on one connection; each answer is bytes, an int, None, or a list of these.
-
-    Raises:
-        ClusterError: The server does not answer, or answers with an error.
-    """
-    address = urlsplit(url)
-    user = [unquote(address.username)] if address.username else []
-    opening = [("AUTH", *user, secret)] if secret else []
-    if database := address.path.strip("/"):
-        opening.append(("SELECT", database))
-    try:
-        with (
-            socket.create_connection(
-                (address.hostname, address.port or DEFAULT_PORT), timeout=ANSWER_TIMEOUT_S
-            ) as connection,
-            connection.makefile("rb") as answer,
-        ):
-            answers = []
-            for command in (*opening, *commands):
-                connection.sendall(_encoded(*command))
-                answers.append(_read(answer))
-            return answers[len(opening) :]
-    except OSError as problem:
-        raise ClusterError(f"The connection to {url} failed: {problem}") from problem
-    except ValueError as problem:
-        raise RefusedError(f"{commands[-1][0]} failed on {url}: {problem}") from problem
-
-
-def _encoded(*words: str) -> bytes:
-    parts = [b"$%d\r\n%s\r\n" % (len(word), word) for word in map(str.encode, words)]
-    return b"*%d\r\n" % len(words) + b"".join(parts)
-
-
-def _read(answer: BinaryIO) -> Any:
-    """Read one value of the protocol RESP2."""
-    line = answer.readline()
-    kind, rest = line[:1], line[1:].removesuffix(b"\r\n")
-    if kind == b"+":
-        return rest
-    if kind == b":":
-        return int(rest)
-    if kind == b"$":
-        return None if rest == b"-1" else answer.read(int(rest) + 2)[:-2]
-    if rest.startswith(b"NOAUTH"):
-        raise ValueError("the server requires a password (set QUORUMETER_PASSWORD)")
-    if kind == b"*":
-        return [_read(answer) for _ in range(int(rest))]
-    if not line:
-        raise ConnectionError("the server closed the connection")
-    raise ValueError(rest.decode(errors="replace"))

@@ -6,6 +6,7 @@ w = k + 1. The URL says the rest, as for any client: ``?journal=true``, or ``?w=
 
 from __future__ import annotations
 
+import re
 import threading
 from contextlib import contextmanager
 from functools import cached_property
@@ -15,6 +16,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pymongo
 from pymongo.errors import NotPrimaryError, PyMongoError, ServerSelectionTimeoutError, WTimeoutError
 
+from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import (
     CONNECTIONS,
@@ -46,13 +48,19 @@ class MongoDriver(Driver):
     """One member, at a URL like mongodb://user@host:27017."""
 
     def __init__(self, target: str, token: str | None = None) -> None:
+        if re.match(r"mongodb(\+srv://|://[^/?]*,)", target) and not has_password(target):
+            raise ValueError(
+                "The load generator connects to one member. Pass the URL of the primary with "
+                "--host, or pass this address to quorumeter with --attach"
+            )
         parts, _ = parse_target(target, ("mongodb",), "mongodb://user@host:27017")
-        self._target, self._password = target, token if parts.username else None
+        self._target, self._password = target, (token or None) if parts.username else None
 
     @cached_property
     def _client(self) -> pymongo.MongoClient[Any]:
         """Made at its first use: it needs the password, and a target is checked without one."""
-        given = {name.lower(): value for name, value in parse_qsl(urlsplit(self._target).query)}
+        query = urlsplit(self._target).query.replace(";", "&")  # MongoDB accepts both separators
+        given = {name.lower(): value for name, value in parse_qsl(query)}
         return pymongo.MongoClient(
             self._target,
             password=self._password,

@@ -5,8 +5,8 @@ from base64 import b64encode
 from orchestration.engines.etcd.cluster import EtcdCluster
 from orchestration.engines.mongodb.cluster import MongoCluster
 from orchestration.engines.mysql.local import LocalSemiSync
-from orchestration.engines.postgres.cluster import PostgresCluster
-from orchestration.engines.valkey.cluster import ask
+from orchestration.engines.postgres.local import PostgresCluster
+from orchestration.engines.valkey.client import ask
 
 # What changes by itself, or counts.
 RESTLESS = (

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from orchestration.engines.polling import wait_until
-from orchestration.engines.valkey import cluster as valkey
+from orchestration.engines.valkey import client as valkey
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for
 from tests.orchestration.engines.runbooks.stock import HOST
 

@@ -1,0 +1,78 @@
+"""The addresses of Valkey and Redis: one server, or Sentinels and the name of their service."""
+
+import re
+from typing import Final, NamedTuple, Self
+from urllib.parse import parse_qsl, unquote, urlencode
+
+from orchestration.engines.address import scheme_of, split_single_host
+
+DEFAULT_PORT: Final = 6379
+DEFAULT_SENTINEL_PORT: Final = 26379
+SENTINEL_SUFFIX: Final = "+sentinel"
+SENTINEL_USER: Final = "sentinel_user"
+"""The URL parameter with the user that logs in to the Sentinels."""
+
+# urlsplit rejects a list of several IPv6 addresses.
+_SENTINEL_URL: Final = re.compile(
+    r"(?P<scheme>\w+)\+sentinel://(?P<login>[^/?#@]+@)?(?P<hosts>[^/?#@]+)"
+    r"/(?P<service>[^/?#]+)(?:/(?P<database>[0-9]*)/?)?(?:\?(?P<query>[^#]*))?"
+)
+
+
+def is_sentinel_address(address: str) -> bool:
+    return scheme_of(address).endswith(SENTINEL_SUFFIX)
+
+
+def join_host(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+class SentinelAddress(NamedTuple):
+    """``redis+sentinel://[USER@]HOST[:PORT][,HOST[:PORT]...]/SERVICE[/DATABASE][?QUERY]``.
+
+    Attributes:
+        scheme: that of the servers, such as "redis".
+        login: the servers' user as the URL has it, with the "@"; empty for the default user.
+        service: the name under which the Sentinels monitor the primary.
+    """
+
+    scheme: str
+    login: str
+    sentinels: tuple[tuple[str, int], ...]
+    service: str
+    database: str
+    query: str
+
+    @classmethod
+    def parse(cls, address: str) -> Self | None:
+        """Return None unless the address has this form."""
+        match = _SENTINEL_URL.fullmatch(address)
+        if match is None:
+            return None
+        sentinels = []
+        for host in match["hosts"].split(","):
+            if (parts := split_single_host(f"//{host}")) is None:
+                return None
+            sentinels.append((parts.hostname or "", parts.port or DEFAULT_SENTINEL_PORT))
+        return cls(
+            match["scheme"],
+            match["login"] or "",
+            tuple(sentinels),
+            unquote(match["service"]),
+            match["database"] or "",
+            match["query"] or "",
+        )
+
+    @property
+    def sentinel_user(self) -> str:
+        return next(
+            (value for name, value in parse_qsl(self.query) if name.lower() == SENTINEL_USER), ""
+        )
+
+    def server_url(self, host: str, port: int) -> str:
+        """Return the URL of one server, with the user, database and parameters of this address."""
+        query = urlencode(
+            [pair for pair in parse_qsl(self.query.lower()) if pair[0] != SENTINEL_USER]
+        )
+        path = self.database and f"/{self.database}"
+        return f"{self.scheme}://{self.login}{join_host(host, port)}{path}{query and f'?{query}'}"

@@ -1,0 +1,71 @@
+"""Which addresses of Valkey and Redis are accepted, and what they mean."""
+
+import pytest
+
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.target import engine_of, parse_target
+from orchestration.engines.valkey.address import SentinelAddress
+from orchestration.errors import UsageError
+from tests.orchestration.clusters import cluster_of
+
+
+@pytest.mark.parametrize(
+    ("address", "engine", "sentinels", "service", "server_url"),
+    [
+        ("redis+sentinel://a/main", "redis", [("a", 26379)], "main", "redis://db:1"),
+        (
+            "valkey+sentinel://app@a:1,b:2/my%20shop/3?wait=aof&sentinel_user=Watcher",
+            "valkey",
+            [("a", 1), ("b", 2)],
+            "my shop",
+            "valkey://app@db:1/3?wait=aof",
+        ),
+        (
+            "redis+sentinel://[::1]:1,[::2]/main/",
+            "redis",
+            [("::1", 1), ("::2", 26379)],
+            "main",
+            "redis://db:1",
+        ),
+    ],
+)
+def test_sentinel_address_is_understood(address, engine, sentinels, service, server_url):
+    assert parse_target(address, "--attach") == address
+    assert engine_of(address).name == engine
+    parsed = SentinelAddress.parse(address)
+    assert (list(parsed.sentinels), parsed.service) == (sentinels, service)
+    assert parsed.server_url("db", 1) == server_url
+
+
+@pytest.mark.parametrize(
+    ("address", "remedy"),
+    [
+        ("redis+sentinel://db1", r"redis\+sentinel://HOST:PORT,HOST:PORT/SERVICE"),
+        ("valkey+sentinel://db1,/main", r"valkey\+sentinel://HOST"),
+        ("redis+sentinel://db1:port/main", "must have the form"),
+        ("redis+sentinel://db1/main/first", "DATABASE is a number"),
+        ("redis+sentinel://db1/main?db=3", "db is not supported"),
+        ("redis+sentinel://:db1@a:1,b:2/main", "contains a password"),
+        ("redis+sentinel://a/main?sentinel_password=db1", "contains a password"),
+        ("redis://db1?sentinel_user=app", "sentinel_user is not supported"),
+        ("rediss://db1", "TLS is not supported for redis"),
+        ("valkeys://db1", "TLS is not supported for valkey"),
+        ("rediss+sentinel://db1/main", "TLS is not supported for redis"),
+    ],
+)
+def test_unusable_address_is_refused_without_being_repeated(address, remedy):
+    with pytest.raises(UsageError, match=remedy) as refusal:
+        parse_target(address, "--attach")
+    assert "db1" not in str(refusal.value)
+
+
+def test_word_before_the_at_sign_is_not_repeated_because_it_may_be_the_password():
+    with pytest.raises(UsageError, match="no password is set") as refusal:
+        cluster_of("redis", url="redis+sentinel://hunter2@127.0.0.1:1,127.0.0.1:2/main")
+    assert "hunter2" not in str(refusal.value)
+
+
+def test_follower_must_be_one_server():
+    request = ClusterRequest(attach_url="redis://a", follower_urls=("redis+sentinel://a/main",))
+    with pytest.raises(UsageError, match="--follower must be the URL of one replica"):
+        request.to_spec()

@@ -1,0 +1,210 @@
+"""Attaching through real Sentinels, which do not start a failover unless a test asks for one."""
+
+import subprocess
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+
+import pytest
+
+from orchestration.engines.valkey.client import ask
+from orchestration.engines.valkey.sentinel import PASSWORD_VARIABLE
+from orchestration.errors import ClusterError, RefusedError
+from orchestration.load.contract.workload import PREFIX
+from orchestration.system.network import HOST, free_ports
+from tests.cluster.nodes import wait_until
+from tests.orchestration.clusters import cluster_of
+from tests.orchestration.engines.attaching import attach_and_be_killed, sweep
+
+SECRET, SENTINEL_SECRET = "secret-of-the-servers", "secret-of-the-sentinels"
+SENTINELS = {
+    "open": "",
+    "same_password": f"requirepass {SECRET}",
+    "own_password": f"requirepass {SENTINEL_SECRET}",
+    "own_user": (
+        f"user default off\nuser watcher on >{SENTINEL_SECRET} +sentinel|masters\n"
+        "sentinel sentinel-user watcher"
+    ),
+}
+
+
+@dataclass
+class Deployment:
+    """A primary, a replica, and Sentinels that monitor them as the service "shop"."""
+
+    engine: str
+    ports: dict[str, int]
+
+    def url(self, server):
+        return f"{self.engine}://{HOST}:{self.ports[server]}/15"
+
+    def address(self, *sentinels, path="shop"):
+        hosts = ",".join(f"{HOST}:{self.ports[name]}" for name in sentinels)
+        return f"{self.engine}+sentinel://{hosts}/{path}"
+
+    def attach(self, *sentinels, path="shop", secret=SECRET, **options):
+        url = self.address(*sentinels, path=path)
+        return cluster_of(self.engine, url=url, secret=secret, **options)
+
+    def ask(self, server, *words):
+        return ask(self.url(server), *words, secret=SECRET)
+
+    def ask_sentinel(self, name, *words):
+        return ask(f"{self.engine}://{HOST}:{self.ports[name]}", "SENTINEL", *words)
+
+    def monitor(self, server):
+        """Have the open Sentinel name this server, as it does after a failover."""
+        self.ask_sentinel("open", "REMOVE", "shop")
+        self.ask_sentinel("open", "MONITOR", "shop", HOST, str(self.ports[server]), "9")
+        self.ask_sentinel("open", "SET", "shop", "auth-pass", SECRET)
+
+    def switch_over(self, old, new):
+        self.ask(old, "FAILOVER")
+        wait_until(lambda: self.replicates(new, old), "the servers have changed roles", 30)
+        self.monitor(new)
+
+    def replicates(self, primary, replica):
+        with suppress(ClusterError):
+            return self.ask(primary, "ROLE")[0] == b"master" and self.ask(replica, "ROLE")[3:4] == [
+                b"connected"
+            ]
+        return False
+
+
+@pytest.fixture(autouse=True)
+def _own_environment(tmp_path, monkeypatch):
+    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.delenv(PASSWORD_VARIABLE, raising=False)
+
+
+@pytest.fixture(scope="module", params=["valkey", "redis"])
+def deployment(request, require_server, tmp_path_factory):
+    program = require_server(request.param)
+    names = ["primary", "replica", "down", *SENTINELS]
+    deployment = Deployment(request.param, dict(zip(names, free_ports(len(names)), strict=True)))
+    ports = deployment.ports
+
+    def start(name, settings, *options):
+        folder = tmp_path_factory.mktemp(name)
+        file = folder / "server.conf"
+        file.write_text(f"bind {HOST}\nport {ports[name]}\ndir {folder}\n{settings}\n")
+        with (folder / "log").open("w") as log:
+            server = stack.enter_context(subprocess.Popen([program, file, *options], stdout=log))
+        stack.callback(server.kill)
+        wait_until(lambda: listens(name), f"{name} listens; see {folder}", 30)
+
+    def listens(name):
+        try:
+            deployment.ask(name, "PING")
+        except ClusterError as error:
+            return isinstance(error, RefusedError)
+        return True
+
+    with ExitStack() as stack:
+        server = f'requirepass {SECRET}\nmasterauth {SECRET}\nsave ""\nrepl-diskless-sync-delay 0'
+        start("primary", server)
+        start("replica", f"{server}\nreplicaof {HOST} {ports['primary']}")
+        for name, login in SENTINELS.items():
+            # With a quorum of 9, the Sentinels never agree on a failover. Only the open one can
+            # log in to the servers, so that no other one reverts a switchover.
+            monitor = (
+                f"sentinel monitor shop {HOST} {ports['primary']} 9\n"
+                "sentinel down-after-milliseconds shop 3600000"
+            )
+            start(name, f"{monitor}\n{login}", "--sentinel")
+        deployment.monitor("primary")
+        wait_until(lambda: deployment.replicates("primary", "replica"), "it replicates", 30)
+        yield deployment
+
+
+@pytest.mark.parametrize("sentinels", [["open"], ["down", "open"], ["own_password", "open"]])
+def test_first_usable_sentinel_names_the_primary(deployment, sentinels):
+    cluster = deployment.attach(*sentinels)
+    assert cluster.leader_url == deployment.url("primary")
+    assert cluster.quorum().followers == 1
+    assert f"{cluster.leader_url} is the current primary of the service shop" in cluster.warning()
+
+
+def test_database_of_the_address_is_used(deployment):
+    assert deployment.attach("open", path="shop/3").leader_url.endswith("/3")
+
+
+@pytest.mark.parametrize(
+    ("sentinel", "path", "password"),
+    [
+        ("same_password", "shop", ""),
+        ("own_password", "shop", SENTINEL_SECRET),
+        ("own_user", "shop?sentinel_user=watcher", SENTINEL_SECRET),
+        ("open", "shop", SENTINEL_SECRET),
+    ],
+)
+def test_sentinel_gets_a_password_if_it_requires_one(
+    deployment, monkeypatch, sentinel, path, password
+):
+    monkeypatch.setenv(PASSWORD_VARIABLE, password)
+    assert deployment.attach(sentinel, path=path).leader_url == deployment.url("primary")
+
+
+@pytest.mark.parametrize(
+    ("sentinel", "options", "error_class", "reason"),
+    [
+        ("down", {}, ClusterError, "Connection refused"),
+        ("open", {"path": "other"}, ClusterError, "it monitors shop instead"),
+        ("primary", {}, ClusterError, "does not answer as a Sentinel"),
+        ("own_password", {}, RefusedError, f"WRONGPASS .* Set {PASSWORD_VARIABLE}"),
+        ("own_password", {"secret": ""}, RefusedError, "no password is set"),
+        ("open", {"secret": ""}, RefusedError, "set QUORUMETER_PASSWORD"),
+        ("open", {"secret": SENTINEL_SECRET}, RefusedError, "WRONGPASS"),
+    ],
+)
+def test_failure_has_its_reason(deployment, sentinel, options, error_class, reason):
+    cluster = deployment.attach(sentinel, **options)
+    with pytest.raises(ClusterError, match=reason) as failure:
+        cluster.start()
+    cluster.stop()
+    assert type(failure.value) is error_class
+    assert f"Sentinel {HOST}:{deployment.ports[sentinel]}: " in str(failure.value)
+    assert "secret-of" not in str(failure.value)
+
+
+def test_sentinel_that_names_a_replica_is_skipped(deployment):
+    deployment.monitor("replica")
+    try:
+        with pytest.raises(ClusterError, match="which is a replica"):
+            deployment.attach("open").quorum()
+        assert deployment.attach("open", "same_password").leader_url == deployment.url("primary")
+    finally:
+        deployment.monitor("primary")
+
+
+@pytest.mark.engines("valkey")
+def test_sweep_through_sentinels(deployment, tmp_path):
+    output, manifest, report = sweep(
+        deployment.address("down", "own_password"),
+        tmp_path,
+        QUORUMETER_PASSWORD=SECRET,
+        QUORUMETER_SENTINEL_PASSWORD=SENTINEL_SECRET,
+    )
+    primary = deployment.url("primary")
+    assert f"sends load to {primary}" in output
+    assert manifest["leader_url"] == primary
+    assert primary in report
+    assert deployment.ask("primary", "DBSIZE") == 0
+
+
+@pytest.mark.engines("valkey")
+def test_keys_of_a_killed_run_are_removed_although_the_primary_changes(deployment):
+    attach_and_be_killed(deployment.engine, deployment.address("down", "open"), SECRET)
+    deployment.ask("primary", "SET", f"{PREFIX}left", "1")
+    deployment.switch_over("primary", "replica")
+    notes = []
+    cluster = deployment.attach("open", "down", say=notes.append)
+    try:
+        cluster.start()
+        assert "did not finish its cleanup" in notes[0]
+        assert cluster.leader_url == deployment.url("replica")
+        assert deployment.ask("replica", "DBSIZE") == 0
+        deployment.ask("replica", "SET", f"{PREFIX}written", "1")
+    finally:
+        deployment.switch_over("replica", "primary")
+        cluster.stop()
+    assert deployment.ask("primary", "DBSIZE") == 0
