@@ -16,7 +16,7 @@ import click
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
-from orchestration.engines.base.attached import AttachedServers
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.capabilities import WarnsOwner, positions_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import inspect_cluster
@@ -57,7 +57,7 @@ def _identified(request: ClusterRequest) -> ClusterRequest:
     """Return the request with the engine that runs at its URL, whose scheme several engines use."""
     spec = replace(request, settings=()).to_spec()
     with inspect_cluster(spec, _context_of(spec, request)) as cluster:
-        engine = cluster.identify() if isinstance(cluster, AttachedServers) else find(spec.engine)
+        engine = cluster.identify() if isinstance(cluster, AttachedCluster) else find(spec.engine)
     return replace(request, engine=engine.name)
 
 
@@ -105,7 +105,8 @@ def password_of(spec: ClusterSpec, password_file: Path | None = None) -> str:
     if password_file is not None:
         return _read_password(password_file)
     names = [PASSWORD_VARIABLE, engine.password_variable or PASSWORD_VARIABLE]
-    return next(filter(None, map(os.environ.get, names)), "")
+    password = next(filter(None, map(os.environ.get, names)), "")
+    return password or (engine.stored_password(spec.attached.url) if spec.attached else "")
 
 
 def _read_password(path: Path) -> str:

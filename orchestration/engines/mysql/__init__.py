@@ -3,12 +3,33 @@
 `queries`, `local` and `attached` have what the two share; `mysql` and `mariadb` have the rest.
 """
 
+import re
 from dataclasses import replace
 from typing import Final
 
 from orchestration.engines.engine import Engine, Manual, Program
 
-MARIADB: Final = Engine(
+# Also matches the modes of JDBC drivers, as in jdbc:mysql:replication://.
+_SCHEME: Final = re.compile(r"(?:jdbc:)?(\w+)(?:[+:][\w:]+)?://")
+
+
+class MysqlFamily(Engine):
+    def recognizes(self, address: str) -> bool:
+        match = _SCHEME.match(address)
+        return match is not None and match[1] in self.schemes
+
+    def parse_address(self, address: str, option: str) -> str:
+        from orchestration.engines.mysql.address import check_address  # noqa: PLC0415 - on demand
+
+        return check_address(address, "MySQL and MariaDB", option)
+
+    def stored_password(self, address: str) -> str:
+        from orchestration.engines.mysql.address import resolve  # noqa: PLC0415 - on demand
+
+        return "" if self.missing_client() else resolve(address).password
+
+
+MARIADB: Final = MysqlFamily(
     name="mariadb",
     title="MariaDB, semi-synchronous (k is 0 or 1)",
     module="orchestration.engines.mysql.mariadb",
@@ -60,7 +81,6 @@ MARIADB: Final = Engine(
     default_ack="fsync",
     fallback_s=5.0,
     has_row_locks=True,
-    url_parameters={"ssl-mode": ("DISABLED",), "charset": ("utf8mb4",)},
     manual=Manual(
         too_few=(
             "commits block until `rpl_semi_sync_master_timeout` expires, and then succeed "

@@ -5,14 +5,18 @@ from __future__ import annotations
 import math
 import secrets
 from abc import abstractmethod
+from functools import cached_property
 from typing import TYPE_CHECKING
 
-from orchestration.engines.base.attached import AttachedServers
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.mysql import MARIADB, MYSQL
+from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
 from orchestration.engines.mysql.runbook import dialect_of
 from orchestration.engines.status import Quorum
 from orchestration.errors import ClusterError
+from orchestration.load.contract.mysql.url import TlsMode
+from orchestration.text import series
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -38,12 +42,77 @@ FILTERED = (
 )
 # Each of these variables is set on a member of a cluster that replicates in another way.
 OTHER_TOPOLOGIES = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
+VERIFIED = {
+    TlsMode.VERIFY_CA: "verify who signed the server's certificate, but not its host name",
+    TlsMode.VERIFY_IDENTITY: "verify the server's certificate and host name",
+}
 
 
-class AttachedSemiSync(SemiSyncQueries, AttachedServers):
+class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     """An existing deployment with semi-synchronous replication."""
 
     place = "the database quorumeter"
+
+    @cached_property
+    def _address(self) -> Address:
+        if missing := self.engine.missing_client():
+            raise ClusterError(missing)
+        return resolve(self.location.url)
+
+    @property
+    def leader_url(self) -> str:
+        return self._primary_url
+
+    @cached_property
+    def _primary_url(self) -> str:
+        """The same URL for the whole run, so that the load goes where the settings are changed."""
+        servers = self._address.servers
+        if len(servers) == 1:
+            return url_of(servers[0], self.location.url)
+        reasons = {server.url: self._why_not_primary(server.url) for server in servers}
+        primaries = [url for url, reason in reasons.items() if not reason]
+        for url in reasons.keys() - set(primaries):
+            self._forget(url)
+        noun = self.engine.leader_noun
+        if not primaries:
+            raise ClusterError(
+                f"None of the listed servers is a reachable {noun}. {' '.join(reasons.values())}"
+            )
+        if len(primaries) > 1:
+            raise ClusterError(
+                f"Several of the listed servers accept writes and do not replicate: "
+                f"{series(primaries)}. Pass the URL of the {noun} alone."
+            )
+        return primaries[0]
+
+    def _why_not_primary(self, url: str) -> str:
+        try:
+            status = self._replication(url)
+            ((read_only,),) = self._ask(url, "SELECT @@read_only")
+        except ClusterError as problem:
+            return f"{str(problem).rstrip('.')}."
+        if _is_replicating(status):
+            return f"{url} is a replica."
+        return "" if read_only in {0, "OFF"} else f"{url} is read-only."
+
+    @property
+    def follower_urls(self) -> Mapping[str, str]:
+        given = self.location.follower_urls
+        urls = [url_of(resolve_replica(url, self._address), url) for url in given]
+        return {url: url for url in urls}
+
+    def _describe_connection(self) -> list[str]:
+        address, connector = self._address, self._connector(self.leader_url)
+        sentences = []
+        if len(address.servers) > 1:
+            noun = self.engine.leader_noun
+            sentences.append(f"That server is the {noun} among the {len(address.servers)} listed.")
+        if address.option_file:
+            sentences.append(f"The option file {address.option_file} was read.")
+        if connector.is_encrypted:
+            verified = VERIFIED.get(connector.server.mode, "do not verify the server's certificate")
+            return [*sentences, f"Connections use TLS, and {verified}."]
+        return [*sentences, "Connections are not encrypted."]
 
     def has_place(self) -> bool:
         return bool(self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"))
@@ -81,8 +150,12 @@ class AttachedSemiSync(SemiSyncQueries, AttachedServers):
             raise ClusterError(FILTERED.format(url=self.leader_url))
 
     def caveats(self) -> list[str]:
-        caveats = ["Every semi-synchronous replica can acknowledge a commit, even a delayed one."]
-        if len(self.follower_urls) < self.quorum().followers:
+        followers = self.quorum().followers
+        caveats = [
+            *self._describe_connection(),
+            "Every semi-synchronous replica can acknowledge a commit, even a delayed one.",
+        ]
+        if len(self.follower_urls) < followers:
             caveats.append(
                 "It is not known whether the replicas flush their relay logs to disk, so the "
                 "acknowledgment level is reported as memory. To check their settings, pass the URL "
@@ -129,7 +202,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedServers):
             raise ClusterError(
                 f"{self.leader_url} is a replica. Use the URL of its {self.engine.leader_noun}."
             )
-        if {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}:
+        if _is_replicating(status):
             raise ClusterError(
                 f"{self.leader_url} has replicas, but also replicates from "
                 f"{status['Master_Host']}. If replication forms a chain, use the URL of the "
@@ -187,6 +260,10 @@ class AttachedSemiSync(SemiSyncQueries, AttachedServers):
             reason = problem.__cause__
             return bool(reason and reason.args and reason.args[0] in DENIED)
         return False
+
+
+def _is_replicating(status: Mapping[str, object]) -> bool:
+    return bool(status) and {status["Slave_IO_Running"], status["Slave_SQL_Running"]} != {"No"}
 
 
 def quoted_account(account: str) -> str:

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.connections import close_all
-from orchestration.engines.base.local import LocalServers, check_rule, choose, promoted
+from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.programs import give
 from orchestration.engines.mysql import runbook as semisync
-from orchestration.engines.mysql.queries import CREATE, USER, SemiSyncQueries
+from orchestration.engines.mysql.address import USER
+from orchestration.engines.mysql.queries import CREATE, SemiSyncQueries
 from orchestration.engines.polling import wait_until
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError
@@ -33,7 +34,7 @@ ACCOUNTS_FILE = "accounts.sql"
 EMPTY = "empty"
 
 
-class LocalSemiSync(SemiSyncQueries, LocalServers):
+class LocalSemiSync(SemiSyncQueries, LocalCluster):
     """Servers on this machine; each starts from a copy of one empty database."""
 
     refuses_root = True

@@ -11,14 +11,14 @@ import weakref
 from abc import abstractmethod
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
-from urllib.parse import unquote, urlsplit
 
+from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.connections import close_all
 from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
 from orchestration.engines.status import FollowerPosition, Positions, Written
-from orchestration.errors import ClusterError, RefusedError
+from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.installation import command_to_install
+from orchestration.load.contract.mysql.url import server_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -28,15 +28,12 @@ if TYPE_CHECKING:
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
     from orchestration.engines.spec import ClusterSpec
+    from orchestration.load.contract.mysql.connector import Connector
 
 
-USER = "quorumeter"
-DEFAULT_PORT = 3306
-CONNECT_TIMEOUT_S = 5
+READ_TIMEOUT_S = 5
 # Shorter than the timeout of the client: a statement that it has given up must not run later.
 SHORT_LOCK_WAITS = "SET lock_wait_timeout = 3"
-# The numbers of errors that come from the client library, not from the server.
-CLIENT_ERRORS = range(2_000, 3_000)
 PARSE_ERROR = 1_064
 TABLE = "quorumeter.kv"
 CREATE = f"""
@@ -47,15 +44,16 @@ WRITES = ("Com_insert", "Com_delete")
 SEMI_SYNC = re.compile("Rpl_semi_sync_(?:master|source)_(.*)")
 
 
-class SemiSyncQueries(Cluster):
+class SemiSyncQueries(BaseCluster):
     """The part of a cluster that only sends statements to its servers."""
 
     secret: str
     engine: Engine
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        super().__init__(engine, spec, context)  # type: ignore[call-arg]  # calls a subclass's other base
+        super().__init__(engine, spec, context)
         self._connections: dict[str, pymysql.Connection[Any]] = {}
+        self._connectors: dict[tuple[str, str], Connector] = {}
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
 
@@ -148,23 +146,16 @@ class SemiSyncQueries(Cluster):
 
     def _ask_by_name(self, url: str, query: str, *values: object) -> list[dict[str, Any]]:
         """As `_ask`, but each row maps the names of its columns to values."""
-        try:
-            import pymysql  # noqa: PLC0415 - an optional dependency
-        except ImportError as problem:
-            raise ClusterError(self.engine.missing_client()) from problem
+        self.refuse_if_frozen(url)
+        connector = self._connector(url)
+        import pymysql  # noqa: PLC0415 - an optional dependency
+
+        from orchestration.load.contract.mysql.connector import is_from_server  # noqa: PLC0415
+
         try:
             if url not in self._connections:
-                self._connections[url] = pymysql.connect(
-                    host=urlsplit(url).hostname,
-                    port=urlsplit(url).port or DEFAULT_PORT,
-                    user=unquote(urlsplit(url).username or USER),
-                    password=self.secret,
-                    autocommit=True,
-                    charset="utf8mb4",
-                    ssl_disabled=True,  # as in the load generator's client
-                    connect_timeout=CONNECT_TIMEOUT_S,
-                    read_timeout=CONNECT_TIMEOUT_S,
-                    init_command=SHORT_LOCK_WAITS,
+                self._connections[url] = connector.connect(
+                    read_timeout=READ_TIMEOUT_S, init_command=SHORT_LOCK_WAITS
                 )
             with self._connections[url].cursor(pymysql.cursors.DictCursor) as cursor:
                 cursor.execute(query, values or None)
@@ -175,11 +166,25 @@ class SemiSyncQueries(Cluster):
                 f"{command_to_install(self.engine.library)}"
             ) from problem
         except (pymysql.Error, OSError) as problem:
+            reason = str(problem) if url in self._connections else connector.explain(problem)
             self._forget(url)
-            number = problem.args[0] if isinstance(problem, pymysql.Error) and problem.args else 0
-            if number and number not in CLIENT_ERRORS:
-                raise RefusedError(f"{url} reported an error: {problem}") from problem
-            raise ClusterError(f"The connection to {url} failed: {problem}") from problem
+            if is_from_server(problem):
+                raise RefusedError(f"{url} reported an error: {reason}") from problem
+            raise ClusterError(f"The connection to {url} failed: {reason}") from problem
+
+    def _connector(self, url: str) -> Connector:
+        """Return the connector for a URL, which names everything that the login needs."""
+        try:
+            from orchestration.load.contract.mysql.connector import Connector  # noqa: PLC0415
+        except ImportError as problem:
+            raise ClusterError(self.engine.missing_client()) from problem
+        login = url, self.secret
+        if login not in self._connectors:
+            try:
+                self._connectors[login] = Connector(server_of(url), self.secret)
+            except ValueError as problem:
+                raise UsageError(f"{problem}.") from problem
+        return self._connectors[login]
 
     def _forget(self, url: str) -> None:
         if connection := self._connections.pop(url, None):

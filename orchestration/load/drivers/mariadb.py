@@ -7,11 +7,14 @@ counts such commits (`orchestration.engines.mysql.queries`).
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
-from urllib.parse import unquote
 
 import pymysql
 
+from orchestration.load.contract.mysql.connector import Connector, error_number, is_from_server
+from orchestration.load.contract.mysql.url import server_of
+from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import (
     Committed,
@@ -20,7 +23,6 @@ from orchestration.load.drivers.base import (
     PooledDriver,
     Read,
     Write,
-    parse_target,
 )
 
 if TYPE_CHECKING:
@@ -37,9 +39,6 @@ REMOVE = f"DELETE FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
 SELECT = f"SELECT value FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
 # Longer than a commit waits for its replica, and over before the load generator stops to wait.
 READ_TIMEOUT_S = CLIENT_TIMEOUT_S
-CONNECT_TIMEOUT_S = 5
-# Errors of the client library (CR_...): the server may have carried out the statement.
-CLIENT_ERRORS = range(2_000, 3_000)
 THREAD_COLUMNS = slice(10, 12)  # Replica_IO_Running and Replica_SQL_Running
 
 
@@ -47,18 +46,26 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
     """One server, at a URL like mysql://user@host:3306."""
 
     def __init__(self, target: str, token: str | None = None) -> None:
-        parts, self._address = parse_target(target, ("mysql", "mariadb"), "mysql://user@host:3306")
+        if has_password(target):
+            raise ValueError(
+                "The URL contains a password. Use the form mysql://user@host:3306, without it"
+            )
         super().__init__(target, token)
-        self._user = parts.username or ""
+        self._connector = Connector(server_of(target), token or "")
 
     def followers(self) -> list[str]:
-        """The replicas that report their host to the primary (``report_host``)."""
+        """The replicas that report their host to the primary (``report_host``), with its TLS."""
         connection = self._connect()
         try:
-            found = _show(connection, "REPLICAS", "SLAVE HOSTS")
+            replicas = _show(connection, "REPLICAS", "SLAVE HOSTS")
         finally:
             self._disconnect(connection)
-        return [f"mysql://{self._user}@{host}:{port}" for _, host, port, *_ in found if host]
+        primary = self._connector.server
+        return [
+            replace(primary, host=host, port=port, socket="").url
+            for _, host, port, *_ in replicas
+            if host
+        ]
 
     def _is_replica(self, connection: Connection[Any]) -> bool:
         # A former replica keeps its status, with "No" for both of its threads.
@@ -71,52 +78,35 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
                 match operation:
                     case Read():
                         cursor.execute(SELECT, (operation.key,))
-                        found = cursor.fetchone()
-                        return found[0] if found else None
+                        row = cursor.fetchone()
+                        return row[0] if row else None
                     case Write():
                         cursor.execute(UPSERT, (operation.key, operation.value))
                     case Delete():
                         cursor.execute(REMOVE, (operation.key,))
         except pymysql.MySQLError as error:
             detail = str(error)
-            if code := _server_code(error):
-                return DriverError(f"mysql_{code}", definite=True, detail=detail)
+            if is_from_server(error):
+                return DriverError(f"mysql_{error_number(error)}", definite=True, detail=detail)
             raise DriverError("connection_lost", definite=False, detail=detail) from error
         return Committed(None, None)
 
     def _connect(self) -> Connection[Any]:
         try:
-            connection: Connection[Any] = pymysql.connect(
-                host=self._address[0],
-                port=self._address[1],
-                user=unquote(self._user),
-                password=self._password or "",
-                autocommit=True,
-                charset="utf8mb4",
-                # Otherwise each connection reads the system's certificates, which takes 0.1 s.
-                ssl_disabled=True,
-                connect_timeout=CONNECT_TIMEOUT_S,
-                read_timeout=READ_TIMEOUT_S,
-            )
+            connection = self._connector.connect(read_timeout=READ_TIMEOUT_S)
             with connection.cursor() as cursor:
                 cursor.execute("SHOW GLOBAL STATUS LIKE 'Threads_connected'")
                 ((_, connected),) = cursor.fetchall()
                 cursor.execute("SELECT @@max_connections")
                 self._free = cursor.fetchall()[0][0] - int(connected)
         except (pymysql.MySQLError, OSError) as error:
-            code = "refused" if _server_code(error) else "unreachable"
-            raise DriverError(code, definite=True, detail=str(error)) from error
+            code = "refused" if is_from_server(error) else "unreachable"
+            raise DriverError(code, definite=True, detail=self._connector.explain(error)) from error
         return connection
 
     def _disconnect(self, connection: Connection[Any]) -> None:
         with suppress(pymysql.MySQLError, OSError):
             connection.close()
-
-
-def _server_code(error: Exception) -> int:
-    """The number of an error that the server sent; 0 for one of the client or the network."""
-    code = error.args[0] if isinstance(error, pymysql.MySQLError) and error.args else 0
-    return code if isinstance(code, int) and code not in CLIENT_ERRORS else 0
 
 
 def _show(connection: Connection[Any], what: str, older: str) -> Sequence[tuple[Any, ...]]:

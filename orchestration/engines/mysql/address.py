@@ -1,0 +1,187 @@
+"""Resolves the address of an existing cluster with the user's option file.
+
+The load generator gets a URL that names everything by itself. It reads no option file, which
+would also affect its connections to local clusters.
+"""
+
+import configparser
+import getpass
+import os
+import re
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlencode
+
+from orchestration.engines.address import check_parameters, scheme_of
+from orchestration.errors import UsageError
+from orchestration.load.contract.mysql.url import (
+    DEFAULT_PORT,
+    LAST_PORT,
+    LOCALHOST,
+    Options,
+    Server,
+    is_about_tls,
+    parse_options,
+    parse_url,
+    server_of,
+)
+
+USER: Final = "quorumeter"
+OPTION_FILE: Final = "~/.my.cnf"
+GROUP: Final = "client"
+# Parameters that ask for what Quorumeter does anyway, or that cannot affect its statements.
+NEUTRAL_PARAMETERS: Final = {
+    "charset": ("utf8mb4",),
+    "characterEncoding": ("UTF-8", "utf8"),
+    "useUnicode": ("true",),
+    "allowPublicKeyRetrieval": ("true",),
+    "serverTimezone": (),
+}
+_BEFORE_COMMENT: Final = re.compile(r"""(?:"[^"]*"|'[^']*'|[^#])*""")
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """An address, completed by the option file.
+
+    Attributes:
+        servers: several if the address lists them; one of them is the primary.
+        option_file: the file that was read, if any.
+        password: from that file.
+    """
+
+    options: Options
+    servers: list[Server]
+    option_file: Path | None = None
+    password: str = field(default="", repr=False)
+
+
+def check_address(address: str, engine: str, option: str) -> str:
+    """See `Engine.parse_address`. No file is read."""
+    try:
+        options = parse_url(address)
+    except ValueError as problem:
+        raise UsageError(f"{option}: {problem}.") from None
+    check_parameters(urlencode(options.others), NEUTRAL_PARAMETERS, engine, option)
+    if options.hosts or options.socket or options.option_file is not None:
+        return address
+    # This makes a missing file an error, so that no server is guessed.
+    return f"{address}{'&' if '?' in address else '?'}read_default_file={OPTION_FILE}"
+
+
+def resolve(address: str) -> Address:
+    """Read the option file, but connect to nothing.
+
+    Raises:
+        UsageError: The file cannot be read, or the options are incomplete.
+    """
+    try:
+        given = parse_url(address)
+        path = _option_file(given)
+        lines = _read_group(path) if path else {}
+        from_file = _options_in(lines, path)
+        options = given.over(from_file)
+        if not options.user:
+            options = replace(options, user=getpass.getuser() if options.socket else USER)
+        servers = _servers(options)
+    except ValueError as problem:
+        raise UsageError(f"--attach: {problem}.") from None
+    unsupported = [name for name, _ in from_file.others if is_about_tls(name)]
+    if unsupported and servers[0].mode:
+        raise UsageError(
+            f"{path} sets {unsupported[0]}, which Quorumeter does not support. Remove it, or name "
+            "another option file with the URL parameter read_default_file."
+        )
+    is_same_user = from_file.user in {"", options.user}
+    return Address(options, servers, path, lines.get("password", "") if is_same_user else "")
+
+
+def resolve_replica(url: str, primary: Address) -> Server:
+    """Return a replica, which has the primary's user and TLS options unless it names its own."""
+    try:
+        given = parse_url(url)
+        default_mode = max(given.default_mode, primary.options.default_mode)
+        servers = _servers(replace(given.over(primary.options), default_mode=default_mode))
+    except ValueError as problem:
+        raise UsageError(f"--follower: {problem}.") from None
+    if given.option_file or not (given.socket or len(given.hosts) == 1):
+        raise UsageError(
+            "--follower must name one server, and no option file. Repeat it for each replica."
+        )
+    return servers[0]
+
+
+def url_of(server: Server, address: str) -> str:
+    """Return the address itself if it is a plain URL that fully describes the server."""
+    try:
+        is_complete = scheme_of(address).isalpha() and server_of(address) == server
+    except ValueError:
+        is_complete = False
+    return address if is_complete else server.url
+
+
+def _servers(options: Options) -> list[Server]:
+    """Return the servers with absolute paths, so that they mean the same in every process."""
+    paths = {name: getattr(options, name) for name in ("socket", "ca", "capath", "cert", "key")}
+    absolute = {name: str(_path(path)) for name, path in paths.items() if path}
+    return replace(options, **absolute).servers()  # type: ignore[arg-type]  # all of them are text
+
+
+def _path(text: str) -> Path:
+    return Path(os.path.expanduser(text)).absolute()  # noqa: PTH111 - Path's raises without a home
+
+
+def _option_file(given: Options) -> Path | None:
+    if given.option_file is not None:
+        return _path(given.option_file) if given.option_file else None
+    return path if os.path.isfile(path := _path(OPTION_FILE)) else None  # noqa: PTH113 - never raises
+
+
+def _read_group(path: Path) -> dict[str, str]:
+    from pymysql.optionfile import Parser  # noqa: PLC0415 - an optional dependency
+
+    try:
+        text = path.read_text(encoding="utf-8-sig", errors="replace")
+    except OSError as problem:
+        raise ValueError(
+            f"Cannot read the option file {path} ({problem.strerror}). Name the server in the URL, "
+            "and add the parameter read_default_file with another path, or with none"
+        ) from None
+    # The parser would take an indented line for a continuation, and a comment for part of a value.
+    lines = [
+        match[0].strip() for line in text.splitlines() if (match := _BEFORE_COMMENT.match(line))
+    ]
+    parser = Parser(strict=False, delimiters=("=",), comment_prefixes=(";", "!"))
+    try:
+        parser.read_string("\n".join(lines))
+    except configparser.Error:
+        # The parser's message quotes the line, which may contain a password.
+        raise ValueError(
+            f"The option file {path} is not valid. It must consist of groups such as [{GROUP}], "
+            "each followed by lines of the form NAME=VALUE"
+        ) from None
+    if not parser.has_section(GROUP):
+        return {}
+    return {
+        name.removeprefix("loose-"): parser.get(GROUP, name) if value else ""
+        for name, value in parser.items(GROUP)
+    }
+
+
+def _options_in(lines: dict[str, str], path: Path | None) -> Options:
+    # An empty path or user cancels an earlier one. A switch needs no value.
+    cancellable = {"user", "socket", "ssl-ca", "ssl-capath", "ssl-cert", "ssl-key"}
+    try:
+        options = parse_options(
+            (name, value) for name, value in lines.items() if value or name not in cancellable
+        )
+    except ValueError as problem:
+        raise ValueError(f"In {path}, {problem}") from None
+    host, port = lines.get("host") or LOCALHOST, lines.get("port") or str(DEFAULT_PORT)
+    if not port.isdecimal() or int(port) > LAST_PORT:
+        raise ValueError(f"In {path}, port must be a number from 1 to {LAST_PORT}")
+    # As in the mysql client, only the name localhost selects the socket.
+    is_socket = host == LOCALHOST and lines.get("protocol", "").lower() != "tcp"
+    hosts = ((host.lower(), int(port) or DEFAULT_PORT),)
+    return replace(options, hosts=hosts, socket=options.socket if is_socket else "")

@@ -1,0 +1,184 @@
+"""Opens PyMySQL connections with exactly the TLS that was asked for, and explains failures."""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import pymysql
+from pymysql.constants import CLIENT
+
+from orchestration.load.contract.mysql.url import TlsMode
+
+if TYPE_CHECKING:
+    from orchestration.load.contract.mysql.url import Server
+
+CONNECT_TIMEOUT_S: Final = 5
+# The numbers of errors that come from the client library or the network, not from the server.
+_CLIENT_ERRORS: Final = range(2_000, 3_000)
+_ACCESS_DENIED: Final = 1_045
+_CONNECTION_LOST: Final = frozenset({2_006, 2_013})
+_NO_TLS: Final = 2_026
+_TLS_REQUIRED: Final = 3_159
+# OpenSSL's X509_V_ERR_ codes.
+_OUTSIDE_VALIDITY: Final = frozenset({9, 10})
+_WRONG_NAME: Final = frozenset({62, 64})
+_ADD_TLS: Final = "add ssl-mode=VERIFY_IDENTITY and ssl-ca=FILE to the URL, or ssl-mode=REQUIRED"
+
+
+class Connector:
+    """Connects to one server. The certificates are read once, because that can take 0.1 s.
+
+    Raises:
+        ValueError: A certificate or key cannot be used.
+    """
+
+    def __init__(self, server: Server, password: str) -> None:
+        self.server = server
+        self._password: str | bytes = password
+        if not all(ord(character) < 2**8 for character in password):
+            self._password = password.encode()  # PyMySQL would fail to encode it as Latin-1
+        self._context = _tls_context(server) if server.mode else None
+
+    @property
+    def is_encrypted(self) -> bool:
+        """Whether connections use TLS. With PREFERRED, the first connection decides."""
+        return self._context is not None
+
+    def connect(self, **session: Any) -> pymysql.Connection[Any]:
+        """Log in, with further arguments of `pymysql.connect`, whose errors are raised."""
+        try:
+            return self._connect(self._context, session)
+        except pymysql.OperationalError as error:
+            if self.server.mode != TlsMode.PREFERRED or error_number(error) != _NO_TLS:
+                raise
+        # PyMySQL's own fallback would read the system's certificates for every connection.
+        connection = self._connect(None, session)
+        self._context = None
+        return connection
+
+    def _connect(
+        self, context: ssl.SSLContext | None, session: dict[str, Any]
+    ) -> pymysql.Connection[Any]:
+        server = self.server
+        connection: pymysql.Connection[Any] = pymysql.connect(
+            host=server.host,
+            port=server.port,
+            unix_socket=server.socket or None,
+            user=server.user,
+            password=self._password,
+            ssl=context,
+            ssl_disabled=context is None,
+            autocommit=True,
+            charset="utf8mb4",
+            connect_timeout=CONNECT_TIMEOUT_S,
+            defer_connect=True,
+            **session,
+        )
+
+        def lacks_tls() -> bool:
+            offered = getattr(connection, "server_capabilities", CLIENT.SSL)  # set by the greeting
+            return context is not None and not offered & CLIENT.SSL
+
+        # If the server offers no TLS, PyMySQL 1.1 logs in without it, or fails with another error.
+        try:
+            connection.connect()
+        except pymysql.Error:
+            if not lacks_tls():
+                raise
+        if lacks_tls():
+            connection.close()
+            raise pymysql.OperationalError(_NO_TLS, "The server does not offer TLS")
+        return connection
+
+    def explain(self, error: Exception) -> str:  # noqa: PLR0911 - one for each cause
+        """Return why `connect` failed, and what to do if that is known."""
+        server, number = self.server, error_number(error)
+        cause = getattr(error, "original_exception", None) or error.__context__
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            return self._explain_certificate(cause)
+        if number == _NO_TLS:
+            return (
+                f"The server does not offer TLS, which ssl-mode={server.mode.name} requires. "
+                "Enable TLS on the server, or use ssl-mode=DISABLED to connect without encryption."
+            )
+        if number == _TLS_REQUIRED:
+            return f"The server requires TLS. To use it, {_ADD_TLS}."
+        if number == _ACCESS_DENIED:
+            # This is also the answer to a login without the TLS that the account requires.
+            remedy = (
+                "a client certificate, add ssl-cert=FILE and ssl-key=FILE to the URL"
+                if self.is_encrypted
+                else f"TLS, {_ADD_TLS}"
+            )
+            return (
+                f"{error}. Check the user name and the password. If the server or the account "
+                f"requires {remedy}."
+            )
+        if server.cert and (isinstance(cause, ssl.SSLError) or number in _CONNECTION_LOST):
+            return f"{error}. Check that the server trusts the authority that signed ssl-cert."
+        if isinstance(cause, ssl.SSLError):
+            return f"The TLS handshake failed ({cause.reason}). The server must support TLS 1.2."
+        return str(error)
+
+    def _explain_certificate(self, error: ssl.SSLCertVerificationError) -> str:
+        server = self.server
+        if error.verify_code in _WRONG_NAME:
+            return (
+                f"The server's certificate is not valid for {server.host}. Use a host name that "
+                "the certificate lists, or ssl-mode=VERIFY_CA to check only who signed it."
+            )
+        if error.verify_code in _OUTSIDE_VALIDITY:
+            return (
+                f"The server's certificate is not valid now ({error.verify_message}). Renew it, or "
+                "correct the clock of this machine."
+            )
+        trusted = server.ca or server.capath or "the system's certificate store"
+        return (
+            f"The server's certificate was not signed by an authority in {trusted} "
+            f"({error.verify_message}). Set ssl-ca to the certificate of the server's authority."
+        )
+
+
+def error_number(error: Exception) -> int:
+    """Return the number of a server's or PyMySQL's error; 0 if it has none."""
+    number = error.args[0] if isinstance(error, pymysql.Error) and error.args else 0
+    return number if isinstance(number, int) else 0
+
+
+def is_from_server(error: Exception) -> bool:
+    """Whether the server refused a statement or a login, which then had no effect."""
+    number = error_number(error)
+    return number != 0 and number not in _CLIENT_ERRORS
+
+
+def _tls_context(server: Server) -> ssl.SSLContext:
+    for option, path in server.files.items():
+        if not Path(path).exists():
+            raise ValueError(f"{option} names {path}, which does not exist. Correct the path")
+    # Not `create_default_context`: since Python 3.13 it rejects certificates that MySQL generates.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = server.mode == TlsMode.VERIFY_IDENTITY
+    if server.mode < TlsMode.VERIFY_CA:
+        context.verify_mode = ssl.CERT_NONE
+    elif server.ca or server.capath:
+        try:
+            context.load_verify_locations(server.ca or None, server.capath or None)
+        except OSError as error:
+            raise ValueError(
+                f"Cannot read {server.ca or server.capath} ({error.strerror}). Set ssl-ca to a "
+                "certificate in PEM format"
+            ) from error
+    else:
+        context.load_default_certs()
+    if server.cert:
+        try:
+            # Without a password, OpenSSL would ask for that of an encrypted key on the terminal.
+            context.load_cert_chain(server.cert, server.key or None, password="")
+        except OSError as error:
+            raise ValueError(
+                f"Cannot use the client certificate {server.cert} ({error.strerror}). Set ssl-cert "
+                "and ssl-key to a certificate and its unencrypted key in PEM format"
+            ) from error
+    return context
