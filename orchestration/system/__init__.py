@@ -1,1 +1,1 @@
-"""What we use of the operating system: signals, terminals, processes, cores, ports, files."""
+"""Operating system services: signals, terminals, processes, cores, ports, files."""

@@ -1,4 +1,4 @@
-"""Replaces files in one step, and recognises those that quorumeter made."""
+"""Replaces files atomically, and recognizes those that quorumeter wrote."""
 
 import os
 import secrets
@@ -25,17 +25,17 @@ def replace_file(path: Path, content: bytes, mode: int = 0o666) -> None:
         raise
 
 
-def put_in_place(fresh: Path, path: Path) -> None:
+def put_in_place(source: Path, path: Path) -> None:
     """Rename a file, and replace any file that has this name.
 
-    Windows refuses that while a program has one of them open, as virus scanners do for a moment.
+    Windows refuses while another program has either file open, as virus scanners briefly do.
     """
-    ends_s = time.monotonic() + (OPEN_LIMIT_S if sys.platform == "win32" else 0)
+    deadline_s = time.monotonic() + (OPEN_LIMIT_S if sys.platform == "win32" else 0)
     while True:
         try:
-            fresh.replace(path)
+            source.replace(path)
         except PermissionError:
-            if time.monotonic() >= ends_s:
+            if time.monotonic() >= deadline_s:
                 raise
             time.sleep(OPEN_POLL_S)
         else:
@@ -46,7 +46,7 @@ MADE_BY = "quorumeter"
 
 
 def may_replace(path: Path) -> bool:
-    """Whether the path is free, or a file that has `MADE_BY` in it."""
+    """Whether nothing exists at the path, or the file there contains `MADE_BY`."""
     if not path.exists():
         return not path.is_symlink()
     return MADE_BY.encode() in path.read_bytes()

@@ -1,8 +1,8 @@
-"""Turns Ctrl-C, SIGTERM, a closed terminal and the end of the parent process into one exception.
+"""Turns Ctrl-C, SIGTERM, a closed terminal and the exit of the parent into one exception.
 
 The first of them raises `Interrupted` in the main thread, so that each ``finally`` block cleans up.
 Later ones are ignored, since a second Ctrl-C, or a SIGTERM from an impatient parent, must not break
-the clean-up. A second Ctrl-C only ends steps that may be skipped (`SignalGuard.held_once`).
+the cleanup. A second Ctrl-C only aborts steps that may be skipped (`SignalGuard.held_once`).
 """
 
 import os
@@ -16,7 +16,7 @@ from typing import Self
 from orchestration.errors import of_signal
 
 PARENT_POLL_S = 0.5
-_NAMES = ("SIGINT", "SIGTERM", "SIGBREAK", "SIGHUP")
+_SIGNAL_NAMES = ("SIGINT", "SIGTERM", "SIGBREAK", "SIGHUP")
 
 
 class Interrupted(BaseException):
@@ -30,7 +30,7 @@ class Interrupted(BaseException):
 class SignalGuard:
     """While entered, turns the first stop signal into one `Interrupted` in the main thread.
 
-    Enter it in the main thread. With ``watch_parent`` the end of the parent process counts as
+    Enter it in the main thread. With ``watch_parent`` the exit of the parent process counts as
     SIGTERM, unless this process was started with nohup.
     """
 
@@ -41,26 +41,28 @@ class SignalGuard:
         self._is_urgent = False
         self._holds = 0
         self._soft_holds = 0
-        self._previous: dict[int, object] = {}
-        self._left = threading.Event()
+        self._previous_handlers: dict[int, object] = {}
+        self._has_exited = threading.Event()
 
     def __enter__(self) -> Self:
         for signum in _stop_signals():
-            self._previous[signum] = signal.signal(signum, self._on_signal)
+            self._previous_handlers[signum] = signal.signal(signum, self._on_signal)
         if self._watch_parent:
-            threading.Thread(target=self._watch, args=(os.getppid(),), daemon=True).start()
+            threading.Thread(
+                target=self._wait_for_parent, args=(os.getppid(),), daemon=True
+            ).start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._left.set()
-        for signum, handler in self._previous.items():
+        self._has_exited.set()
+        for signum, handler in self._previous_handlers.items():
             signal.signal(signum, handler)  # type: ignore[arg-type] # what signal.signal returned
 
     @contextmanager
     def held(self) -> Iterator[None]:
         """Delay a stop signal until the outermost such block ends.
 
-        For steps that must not be interrupted, such as starting a process and noting its pid.
+        For steps that must not be interrupted, such as starting a process and recording its pid.
         """
         self._holds += 1
         try:
@@ -71,7 +73,7 @@ class SignalGuard:
 
     @contextmanager
     def held_once(self) -> Iterator[None]:
-        """Like `held`, but a second Ctrl-C ends the block: for steps that may be skipped."""
+        """Like `held`, but a second Ctrl-C aborts the block. For steps that may be skipped."""
         self._soft_holds += 1
         try:
             self._raise_if_due()
@@ -98,18 +100,18 @@ class SignalGuard:
             self._is_raised = True
             raise Interrupted(self._first_signum)
 
-    def _watch(self, parent_pid: int) -> None:
+    def _wait_for_parent(self, parent_pid: int) -> None:
         import psutil  # noqa: PLC0415 - takes a third of the time of `quorumeter --help`
 
-        while not self._left.wait(PARENT_POLL_S):
-            # On Windows getppid() still returns the pid of a parent that has ended.
+        while not self._has_exited.wait(PARENT_POLL_S):
+            # On Windows getppid() still returns the pid of a parent that has exited.
             if os.getppid() != parent_pid or not psutil.pid_exists(parent_pid):
                 _signal_main_thread(signal.SIGTERM)
                 return
 
 
 def _stop_signals() -> list[int]:
-    names = [name for name in _NAMES if name != "SIGHUP" or not _is_hangup_ignored()]
+    names = [name for name in _SIGNAL_NAMES if name != "SIGHUP" or not _is_hangup_ignored()]
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 

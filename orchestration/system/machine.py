@@ -23,13 +23,13 @@ CONTROL_GROUPS = Path("/sys/fs/cgroup")
 
 def versions() -> dict[str, str]:
     """Versions of the packages that a measurement depends on."""
-    found: dict[str, str] = {}
+    installed: dict[str, str] = {}
     for package in _PACKAGES:
         try:
-            found[package] = metadata.version(package)
+            installed[package] = metadata.version(package)
         except metadata.PackageNotFoundError:
             continue
-    return found
+    return installed
 
 
 def machine() -> dict[str, Any]:
@@ -53,39 +53,39 @@ def machine() -> dict[str, Any]:
 def _machine_id() -> str | None:
     """A hash of the system's machine id, which is itself confidential: see machine-id(5)."""
     try:
-        own = MACHINE_ID.read_text(encoding="ascii", errors="replace").strip()
+        machine_id = MACHINE_ID.read_text(encoding="ascii", errors="replace").strip()
     except OSError:
         return None
-    if not own or own == "uninitialized":
+    if not machine_id or machine_id == "uninitialized":
         return None
-    return hashlib.sha256(f"quorumeter {own}".encode()).hexdigest()[:12]
+    return hashlib.sha256(f"quorumeter {machine_id}".encode()).hexdigest()[:12]
 
 
 def usable_memory() -> int:
     """How many bytes of memory this process may use: the machine's, or a container's limit."""
-    found = [psutil.virtual_memory().total]
+    limits = [psutil.virtual_memory().total]
     for path in control_files("memory", "memory.max", "memory.limit_in_bytes"):
         with suppress(OSError, ValueError):  # "max"
-            found.append(int(path.read_text(encoding="ascii")))
-    return min(found)
+            limits.append(int(path.read_text(encoding="ascii")))
+    return min(limits)
 
 
 def _cpu_quota() -> float | None:
-    found = []
+    quotas = []
     for path in control_files("cpu", "cpu.max", "cpu.cfs_quota_us"):
         with suppress(OSError, ValueError):  # "max"
             limit, *period = path.read_text(encoding="ascii").split()
             period = period or [path.with_name("cpu.cfs_period_us").read_text(encoding="ascii")]
-            found.append(int(limit) / int(period[0]))
-    return min((quota for quota in found if quota > 0), default=None)  # -1 is no limit
+            quotas.append(int(limit) / int(period[0]))
+    return min((quota for quota in quotas if quota > 0), default=None)  # -1 is no limit
 
 
 def control_files(controller: str, *names: str) -> list[Path]:
-    """The files of these names in this process's control groups, and in all groups around them.
+    """The files with these names in this process's control groups and in their ancestors.
 
-    Version 2 of control groups has one tree, version 1 a tree for each controller.
+    Version 2 of control groups has a single tree; version 1 has one tree per controller.
     """
-    found = set()
+    paths = set()
     with suppress(OSError):
         for line in OWN_GROUPS.read_text(encoding="utf-8").splitlines():
             _, controllers, group = line.split(":", 2)
@@ -93,9 +93,9 @@ def control_files(controller: str, *names: str) -> list[Path]:
                 continue
             root = CONTROL_GROUPS / controllers
             inner = root / group.lstrip("/")
-            groups = [at for at in (inner, *inner.parents) if at.is_relative_to(root)]
-            found |= {at / name for at in groups for name in names}
-    return [path for path in sorted(found) if path.is_file()]
+            groups = [folder for folder in (inner, *inner.parents) if folder.is_relative_to(root)]
+            paths |= {folder / name for folder in groups for name in names}
+    return [path for path in sorted(paths) if path.is_file()]
 
 
 def _cpu_name() -> str:

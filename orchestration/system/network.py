@@ -11,23 +11,23 @@ from urllib.parse import urlsplit
 from orchestration.errors import UsageError, bad_value
 
 HOST = "127.0.0.1"
-# Below the ports of outgoing connections (on Linux from 32768 on, elsewhere from 49152). Such a
+# Below the ephemeral ports, which start at 32768 on Linux and at 49152 elsewhere. An outgoing
 # connection could take the port of a node that is down, even by connecting to itself.
 PORTS = range(20_000, 32_768)
-MOST_ATTEMPTS = 1_000
+MAX_ATTEMPTS = 1_000
 
 
 def free_ports(count: int) -> list[int]:
-    """Different ports that were free a moment ago."""
+    """Distinct ports that were free a moment ago."""
     with ExitStack() as stack:
-        return [_bound(stack.enter_context(socket.socket())) for _ in range(count)]
+        return [_bind_free_port(stack.enter_context(socket.socket())) for _ in range(count)]
 
 
-def _bound(one: socket.socket) -> int:
-    for _ in range(MOST_ATTEMPTS):
+def _bind_free_port(probe: socket.socket) -> int:
+    for _ in range(MAX_ATTEMPTS):
         port = secrets.choice(PORTS)
         with suppress(OSError):
-            one.bind((HOST, port))
+            probe.bind((HOST, port))
             return port
     raise OSError(
         errno.EADDRINUSE, (f"No free port was found on {HOST} between {PORTS[0]} and {PORTS[-1]}.")
@@ -35,9 +35,9 @@ def _bound(one: socket.socket) -> int:
 
 
 def parse_url(text: str, name: str) -> str:
-    """The URL of a node, without a slash at its end.
+    """The URL of a node, without a trailing slash.
 
-    It goes into reports, so it may not hold a password. No error repeats it, in case it does.
+    It appears in reports, so it must not contain a password. Errors omit it, in case it does.
     """
     if "@" in text:
         raise UsageError(

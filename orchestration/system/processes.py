@@ -1,4 +1,4 @@
-"""Starts, finds and ends processes, and divides the cores among them."""
+"""Starts, finds and stops processes, and divides the cores among them."""
 
 import os
 import platform
@@ -21,11 +21,11 @@ from orchestration.errors import UsageError
 
 # The file in which Linux lists all core numbers that belong to the same physical core.
 SIBLINGS = "/sys/devices/system/cpu/cpu{}/topology/thread_siblings_list"
-# From the request to end to the kill: short, so that six nodes have ended within 2 s.
+# The time between the request to exit and the kill; short, so that six nodes stop within 2 s.
 GRACE_S = 1.2
 KILL_TIMEOUT_S = 5.0
 FREEZE_TIMEOUT_S = 1.0
-# A frozen process, or one that has ended and that its frozen parent cannot reap.
+# A frozen process, or one that has exited and that its frozen parent cannot reap.
 INACTIVE = frozenset({psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE})
 POLL_S = 0.01
 TAIL_LINES = 15
@@ -42,8 +42,8 @@ class ProcessMark:
     """Identifies a process even after its pid was reused.
 
     Attributes:
-        started: its start on a clock that cannot be set: ticks since boot on Linux, elsewhere the
-            kernel's milliseconds since 1970.
+        started: its start time on a clock that cannot be set: ticks since boot on Linux, elsewhere
+            the kernel's milliseconds since 1970.
     """
 
     pid: Annotated[int, msgspec.Meta(ge=1)]
@@ -56,7 +56,7 @@ class Place:
 
     Attributes:
         host: name of the machine or container.
-        boot: identifies this start of the machine; empty if unknown.
+        boot: identifies this boot of the machine; empty if unknown.
         pids: identifies the pid namespace; empty if unknown.
     """
 
@@ -87,18 +87,18 @@ def spawn(
         environment: all its variables.
         log_path: is appended to.
         cores: the cores that it and its children may use; empty is all.
-        outlives: whether it keeps running if this process is killed. Else it is terminated then, or
-            when the thread that started it ends, if the system supports that.
+        outlives: whether it keeps running if this process is killed. Otherwise, where supported,
+            it is terminated when this process or the thread that started it exits.
         has_pipes: whether stdin and stdout are unbuffered pipes to this process, so that only
             stderr goes to the log.
         account: user and group to run as, if this process is root; None is this process's own.
-        inherited: descriptors that it gets under the same numbers.
+        inherited: descriptors that it inherits under the same numbers.
         folder: another working directory.
     """
-    program, variables = _python_itself(command, environment)
+    program, variables = _bypass_venv_launcher(command, environment)
     with log_path.open("ab") as log:
         child = subprocess.Popen(  # noqa: S603 - the project's own command, no shell
-            [*(() if outlives else _ending_with_parent()), *program],
+            [*(() if outlives else _parent_death_prefix()), *program],
             env=variables,
             cwd=folder or log_path.parent,
             stdin=subprocess.PIPE if has_pipes else subprocess.DEVNULL,
@@ -118,12 +118,12 @@ def spawn(
     return child
 
 
-def _python_itself(
+def _bypass_venv_launcher(
     command: Sequence[str], environment: Mapping[str, str]
 ) -> tuple[Sequence[str], dict[str, str]]:
     """On Windows, replace a virtual environment's python.exe by the real one.
 
-    It would only start that as a child, whose pid we would not know.
+    The launcher would start the real one as a child, whose pid we would not know.
     """
     if sys.platform == "win32":
         real: str = sys._base_executable  # noqa: SLF001 - as multiprocessing does
@@ -133,7 +133,7 @@ def _python_itself(
 
 
 def _creation_flags(*, outlives: bool) -> int:
-    """On Windows, flags against Ctrl-C, and against the end of our console if it outlives us."""
+    """On Windows, shield a child from Ctrl-C and, if it outlives us, from our console closing."""
     if sys.platform == "win32":
         no_console = subprocess.CREATE_NO_WINDOW if outlives else 0
         return subprocess.CREATE_NEW_PROCESS_GROUP | no_console
@@ -141,8 +141,8 @@ def _creation_flags(*, outlives: bool) -> int:
 
 
 @cache
-def _ending_with_parent() -> tuple[str, ...]:
-    """A prefix that has a command end with its parent, even if that is killed.
+def _parent_death_prefix() -> tuple[str, ...]:
+    """A command prefix that terminates the process when its parent exits or is killed.
 
     Empty if setpriv is missing, or lacks the option, as in Busybox.
     """
@@ -150,13 +150,13 @@ def _ending_with_parent() -> tuple[str, ...]:
     if program is None:
         return ()
     command = (program, "--pdeathsig", "TERM")
-    tried = subprocess.run([*command, program, "--version"], check=False, capture_output=True)  # noqa: S603 - as above
-    return () if tried.returncode else command
+    probe = subprocess.run([*command, program, "--version"], check=False, capture_output=True)  # noqa: S603 - as above
+    return () if probe.returncode else command
 
 
 def mark(pid: int) -> ProcessMark:
     """The mark of a process that was just started."""
-    return ProcessMark(pid=pid, started=_started(pid))
+    return ProcessMark(pid=pid, started=_start_time(pid))
 
 
 def here() -> Place:
@@ -169,11 +169,11 @@ def here() -> Place:
     return Place(host=platform.node(), boot=boot, pids=pids)
 
 
-def find(wanted: ProcessMark) -> psutil.Process | None:
-    """The process with this mark; None if it does not run here."""
+def find(identity: ProcessMark) -> psutil.Process | None:
+    """The process with this mark; None if it is not running here."""
     try:
-        process = psutil.Process(wanted.pid)
-        is_same = _started(wanted.pid) == wanted.started
+        process = psutil.Process(identity.pid)
+        is_same = _start_time(identity.pid) == identity.started
     except psutil.NoSuchProcess:
         return None
     return process if is_same and _is_alive(process) else None
@@ -190,18 +190,18 @@ def server_of(pid_file: Path | None) -> psutil.Process | None:
 
 
 def family(process: psutil.Process, pid_file: Path | None = None) -> list[psutil.Process]:
-    """A process and its descendants; with a `server_of` that has left it, that one's as well."""
-    found = [process, *process.children(recursive=True)]
+    """A process and its descendants, plus those of a `server_of` that has detached from it."""
+    members = [process, *process.children(recursive=True)]
     if (server := server_of(pid_file)) is not None:
         with suppress(psutil.NoSuchProcess):
-            found += [one for one in family(server) if one not in found]
-    return found
+            members += [member for member in family(server) if member not in members]
+    return members
 
 
-def is_another(wanted: ProcessMark) -> bool:
+def is_another(identity: ProcessMark) -> bool:
     """Whether the process with this mark runs, and is not this one."""
     try:
-        return find(wanted) is not None and wanted.pid != os.getpid()
+        return find(identity) is not None and identity.pid != os.getpid()
     except psutil.AccessDenied:
         return True
 
@@ -209,33 +209,35 @@ def is_another(wanted: ProcessMark) -> bool:
 def has_variable(process: psutil.Process, name: str, value: str) -> bool:
     """Whether a process was started with this environment variable."""
     try:
-        found: object = process.environ().get(name)
+        actual: object = process.environ().get(name)
     except psutil.NoSuchProcess:
         return False
-    return found == value
+    return actual == value
 
 
 def stop(
     marks: Sequence[ProcessMark],
     ask: Callable[[psutil.Process], None] = lambda process: process.terminate(),
 ) -> tuple[ProcessMark, ...]:
-    """Ask the processes with these marks to end, then kill them; return those that still run.
+    """Ask the processes with these marks to exit, then kill them; return any survivors.
 
     ``ask`` sends the request to one process.
     """
-    running = {wanted: process for wanted in marks if (process := find_own(wanted)) is not None}
+    running = {
+        identity: process for identity in marks if (process := find_own(identity)) is not None
+    }
     for process in running.values():
-        _ask(partial(ask, process))
+        _ignore_errors(partial(ask, process))
     remaining = _wait(list(running.values()), GRACE_S)
     for process in remaining:
-        _ask(process.kill)
-    left = _wait(remaining, KILL_TIMEOUT_S)
-    return tuple(wanted for wanted, process in running.items() if process in left)
+        _ignore_errors(process.kill)
+    survivors = _wait(remaining, KILL_TIMEOUT_S)
+    return tuple(identity for identity, process in running.items() if process in survivors)
 
 
-def freeze(found: Sequence[psutil.Process]) -> None:
+def freeze(processes: Sequence[psutil.Process]) -> None:
     """Freeze processes, and wait until they have stopped: on a busy machine that takes a while."""
-    for process in found:
+    for process in processes:
         with suppress(psutil.NoSuchProcess):
             process.suspend()
             deadline_s = time.monotonic() + FREEZE_TIMEOUT_S
@@ -243,15 +245,15 @@ def freeze(found: Sequence[psutil.Process]) -> None:
                 time.sleep(0.001)
 
 
-def kill(found: Sequence[psutil.Process]) -> None:
+def kill(processes: Sequence[psutil.Process]) -> None:
     """Kill a process and its children; wait only for the first, as the others may stay zombies."""
-    for process in found:
+    for process in processes:
         with suppress(psutil.NoSuchProcess):
             process.kill()
-    psutil.wait_procs(found[:1], KILL_TIMEOUT_S)
+    psutil.wait_procs(processes[:1], KILL_TIMEOUT_S)
 
 
-def _started(pid: int) -> int:
+def _start_time(pid: int) -> int:
     if sys.platform != "linux":
         return round(1_000 * psutil.Process(pid).create_time())
     # psutil computes it from the clock, which may be set at any time.
@@ -261,45 +263,45 @@ def _started(pid: int) -> int:
         raise psutil.AccessDenied(pid) from None
     except OSError:
         raise psutil.NoSuchProcess(pid) from None
-    # The command's name, in brackets, may itself have brackets and spaces.
+    # The command's name, in parentheses, may itself contain parentheses and spaces.
     return int(stat.rpartition(b")")[2].split()[_START_TICKS_FIELD])
 
 
-def find_own(wanted: ProcessMark) -> psutil.Process | None:
-    """Like `find`, for a process that this user started: if access is denied, it is another one."""
+def find_own(identity: ProcessMark) -> psutil.Process | None:
+    """Like `find`, for a process that this user started: denied access means a reused pid."""
     try:
-        return find(wanted)
+        return find(identity)
     except psutil.AccessDenied:
         return None
 
 
-def is_active(wanted: ProcessMark | None) -> bool:
+def is_active(identity: ProcessMark | None) -> bool:
     """Whether a process that this user started is running, and is not frozen."""
     with suppress(psutil.NoSuchProcess):
-        process = find_own(wanted) if wanted else None
+        process = find_own(identity) if identity else None
         return process is not None and process.status() not in INACTIVE
     return False
 
 
 @contextmanager
 def no_child_left() -> Iterator[None]:
-    """Kill every process that was started inside and still runs at the end.
+    """Stop every process that was started in the block and is still running at its end.
 
-    A stop signal may arrive between a process's start and the noting of its pid.
+    A stop signal may arrive between a process's start and the recording of its pid.
     """
-    before = set(_children())
+    before = set(descendants())
     try:
         yield
     finally:
-        stop([child for child in _children() if child not in before])
+        stop([child for child in descendants() if child not in before])
 
 
-def _children() -> list[ProcessMark]:
-    found: list[ProcessMark] = []
+def descendants() -> list[ProcessMark]:
+    marks: list[ProcessMark] = []
     for child in psutil.Process().children(recursive=True):
         with suppress(psutil.Error):
-            found.append(mark(child.pid))
-    return found
+            marks.append(mark(child.pid))
+    return marks
 
 
 def tail(log_path: Path, start: int = 0) -> str:
@@ -324,14 +326,14 @@ def _wait(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.
 
 
 def _is_alive(process: psutil.Process) -> bool:
-    # A process that has ended stays a zombie until its parent reaps it.
+    # A process that has exited stays a zombie until its parent reaps it.
     try:
         return bool(process.is_running()) and process.status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
         return False
 
 
-def _ask(request: Callable[[], None]) -> None:
+def _ignore_errors(request: Callable[[], None]) -> None:
     with suppress(psutil.Error):
         request()
 
@@ -357,13 +359,13 @@ def usable_cores() -> list[int]:
 
 def physical_cores() -> list[list[int]]:
     """The usable cores by physical core: [[0, 4], [1, 5]] if each of two has two threads."""
-    found: dict[str, list[int]] = {}
+    by_siblings: dict[str, list[int]] = {}
     for number in usable_cores():
         siblings = str(number)
         with suppress(OSError):  # only Linux has this file
             siblings = Path(SIBLINGS.format(number)).read_text(encoding="ascii")
-        found.setdefault(siblings, []).append(number)
-    return list(found.values())
+        by_siblings.setdefault(siblings, []).append(number)
+    return list(by_siblings.values())
 
 
 def divide_cores(load_processes: int) -> Cores:

@@ -1,6 +1,6 @@
-"""Consoles that ignore a closed pipe, and escape control characters in text of other programs.
+"""Consoles that ignore a closed pipe, and escape control characters in text from other programs.
 
-A closed terminal or pipe must not break a clean-up, and no user would see the error. But a full
+A closed terminal or pipe must not break a cleanup, and no user would see the error. But a full
 disk behind stdout is an error, since the result is lost.
 """
 
@@ -24,18 +24,18 @@ from rich.text import Text
 _UNLIMITED = 100_000
 
 # Errors of a pipe without a reader; EINVAL only on Windows.
-_GONE = {errno.EPIPE, errno.ESHUTDOWN, *({errno.EINVAL} if os.name == "nt" else ())}
+_CLOSED_PIPE_ERRORS = {errno.EPIPE, errno.ESHUTDOWN, *({errno.EINVAL} if os.name == "nt" else ())}
 
 
 def prepare_streams() -> None:
-    """Make stdout and stderr accept any text, also if the caller has closed them.
+    """Make stdout and stderr accept any text, even if the caller has closed them.
 
     Characters that the encoding lacks, such as ± in ASCII, become question marks. On Windows
     PowerShell reads a pipe in the console's encoding, which is not the one that Python writes.
     """
-    sys.stdin = sys.stdin or _opened("r")
-    sys.stdout = sys.stdout or _opened("w")
-    sys.stderr = sys.stderr or _opened("w")
+    sys.stdin = sys.stdin or _open_null("r")
+    sys.stdout = sys.stdout or _open_null("w")
+    sys.stderr = sys.stderr or _open_null("w")
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding=_encoding_of_pipes(stream), errors="replace")
@@ -44,14 +44,14 @@ def prepare_streams() -> None:
 def _encoding_of_pipes(stream: TextIO) -> str | None:
     """The encoding that a pipe's reader expects, where Python's default is wrong."""
     if sys.platform == "win32":
-        is_chosen = sys.flags.utf8_mode or "PYTHONIOENCODING" in os.environ
-        if not (is_chosen or stream.isatty()):
+        is_configured = sys.flags.utf8_mode or "PYTHONIOENCODING" in os.environ
+        if not (is_configured or stream.isatty()):
             page = ctypes.windll.kernel32.GetConsoleOutputCP()
             return f"cp{page}" if page else None
     return None
 
 
-def _opened(mode: str) -> TextIO:
+def _open_null(mode: str) -> TextIO:
     # This gets the lowest free descriptor, which is that of the closed stream, before another file.
     return cast("TextIO", open(os.devnull, mode, encoding="utf-8"))  # noqa: PTH123
 
@@ -59,14 +59,14 @@ def _opened(mode: str) -> TextIO:
 def make_console(*, stderr: bool = False) -> Console:
     """A console that ignores closed pipes."""
     stream = sys.stderr if stderr else sys.stdout
-    return PlainConsole(_Forgiving(stream, forgives_all=stderr))
+    return PlainConsole(_TolerantStream(stream, ignores_all_errors=stderr))
 
 
 class PlainConsole(Console):
     """A console that does not interpret text as markup.
 
-    URLs and names may have parts that Rich takes for markup or emoji, and in text of other programs
-    there may be escape sequences. For styles, pass a `Text`, or the argument ``style``.
+    URLs and names may have parts that Rich takes for markup or emoji, and text from other programs
+    may contain escape sequences. For styles, pass a `Text`, or the argument ``style``.
     """
 
     def __init__(self, stream: io.TextIOBase, **settings: Any) -> None:
@@ -84,14 +84,16 @@ class PlainConsole(Console):
 
 
 def print_whole(console: Console, table: Table) -> None:
-    """Print a table without cutting anything off.
+    """Print a table without truncating anything.
 
-    In a file or pipe a row is one line, however long. On a terminal cells wrap where they may; the
+    In a file or pipe a row is one line, however long. On a terminal cells wrap if possible; the
     terminal breaks lines that still do not fit.
     """
-    wanted = console.measure(table, options=console.options.update(max_width=_UNLIMITED))
+    measurement = console.measure(table, options=console.options.update(max_width=_UNLIMITED))
     width = console.width
-    console.width = max(width, wanted.minimum if console.file.isatty() else wanted.maximum)
+    console.width = max(
+        width, measurement.minimum if console.file.isatty() else measurement.maximum
+    )
     try:
         console.print(table)
     finally:
@@ -99,12 +101,12 @@ def print_whole(console: Console, table: Table) -> None:
 
 
 def tell(sentence: str) -> None:
-    """Print a sentence on stderr: why a command fails, or did something else than asked."""
+    """Print an error or a warning on stderr."""
     make_console(stderr=True).print(f"quorumeter: {sentence}", soft_wrap=True)
 
 
 def print_note(text: str) -> None:
-    """Print progress or a path on stderr, beside the result."""
+    """Print progress or a path on stderr, so that stdout has only the result."""
     make_console(stderr=True).print(text, soft_wrap=True)
 
 
@@ -117,22 +119,26 @@ def print_json(text: str) -> None:
     make_console().out(text, end="", highlight=False)
 
 
-def is_reader_gone(problem: OSError, *, was_terminal: bool = False) -> bool:
+def is_reader_gone(error: OSError, *, was_terminal: bool = False) -> bool:
     """Whether the reader of a pipe, or the terminal, is gone."""
-    is_closed_terminal = was_terminal and problem.errno == errno.EIO
-    return isinstance(problem, BrokenPipeError) or problem.errno in _GONE or is_closed_terminal
+    is_closed_terminal = was_terminal and error.errno == errno.EIO
+    return (
+        isinstance(error, BrokenPipeError)
+        or error.errno in _CLOSED_PIPE_ERRORS
+        or is_closed_terminal
+    )
 
 
-class _Forgiving(io.TextIOBase):
+class _TolerantStream(io.TextIOBase):
     """Passes text to a stream until its reader is gone.
 
-    With ``forgives_all`` errors such as a full disk are ignored, too: for messages beside the
-    result.
+    With ``ignores_all_errors`` errors such as a full disk are also ignored, which suits
+    messages on stderr.
     """
 
-    def __init__(self, stream: TextIO, *, forgives_all: bool) -> None:
+    def __init__(self, stream: TextIO, *, ignores_all_errors: bool) -> None:
         self._stream = stream
-        self._forgives_all = forgives_all
+        self._ignores_all_errors = ignores_all_errors
         self._was_terminal = stream.isatty()
 
     @property
@@ -146,33 +152,33 @@ class _Forgiving(io.TextIOBase):
         return self._stream.fileno()
 
     def write(self, text: str) -> int:
-        with self._forgiving():
+        with self._ignoring_errors():
             self._stream.write(text)
         return len(text)
 
     def flush(self) -> None:
-        with self._forgiving():
+        with self._ignoring_errors():
             self._stream.flush()
 
     @contextmanager
-    def _forgiving(self) -> Iterator[None]:
+    def _ignoring_errors(self) -> Iterator[None]:
         try:
             yield
-        except OSError as problem:
-            is_gone = is_reader_gone(problem, was_terminal=self._was_terminal)
-            if not (is_gone or self._forgives_all):
+        except OSError as error:
+            is_gone = is_reader_gone(error, was_terminal=self._was_terminal)
+            if not (is_gone or self._ignores_all_errors):
                 raise
 
 
 # --------------------------------------------------------------------------------------------------
-# Makes text of other programs, such as a node's name, safe to print.
+# Makes text from other programs, such as a node's name, safe to print.
 #
-# A terminal executes escape sequences, and marks of writing direction reorder the text around them.
+# A terminal executes escape sequences, and bidirectional marks reorder the text around them.
 # Here both become readable text, such as \x1b.
 
-# Control characters except tab and newline, line separators, marks of writing direction and of the
-# byte order.
-_UNSEEN = re.compile(
+# Control characters except tab and newline, line separators, bidirectional marks, and the byte
+# order mark.
+_INVISIBLE = re.compile(
     r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]"
 )
 _LINE_ENDS = re.compile(r"[\t\n]")
@@ -180,13 +186,13 @@ _LINE_ENDS = re.compile(r"[\t\n]")
 
 def visible(text: str) -> str:
     """The text with control characters escaped; line breaks stay."""
-    return _UNSEEN.sub(_escaped, text)
+    return _INVISIBLE.sub(_escape, text)
 
 
 def one_line(text: object) -> str:
-    """Foreign text as one line, so that it cannot imitate a line of ours."""
-    return _LINE_ENDS.sub(_escaped, visible(str(text)))
+    """Untrusted text as one line, so that it cannot imitate a line of ours."""
+    return _LINE_ENDS.sub(_escape, visible(str(text)))
 
 
-def _escaped(found: re.Match[str]) -> str:
-    return found[0].encode("unicode_escape").decode("ascii")
+def _escape(match: re.Match[str]) -> str:
+    return match[0].encode("unicode_escape").decode("ascii")

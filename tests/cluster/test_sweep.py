@@ -342,9 +342,8 @@ def test_a_generator_that_gets_no_core_is_stamped(tool, tmp_path):
                       "--warmup", "100ms", "--duration", "500ms", "--rate", "2000", "--strict",
                       "--out", out) as process:  # fmt: skip
         wait_until(lambda: list(out.glob("*/*/trials/burnin*/timeline-0.csv")), "the load runs")
-        pids = {locust.ppid() for locust in wait_until(tool.load, "it is forked")}
         # Those that are forked from now on share its core.
-        with crowded(psutil.Process(pids.pop())):
+        with crowded(tool.locust_fork_server()):
             (row,) = wait_rows(out, 1)
             assert row["attempt"] == 2
         output, _ = process.communicate(timeout=60)

@@ -3,7 +3,7 @@
 Each client has one operation in flight. If the outcome is unknown, the operation may still take
 effect later, so the client continues under a new name, as Jepsen's clients do. If the store has
 idempotency keys, such a write is retried after a failover. It is recorded as one write that
-took from the first request to the last answer.
+lasted from the first request to the last response.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from orchestration.engines.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
 from orchestration.runner.progress import LiveProgress, Progress, make_progress
-from orchestration.system.terminal import _Forgiving
+from orchestration.system.terminal import _TolerantStream
 
 CELL = PlannedTrial(block=0, k=3, seed=1)
 ROW = {
@@ -146,7 +146,7 @@ def test_a_terminal_that_was_closed_does_not_break_what_writes_to_it():
         def flush(self):
             raise OSError(5, "Input/output error")
 
-    tell(Progress(Console(file=_Forgiving(Closed(), forgives_all=True))))
+    tell(Progress(Console(file=_TolerantStream(Closed(), ignores_all_errors=True))))
 
 
 def test_time_remaining_starts_from_the_plan_and_follows_the_pace():

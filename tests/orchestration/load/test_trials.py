@@ -17,6 +17,7 @@ import pytest
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import TimelineRow, read_trial
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
+from orchestration.trials.locust_process import locust_spawner
 
 FORKS = pytest.mark.skipif(os.name == "nt", reason="Locust cannot fork on Windows")
 SHORT = LoadPlan(rate_per_s=300, warmup_s=0.2, duration_s=1, record_count=50, seed=5)
@@ -55,8 +56,9 @@ def test_open_loop_trial_offers_its_rate_and_reports_live(leader_url, tmp_path):
 
 @FORKS
 def test_processes_share_the_rate(leader_url, tmp_path):
-    """Two processes together offer what one would."""
-    result = run_locust(trial_of(leader_url, tmp_path, processes=2))
+    """Two processes together offer what one would. Locust forks them after it was forked itself."""
+    with locust_spawner() as spawn:
+        result = run_locust(trial_of(leader_url, tmp_path, processes=2), start=spawn)
     parts = [path.name for path in sorted(tmp_path.glob("process-*.json"))]
     assert parts == ["process-0.json", "process-1.json"]
     assert (result.offered, result.operations["write"].ok) == (300, 300)

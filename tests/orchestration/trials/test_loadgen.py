@@ -21,7 +21,7 @@ from orchestration.trials.locust import (
     SLOW_LOADING_KEYS_PER_S,
     LoadgenError,
     LocustRun,
-    _make_empty,
+    _clear_results,
     command_line,
     locust_environment,
     locustfile_path,
@@ -94,7 +94,7 @@ def test_counts_of_an_earlier_attempt_do_not_stay(tmp_path):
     for path in stale:
         path.write_text("[]")
     (tmp_path / "notes.txt").write_text("a user's own")
-    _make_empty(tmp_path)
+    _clear_results(tmp_path)
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
 
 
