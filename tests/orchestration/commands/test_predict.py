@@ -71,3 +71,78 @@ def test_equal_followers_are_not_told_apart(capsys):
     text = printed(capsys, "--delay", "1:2", "--followers", "3")
     assert "any follower" in text
     assert "follower 2" not in text
+
+
+def test_priority_order_waits_for_the_first_standbys_however_slow(capsys):
+    options = ("--engine", "postgres", "--delay", "40,2,6")
+    first = ("--set", "synchronous_standbys=FIRST")
+    fastest, in_order = predicted(*options), predicted(*options, *first)
+    assert [row["p50_ms"] for row in fastest] == pytest.approx([0, 2, 6, 40], rel=0.01)
+    assert [row["p50_ms"] for row in in_order] == pytest.approx([0, 40, 40, 40], rel=0.01)
+    assert [row["last"] for row in in_order[1:]] == ["follower 1"] * 3
+    # By the time the slow standby has acknowledged a write, the others have it too.
+    assert fastest[1]["lost"]["leader and one more"] == pytest.approx(4)
+    assert in_order[1]["lost"]["leader and one more"] == 0
+    text = printed(capsys, *options, *first)
+    assert "the first k standbys in priority order" in text
+    assert " 1 none < 0.01 " in text, "that is an average, not a guarantee"
+
+
+def test_the_engine_supplies_the_nouns_and_the_delay_model(capsys):
+    text = printed(capsys, "--engine", "postgres", "--delay", "a=1:2,b=3:4")
+    assert "--delay-model fifo" in text
+    assert not {"leader", "leader's", "follower", "followers"} & set(text.split())
+
+
+def test_only_quorums_that_the_engine_supports_are_offered(capsys):
+    options = ("--engine", "mariadb", "--delay", "a=1,b=5,c=9")
+    assert [row["k"] for row in predicted(*options)] == [0, 1]
+    text = printed(capsys, *options)
+    assert "k=2" not in text
+    assert "zone a can lose acknowledged writes, because a write waits for at most 1 " in text
+    assert [row["k"] for row in predicted("--engine", "etcd", "--size", "3")] == [1]
+    assert [row["k"] for row in predicted("--engine", "mongodb", "--ack", "majority")] == [3]
+
+
+def test_an_engine_that_needs_a_majority_is_down_without_one():
+    rows = predicted("--engine", "mongodb", "--followers", "4", "--k", "0-2")
+    assert [row["guarantees"]["failures_without_blocking"] for row in rows] == [2, 2, 2]
+    assert rows[0]["blocked_minutes"] == rows[2]["blocked_minutes"] > 0
+
+
+@pytest.mark.parametrize(
+    ("options", "note"),
+    [
+        ("--ack fsync", "--ack does not change the prediction"),
+        ("--in compose --followers 2", "--in is ignored"),
+        ("--engine postgres", "assumes round-trip times of 0 to 100 ms"),
+        ("--engine postgres --delay 1", ""),
+        ("--engine mongodb --ack majority --delay 1", ""),
+        ("--scenario disks", ""),
+        ("", ""),
+    ],
+)
+def test_defaults_and_options_without_effect_are_reported(capsys, options, note):
+    assert run(["predict", "--json", *options.split()]) == 0
+    notes = capsys.readouterr().err
+    assert note in notes if note else not notes
+
+
+@pytest.mark.parametrize(
+    ("setting", "options"),
+    [
+        ('engine = "etcd"', "--k 2"),
+        ('engine = "mariadb"', "--k 2"),
+        ('engine = "postgres"', "--k 2 --delay-model independent"),
+        ('attach = "http://127.0.0.1:1"', "--k 2 --followers 3 --delay-model fifo"),
+    ],
+)
+def test_options_that_the_scenarios_cluster_cannot_have_still_work(tmp_path, setting, options):
+    path = tmp_path / "scenario.toml"
+    path.write_text(f"[cluster]\n{setting}\n")
+    assert [row["k"] for row in predicted("--scenario", str(path), *options.split())] == [2]
+
+
+def test_a_quorum_that_the_named_engine_cannot_have_is_refused(capsys):
+    assert run(["predict", "--engine", "mariadb", "--k", "2"]) == 64
+    assert "at most 1 replica" in capsys.readouterr().err
