@@ -14,11 +14,15 @@ import pytest
 
 from orchestration.cli.main import cli, run
 from orchestration.compat import renamed
-from orchestration.engines import registry
+from orchestration.engines import faults, registry
 from orchestration.engines.engine import Engine
+from orchestration.engines.lifecycle import for_failovers, open_cluster
+from orchestration.engines.polling import wait_until
+from orchestration.errors import ClusterError
 from orchestration.load.contract.results import read_trial
-from orchestration.runner import session
-from tests.compat import fake_pymongo
+from orchestration.runner import benchmark
+from tests.compat import fake_pymongo, released_engine
+from tests.orchestration.clusters import described
 from tests.orchestration.commands.test_engines import swept, write_by
 from tests.orchestration.load import conftest
 
@@ -172,7 +176,7 @@ def test_a_deployment_of_an_engine_of_users_is_measured(tmp_path, monkeypatch):
         assert client.ask(mongodb.Write(key, value)) == mongodb.Committed(None, None)
         client.close()
 
-    monkeypatch.setattr(session, "make_runner", write_by(write))
+    monkeypatch.setattr(benchmark, "make_runner", write_by(write))
     leader, follower = "mongodb://127.0.0.1:27017", "mongodb://127.0.0.1:27018"
     code, manifest, rows = swept(
         tmp_path, attach_url=leader, follower_urls=(follower,), is_confirmed=True, quorums="0-2"
@@ -180,3 +184,100 @@ def test_a_deployment_of_an_engine_of_users_is_measured(tmp_path, monkeypatch):
     assert (code, manifest["status"], manifest["engine"]) == (0, "complete", "mongodb")
     assert {row["k"]: row["parity"]["status"] for row in rows} == dict.fromkeys(range(3), "match")
     assert not fake_pymongo.Collection.data, "what was written is removed"
+
+
+@pytest.fixture
+def released():
+    """The module ``orchestration.engines.cluster``, which exists only under its released name."""
+    return importlib.import_module("orchestration.engines.cluster")
+
+
+@pytest.mark.extended  # it starts nodes
+def test_a_released_program_controls_a_cluster_of_this_version(released, tmp_path):
+    order = released.ClusterOrder(
+        place="local", followers=2, ack="memory", delay_ms=(1, 2), write_quorum=2, log_dir=tmp_path
+    )
+    cluster = released.make_cluster("kv", order)
+    try:
+        cluster.start()
+        assert cluster.quorum() == released.Quorum(k=2, followers=2)
+        facts = cluster.facts()
+        assert isinstance(facts, released.Facts)
+        assert (facts.ack, facts.delay_ms) == ("memory", (1, 2))
+        assert (cluster.warning(), cluster.unconfirmed(), cluster.chunks()) == ("", None, None)
+        assert cluster.find_leader() is None
+        cluster.set_quorum(1)
+        old = cluster.nodes[0]
+        faults.begin("crash", cluster, old)
+        assert cluster.promote("quorum") == cluster.leader_url != old.url
+        cluster.restart(old.node_id)
+        released.wait_until(cluster.is_whole, "the old leader has not rejoined")
+        assert cluster.compare().status == "match"
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.extended  # it starts nodes
+def test_a_subclass_of_the_released_base_class_fails_over(tmp_path, monkeypatch):
+    monkeypatch.setitem(registry.ENGINES, "released", released_engine.ENGINE)
+    options = {"followers": 1, "ack": "memory", "delay_ms": (1.0, 2.0), "log_dir": tmp_path}
+    with open_cluster(*described("released", **options)) as started:
+        cluster = for_failovers(started)
+        assert cluster.info().version == "released, delays (1.0, 2.0)"
+        cluster.set_quorum(1)
+        assert released_engine.ask(cluster.leader_url, "write", key="a", value="b") == {"acks": 1}
+        assert cluster.chunks()[0] > 0, "the write went through the relay"
+        old, follower = cluster.nodes
+        faults.begin("crash", cluster, old)
+        assert cluster.promote("most-received").leader_url == cluster.leader_url == follower.url
+        cluster.restart(old.node_id)
+        wait_until(cluster.is_whole, "the old leader has not rejoined")
+        assert cluster.contents(old.url) == {"a": "b"}
+        assert cluster.compare().status == "match"
+
+
+def test_a_released_program_gets_its_own_class_back(released, monkeypatch):
+    monkeypatch.setitem(registry.ENGINES, "released", released_engine.ENGINE)
+    order = released.ClusterOrder(
+        engine="released", place="local", followers=3, write_quorum=2, variables={"A": "b"}, tag="t"
+    )
+    cluster = released.make_cluster("released", order)
+    assert type(cluster) is released_engine.ReleasedCluster
+    assert cluster.order == order
+
+
+def test_a_released_engine_keeps_the_defaults_of_optional_methods(monkeypatch):
+    engine = Engine(name="fake", title="", module=module("fake"), places={"local": 0.0}, acks={})
+    monkeypatch.setitem(registry.ENGINES, "fake", engine)
+    with open_cluster(*described("fake", followers=1)) as cluster:
+        assert cluster.info().ack == "memory"
+        assert (cluster.positions(), cluster.written(), cluster.nodes) == (None, None, ())
+        assert (cluster.waits(), cluster.is_whole()) == ({}, False)
+        with pytest.raises(ClusterError, match="does not support the promotion rule quorum"):
+            cluster.promote("quorum")
+        with pytest.raises(ClusterError, match="Cannot restart leader"):
+            cluster.restart("leader")
+
+
+@pytest.mark.parametrize(
+    ("old_module", "names"),
+    [
+        ("engines.cluster", "Cluster ClusterOrder Facts Node Parity Positions Quorum make_cluster"),
+        ("engines.servers.local", "LocalServers ElectingServers choose"),
+        ("engines.servers.attached", "AttachedServers"),
+        ("engines.registry", "Engine Manual Program ENGINES KV POSTGRES REDIS OWN_RULE"),
+        ("experiments.gallery", "STORIES Story"),
+        ("spec.scenario", "Workload"),
+        ("load.contract.renamed", "SETTINGS"),
+    ],
+)
+def test_a_released_module_name_can_be_imported(old_module, names):
+    imported = importlib.import_module(f"orchestration.{old_module}")
+    assert [name for name in names.split() if not hasattr(imported, name)] == []
+
+
+def test_a_moved_module_is_loaded_only_once():
+    old = importlib.import_module("orchestration.experiments.sweep.results")
+    assert old is importlib.import_module("orchestration.commands.sweep.results")
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("orchestration.experiments.missing")

@@ -14,10 +14,10 @@ from orchestration.commands.sweep.command import resume, sweep
 from orchestration.config.request import SweepRequest
 from orchestration.engines import registry
 from orchestration.engines.engine import Engine
-from orchestration.engines.valkey import cluster as valkey
+from orchestration.engines.valkey import client as valkey
 from orchestration.errors import ClusterError, UsageError
-from orchestration.runner import session
-from orchestration.runner.session import OutputOptions
+from orchestration.runner import benchmark
+from orchestration.runner.output import OutputOptions
 from orchestration.runs.records import read_run
 from orchestration.system import processes
 from tests.orchestration.clusters import cluster_of
@@ -72,7 +72,7 @@ def write_by(write):
 def test_engine_of_hundred_lines_is_swept(tmp_path, axis, monkeypatch):
     """By its write quorum, or by its number of members; its contents are compared each time."""
     monkeypatch.setattr(
-        session, "make_runner", write_by(lambda url, _, key, value: fake.ask(url, key, value))
+        benchmark, "make_runner", write_by(lambda url, _, key, value: fake.ask(url, key, value))
     )
     chosen = {"quorums": "0-2", "followers": 2} if axis == "k" else {"sizes": "1,3,5"}
     code, manifest, rows = swept(tmp_path, engine="fake", **chosen)
@@ -118,6 +118,8 @@ def test_what_an_engine_cannot_do_is_refused(axis, tmp_path, options, name):
     if axis == "k" and name in {"--k", "--followers"}:
         options = {"sizes": "3"}
         name = "--size"
+    elif name == "--followers":
+        name = "even number of followers"
     with pytest.raises(UsageError, match=name):
         swept(tmp_path, engine="fake", **options)
     assert not list(tmp_path.iterdir())
@@ -136,7 +138,7 @@ def test_valkey_is_swept(tmp_path, monkeypatch, require_server):
         _, replicas = valkey.ask_all(url, [("SET", key, value), ("WAIT", str(k), "4000")])
         assert replicas >= k
 
-    monkeypatch.setattr(session, "make_runner", write_by(write))
+    monkeypatch.setattr(benchmark, "make_runner", write_by(write))
     code, manifest, rows = swept(tmp_path, engine="valkey", quorums="0-2", followers=2)
     assert (code, manifest["ack"], manifest["scenario"]["place"]) == (0, "memory", "local")
     assert manifest["engine_version"].startswith("valkey ")
@@ -174,7 +176,7 @@ def test_valkey_promotes_who_holds_most(tmp_path, require_server):
         assert old.process is not None
         processes.stop([old.process])
         assert cluster.compare().status == "error"
-        assert cluster.promote("most-received") == cluster.leader_url != old.url
+        assert cluster.promote("most-received").leader_url == cluster.leader_url != old.url
         assert cluster.contents(cluster.leader_url) == {"key": "value"}
         assert {one.url: one.status for one in cluster.compare().replicas}[old.url] == "error"
         with pytest.raises(ClusterError, match="does not support the promotion rule luck"):
