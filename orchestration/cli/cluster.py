@@ -8,18 +8,24 @@ import click
 
 from orchestration.cli import cluster_options, options
 from orchestration.cli.cluster_options import cluster_group, one_cluster, warned
-from orchestration.cli.command import Option, command
+from orchestration.cli.command import Option, command, warn
 from orchestration.cli.options import URL, Choice, Parsed
 from orchestration.config import limits
-from orchestration.config.cluster import ClusterRequest
+from orchestration.config.cluster import ClusterRequest, parse_engine
 from orchestration.config.target import engine_of, parse_target
-from orchestration.engines.postgres import POSTGRES
+from orchestration.engines import registry
+from orchestration.engines.engine import Engine
 from orchestration.errors import UsageError
+from orchestration.system import network
+from orchestration.text import series
 
 
 @command(
     examples={
         "quorumeter up --followers 2 --delay 0": "Start three nodes without link delays.",
+        "quorumeter up --engine postgres --followers 2 --delay 1:3": (
+            "Start a PostgreSQL primary with two standbys."
+        ),
         "quorumeter up --k 2 --port 8000 --data-dir data": (
             "Start a cluster on fixed ports that stores its data on disk."
         ),
@@ -42,8 +48,8 @@ from orchestration.errors import UsageError
                 "--data-dir",
                 type=options.FOLDER,
                 metavar="DIR",
-                help="Store the data in DIR, in one subfolder per node. By default, data is kept "
-                "only in memory.",
+                help="For kv only: store the data in DIR, in one subfolder per node, where it "
+                "remains after `quorumeter down`. Implies --ack fsync.",
             ),
             options.json,
         ),
@@ -51,25 +57,51 @@ from orchestration.errors import UsageError
 )
 @cluster_options.with_cluster
 def up(cluster: ClusterRequest, **chosen: Any) -> int:
-    """Start a cluster of the built-in store in the background.
+    """Start a cluster in the background.
 
     The command prints the URLs of the nodes. The cluster runs until you stop it with `quorumeter
-    down`.
+    down`. If the database requires a password, the command generates one and stores it in a file
+    that only you can read. Other commands find it there.
     """
-    from orchestration.cli import cluster_view
+    from orchestration.commands.cluster import up as up_command
 
-    return cluster_view.up(one_cluster(cluster), **chosen)
+    return up_command.up(one_cluster(cluster), **chosen)
 
 
 @command(examples={"quorumeter down": "Stop the cluster."})
 def down() -> int:
     """Stop the background cluster.
 
-    The command stops only the nodes that `quorumeter up` started.
+    The command stops only the nodes that `quorumeter up` started. It deletes their data, unless
+    that is in a --data-dir.
     """
-    from orchestration.cli import cluster_view
+    from orchestration.commands.cluster import up as up_command
 
-    return cluster_view.down()
+    return up_command.down()
+
+
+def _any_address(text: str, name: str) -> str:
+    # No load is sent, so https works too.
+    return parse_target(text, name) if engine_of(text) else network.parse_url(text, name)
+
+
+_INSPECTED_CLUSTER = (
+    Option(
+        "--attach",
+        "attach_url",
+        type=Parsed("URL", _any_address),
+        help="URL of the leader of an existing cluster of any engine. Default: the background "
+        "cluster that `quorumeter up` started.",
+    ),
+    Option(
+        "--engine",
+        type=Parsed("NAME", parse_engine),
+        help="Database at the URL of --attach, such as etcd for an http URL. Default: the engine "
+        "that the URL implies.",
+    ),
+    cluster_options.password,
+    options.json,
+)
 
 
 @command(
@@ -77,18 +109,17 @@ def down() -> int:
         "quorumeter status": "Show the background cluster.",
         "quorumeter status --attach http://127.0.0.1:8000": "Show an existing cluster.",
     },
-    groups={"Options": (options.attach, options.json)},
+    groups={"Options": _INSPECTED_CLUSTER},
 )
-def status(attach_url: str | None, *, is_json: bool) -> int:
+def status(attach_url: str | None, **chosen: Any) -> int:
     """Show the role and replication state of each node.
 
-    The output includes the epochs, log positions, link delays and write quorum of a cluster of the
-    built-in store. The command exits with code 2 if a node is unreachable, or if the link from the
-    leader to a follower is down.
+    The output includes the write quorum and each node's log position. The command exits with code
+    2 if a node is unreachable, or if the link from the leader to a follower is down.
     """
-    from orchestration.cli import cluster_view
+    from orchestration.commands.cluster import status as status_command
 
-    return cluster_view.status(attach_url, is_json=is_json)
+    return status_command.status(attach_url, **chosen)
 
 
 @command(
@@ -96,26 +127,41 @@ def status(attach_url: str | None, *, is_json: bool) -> int:
         "quorumeter parity": "Check the background cluster.",
         "quorumeter parity --attach http://127.0.0.1:8000": "Check an existing cluster.",
     },
-    groups={"Options": (options.attach, options.json)},
+    groups={"Options": _INSPECTED_CLUSTER},
 )
-def parity(attach_url: str | None, *, is_json: bool) -> int:
+def parity(attach_url: str | None, **chosen: Any) -> int:
     """Check that every follower has the leader's data.
 
-    The command runs the replica check on a cluster of the built-in store. It exits with code 1 if a
-    follower's data differs, and with code 2 if a follower could not be checked.
+    The command exits with code 1 if a follower's data differs, and with code 2 if a follower could
+    not be checked. In an existing cluster of an engine other than kv, it compares only the log
+    positions.
     """
-    from orchestration.cli import cluster_view
+    from orchestration.commands.cluster import status as status_command
 
-    return cluster_view.parity(attach_url, is_json=is_json)
+    return status_command.parity(attach_url, **chosen)
 
 
-def _primary_url(text: str, name: str) -> str:
-    if engine_of(text) is not POSTGRES:  # not repeated: it may hold a password
-        raise UsageError(
-            f"{name} must point to a PostgreSQL primary, such as "
-            "postgresql://app@db1.example/shop. `estimate` supports only PostgreSQL."
+def _observable_engine(address: str, name: str) -> Engine:
+    engine = engine_of(address)
+    if engine is None or not engine.observer:  # not repeated: it may hold a password
+        supported = (
+            other.display_name for other in registry.all_engines().values() if other.observer
         )
+        raise UsageError(
+            f"{name} must be the address of a cluster, such as postgresql://app@db1.example/shop. "
+            f"`estimate` supports only {series(supported)}."
+        )
+    return engine
+
+
+def _observable_address(text: str, name: str) -> str:
+    _observable_engine(text, name)
     return parse_target(text, name)
+
+
+_OBSERVABLE_ACKS = {
+    ack: None for engine in registry.ENGINES.values() if engine.observer for ack in engine.acks
+}
 
 
 @command(
@@ -135,7 +181,7 @@ def _primary_url(text: str, name: str) -> str:
             ),
             Option(
                 "--ack",
-                type=Choice(POSTGRES.acks),
+                type=Choice(_OBSERVABLE_ACKS),
                 metavar="LEVEL",
                 help="The synchronous_commit level to estimate: remote_write (or memory), on (or "
                 "fsync), or remote_apply (or apply). Default: the server's level.",
@@ -145,20 +191,21 @@ def _primary_url(text: str, name: str) -> str:
         )
     },
 )
-@click.argument("url", type=Parsed("URL", _primary_url))
+@click.argument("url", type=Parsed("URL", _observable_address))
 def estimate(url: str, **chosen: Any) -> int:
     """Estimate the cost of each k on a live PostgreSQL cluster.
 
     The command only reads: it sends no load and changes nothing. It shows the replication settings
     of the primary at URL, and measures how long the standbys take to receive your application's
     commits. From that it estimates the latency that each write quorum would add. The database user
-    needs the pg_monitor role.
+    needs the pg_monitor role. URL can be any libpq address, such as a list of hosts or
+    service=NAME.
 
     The command exits with code 2 if commits are blocked, or if there were too few to measure.
     """
     from orchestration.commands.estimate import command as estimate_command
 
-    return estimate_command.run(url, **chosen)
+    return estimate_command.run(_observable_engine(url, "URL"), url, **chosen)
 
 
 @command(
@@ -205,19 +252,24 @@ def predict(cluster: ClusterRequest, **chosen: Any) -> int:
     guarantees if nodes or whole zones fail. If no two nodes share a zone, you need not name zones.
     """
     from orchestration.commands import predict as predict_command
+    from orchestration.compat.predict import without_engine
 
-    # The model covers every k, so the scenario's k and its existing cluster do not apply.
-    if cluster.quorums_name != "--k":
-        cluster = replace(cluster, quorums=None, quorums_name="--k")
-    engine = cluster.selected_engine.name
-    cluster = warned(*replace(cluster, engine=engine, attach_url=None, place=None).with_one_size())
-    spec = cluster.to_spec(default_delay_ms=(0.0, 100.0))
-    return predict_command.run(
-        spec.link_per_follower,
-        cluster.select_quorums(spec),
-        delay_model=spec.delay_model or "independent",
-        **chosen,
-    )
+    typed = click.get_current_context().params
+    if typed["place"]:
+        warn("--in is ignored, because the prediction does not depend on where the nodes run.")
+    if set(typed["acks"] or ()) - {"majority"}:
+        warn(
+            "--ack does not change the prediction, which includes only the time on the links. "
+            "Measure the acknowledgment levels with `quorumeter sweep`."
+        )
+    try:
+        spec, quorums = predict_command.modeled_cluster(cluster)
+    except UsageError as problem:
+        if typed["engine"] or typed["settings"] or typed["sizes"] or typed["acks"]:
+            raise
+        spec, quorums = predict_command.modeled_cluster(without_engine(cluster))
+        warn(f"The scenario's engine is ignored, because these options do not fit it. {problem}")
+    return predict_command.run(spec, quorums, **chosen)
 
 
 node_option = Option(
@@ -225,8 +277,9 @@ node_option = Option(
     "urls",
     type=URL,
     multiple=True,
-    help="URL of any node of the cluster. The other nodes are discovered from it. Can be repeated. "
-    "Default: the background cluster that `quorumeter up` started.",
+    help="URL of any node of an existing cluster of the built-in store. The other nodes are "
+    "discovered from it. Can be repeated. Default: the background cluster that "
+    "`quorumeter up` started.",
 )
 
 
@@ -273,13 +326,13 @@ node_option = Option(
 def failover(**chosen: Any) -> int:
     """Promote a follower to leader.
 
-    The command checks all nodes of a cluster of the built-in store, prints its plan, and asks for
-    confirmation. After the promotion it sends one write to verify that the cluster accepts
-    writes.
+    The command checks all nodes, prints its plan, and asks for confirmation. After the promotion it
+    sends one write to verify that the cluster accepts writes. If the database elects its own
+    leader, use `quorumeter node kill` to cause a failover.
     """
-    from orchestration.cli import cluster_view
+    from orchestration.commands.cluster import failover as failover_command
 
-    return cluster_view.failover(**chosen)
+    return failover_command.failover(**chosen)
 
 
 @command(
@@ -304,13 +357,13 @@ def failover(**chosen: Any) -> int:
 def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
     """Fail over automatically whenever the leader is down.
 
-    The command monitors a cluster of the built-in store until you press Ctrl-C. It is safe to run
-    several watchers for one cluster: simultaneous promotions never result in two leaders that both
-    acknowledge writes.
+    The command monitors a cluster until you press Ctrl-C. It is safe to run several watchers for
+    one cluster: simultaneous promotions never result in two leaders that both acknowledge writes.
+    It does not apply to databases that elect their own leader.
     """
-    from orchestration.cli import cluster_view
+    from orchestration.commands.cluster import failover as failover_command
 
-    return cluster_view.watch(urls, after_s, is_once=is_once)
+    return failover_command.watch(urls, after_s, is_once=is_once)
 
 
 @command(
@@ -353,9 +406,17 @@ def web(
     The command serves a live page on which you can change k, inject faults and promote followers.
     The page is part of Locust's web UI, and is available until you press Ctrl-C.
 
-    If `quorumeter up` has started a background cluster, the page uses it, unless your options
-    describe a different cluster.
+    If `quorumeter up` has started a background cluster, the page uses it, unless you pass
+    --followers or --delay-model, or your other options describe a different cluster.
     """
     from orchestration.commands.web.command import serve
 
-    return serve(one_cluster(warned(*cluster.without_unused())), web_host, web_port, quorum=quorum)
+    narrowed = one_cluster(warned(*cluster.without_unused()))
+    typed = click.get_current_context().params
+    return serve(
+        narrowed if cluster.sizes else replace(narrowed, sizes=None),
+        web_host,
+        web_port,
+        quorum=quorum,
+        may_borrow=typed["followers"] is None and typed["delay_model"] is None,
+    )

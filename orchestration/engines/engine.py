@@ -127,6 +127,9 @@ class Engine:
         keeps_acknowledged: whether its default rule loses no write that k followers acknowledged;
             else that depends on which node is promoted.
         is_kept: whether ``quorumeter up`` can start a cluster that outlives the command.
+        background: the `Background` class that runs such a cluster. The default suits any engine.
+        administration: the function that returns the `Administration` of an existing cluster. The
+            default suits any engine.
         manual: what its operators have to know about k.
         runbook: the module with its configuration and procedures, see
             `orchestration.engines.runbook`; if empty, advice is made from ``manual``.
@@ -195,6 +198,8 @@ class Engine:
     election_s: float = 0.0
     keeps_acknowledged: bool = False
     is_kept: bool = True
+    background: str = "orchestration.engines.background.supervised:SupervisedBackground"
+    administration: str = "orchestration.engines.base.administration:administer_attached"
     manual: Manual = Manual()
     runbook: str = ""
     observer: str = ""

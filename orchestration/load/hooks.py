@@ -31,6 +31,7 @@ from werkzeug.datastructures import ImmutableMultiDict
 from orchestration.compat import renamed
 from orchestration.load import cluster_page
 from orchestration.load.client import NS_PER_MS, now_ns
+from orchestration.load.contract import user_folders
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan, Share, sizes_text
 from orchestration.load.drivers.base import DriverError
@@ -121,6 +122,9 @@ def install(events: Events, scenario_base: type[User]) -> None:
         defaults = scenarios[0].option_defaults if len(scenarios) == 1 else {}  # type: ignore[attr-defined]
         unused = [scenario.unused_options for scenario in scenarios]  # type: ignore[attr-defined]
         add_options(parser, defaults, frozenset.intersection(*unused) if unused else ())
+        if user_folders.is_handed_over():
+            # The web form parses the options again, after the return to the user's folders.
+            parser._default_config_files = []  # noqa: SLF001 - Locust has no public way
 
     events.init_command_line_parser.add_listener(on_parser)
     events.init.add_listener(_on_init)
@@ -146,6 +150,7 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
     runner, options = environment.runner, environment.parsed_options
     if runner is None:
         return
+    user_folders.restore()
     if isinstance(runner, WorkerRunner):
         runner.register_message(_STOP_MESSAGE, _on_stop)
         return

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.engines.postgres.cluster import PostgresCluster
+from orchestration.engines.postgres.local import PostgresCluster
 from tests.cluster.tool import Tool
 from tests.orchestration.clusters import cluster_of
 

@@ -5,20 +5,18 @@ from __future__ import annotations
 import math
 import shlex
 from dataclasses import dataclass
+from importlib import import_module
 from typing import TYPE_CHECKING
 
+import msgspec
 import numpy as np
 from msgspec.structs import replace
 from rich.text import Text
 
 from orchestration.analysis.stats import SAMPLES_NEEDED
-from orchestration.commands.estimate import state as states
-from orchestration.commands.estimate.primary import WatchedPostgres
 from orchestration.commands.estimate.results import GRACE_S, Activity, prices, waits
 from orchestration.config.limits import WATCHED
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres.runbook import SYNCHRONOUS_COMMIT
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.report.document import Column, Document, Table
@@ -35,19 +33,11 @@ if TYPE_CHECKING:
     from rich.console import Console
 
     from orchestration.commands.estimate.results import Prices, Wait
-    from orchestration.commands.estimate.state import State
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.observer import Observer, ReplicationState
 
 # The commit rate varies, so a suggested duration is longer than the one that would just suffice.
 DURATION_MARGIN = 1.2
-BLOCKED = (
-    "Commits are blocked, so there is nothing to estimate. Reconnect a synchronous standby, "
-    "or lower k in synchronous_standby_names."
-)
-NO_STANDBY = (
-    "No standby is connected to {url}, so there is nothing to estimate. A managed service can "
-    "replicate in a way that PostgreSQL does not show. In that case, or to plan new standbys, use "
-    "`quorumeter predict`."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,28 +64,30 @@ class Invocation:
 
 
 def run(
-    url: str, *, ack: str | None, duration_s: float, password_file: Path | None, is_json: bool
+    engine: Engine,
+    url: str,
+    *,
+    ack: str | None,
+    duration_s: float,
+    password_file: Path | None,
+    is_json: bool,
 ) -> int:
-    """Print the state of the primary at a URL, watch it, and print the cost of each k."""
-    spec = ClusterSpec(engine=POSTGRES.name, location=Attached(url))
+    """Print the state of the primary at an address, watch it, and print the cost of each k."""
+    spec = ClusterSpec(engine=engine.name, location=Attached(url))
     context = ClusterContext(secret=password_of(spec, password_file))
-    primary = WatchedPostgres(POSTGRES, spec, context)
+    primary: Observer = import_module(engine.observer).create_observer(engine, spec, context)
     console = make_console(stderr=is_json)
     invocation = Invocation(url, ack, password_file, is_json)
     try:
         state = primary.state()
-        _show_state(console, state)
-        if not state.standbys:
-            raise ClusterError(NO_STANDBY.format(url=url))
-        levels = {level: name for name, level in SYNCHRONOUS_COMMIT.items()}
-        ack = ack or levels.get(state.synchronous_commit, "fsync")
-        estimate = _watch(primary, state, ack, duration_s, console, invocation)
+        _show_state(console, state, primary.leader_url)
+        estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, invocation)
     finally:
         primary.stop()
     if is_json:
         print_json(to_json(estimate).decode())
     else:
-        print_document(console, document(estimate))
+        print_document(console, document(estimate, state))
         if estimate.flushes < SAMPLES_NEEDED["p99"]:
             advice = _longer_run(invocation, estimate.flushes, estimate.measured_s, "p99")
             console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
@@ -115,34 +107,35 @@ def _longer_run(invocation: Invocation, flushes: int, measured_s: float, percent
     return f"{shortage} To collect enough, run: {invocation.with_duration(duration_s)}"
 
 
-def _show_state(console: Console, state: State) -> None:
-    """Print the state; raise `ClusterError` if commits are blocked."""
-    for line in states.describe(state):
+def _show_state(console: Console, state: ReplicationState, leader_url: str) -> None:
+    """Print the state; raise `ClusterError` if nothing can be estimated."""
+    for line in state.describe():
         console.print(Text(line))
-    for line in states.warnings(state):
+    for line in state.warnings():
         console.print(Text(line, style="yellow"))
-    if state.is_blocked:
-        raise ClusterError(BLOCKED)
+    if obstacle := state.obstacle(leader_url):
+        raise ClusterError(obstacle)
 
 
 def _watch(
-    primary: WatchedPostgres,
-    before: State,
+    primary: Observer,
+    before: ReplicationState,
     ack: str,
     duration_s: float,
     console: Console,
     invocation: Invocation,
-) -> Prices:
+) -> tuple[Prices, ReplicationState]:
+    """Return the estimate, and the state at its end."""
     names = primary.standbys()
-    print_note(f"Observing commits for {exact(duration_s)} s.")
+    print_note(f"Observing commits on {primary.leader_url} for {exact(duration_s)} s.")
     with primary.sampling_sessions() as sessions:
         first_transaction = primary.next_transaction()
         rows = np.concatenate([*primary.watch(ack, duration_s)])
         transactions = primary.next_transaction() - first_transaction
     state = primary.state()
-    if state.is_blocked or len(states.warnings(state)) > len(states.warnings(before)):
+    if state.obstacle(primary.leader_url) or len(state.warnings()) > len(before.warnings()):
         console.print("The replication state changed during the observation:")
-        _show_state(console, state)
+        _show_state(console, state, primary.leader_url)
     if changed := {name for _, name in names.items() ^ primary.standbys().items()}:
         which = series(sorted(changed))
         raise ClusterError(
@@ -150,25 +143,25 @@ def _watch(
             "observation. Run the command again."
         )
     looks = np.stack([rows[rows[:, 0] == pid, 1:] for pid in names])
-    found = waits(looks)
-    flushes = len(found.at_s)
+    observed = waits(looks)
+    flushes = len(observed.at_s)
     if not flushes or not transactions:
         raise ClusterError(
             "No commit was observed. Run the command while the application is writing."
         )
     if flushes < SAMPLES_NEEDED["p50"]:
-        raise ClusterError(_longer_run(invocation, flushes, found.measured_s, "p50"))
+        raise ClusterError(_longer_run(invocation, flushes, observed.measured_s, "p50"))
     activity = Activity(
         commits_per_s=transactions / float(looks[0, -1, 0] - looks[0, 0, 0]),
         lock_waits=sessions.lock_waits,
         sessions=sessions.most,
     )
-    return replace(prices(found, [*names.values()], ack, activity), state=state)
+    estimate = prices(observed, [*names.values()], ack, activity)
+    return replace(estimate, leader_url=primary.leader_url, state=msgspec.to_builtins(state)), state
 
 
-def document(found: Prices) -> Document:
-    ks, standbys, state = found.quorums, found.standbys, found.state
-    in_force = state.k if state and state.waits and not state.is_by_priority else 0
+def document(estimate: Prices, state: ReplicationState) -> Document:
+    ks, standbys, in_force = estimate.quorums, estimate.standbys, state.quorum_in_force
     decimals = latency_decimals(price.wait_ms["p50"] for price in ks)
     of_ks = [
         Column("k", [f"{price.k}{' (current)' * (price.k == in_force)}" for price in ks]),
@@ -183,16 +176,11 @@ def document(found: Prices) -> Document:
         Column("max lag (commits)", [f"{standby.waiting_most:,}" for standby in standbys]),
     ]
     meaning = (
-        "The table shows how long a commit would wait for standbys with ANY k and "
-        f"synchronous_commit = {SYNCHRONOUS_COMMIT[found.ack]}. It is based on "
-        f"{count(found.commits, 'commit')} ({found.commits / found.measured_s:,.0f} per "
+        "The table shows how long a commit would wait for standbys with "
+        f"{state.settings_for(estimate.ack)}. It is based on "
+        f"{count(estimate.commits, 'commit')} ({estimate.commits / estimate.measured_s:,.0f} per "
         "second). A commit holds its row locks while it waits, which limits the commit rate "
         "for any single row or client."
-    )
-    by_priority = state is not None and state.waits and state.is_by_priority
-    of_first = (
-        "The current setting lists standbys by priority. Commits wait for each standby whose "
-        "state is sync, so use the table of standbys, not the table of k."
     )
     behind = (
         "The table shows how long a commit would wait for each standby. With k=0, promoting a "
@@ -200,11 +188,8 @@ def document(found: Prices) -> Document:
     )
     return Document(
         name="estimate",
-        sentence=found.sentence,
-        notes=[
-            *[of_first] * by_priority,
-            *found.warnings,
-        ],
+        sentence=estimate.sentence,
+        notes=[*state.notes(), *estimate.warnings],
         blocks=[
             Table(columns=of_ks, caption=lambda _: meaning),
             Table(columns=of_standbys, caption=lambda _: behind),

@@ -17,7 +17,6 @@ import msgspec
 import numpy as np
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
-from orchestration.commands.estimate.state import State
 from orchestration.load.contract.results import new_histogram
 from orchestration.text import count, fixed, latency_decimals, series
 
@@ -162,7 +161,8 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
         lock_wait_share: The fraction of samples with a session waiting for a row lock; None without
             samples.
         warnings: Sentences on row contention, and on clients that commit asynchronously.
-        state: The primary's settings and standbys at the end.
+        leader_url: The server that was observed.
+        state: Its settings and standbys at the end, with the fields of the engine's `State`.
     """
 
     schema: int = 1
@@ -173,7 +173,8 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     flushes: int
     lock_wait_share: float | None
     warnings: list[str]
-    state: State | None = None
+    leader_url: str = ""
+    state: dict[str, Any] | None = None
     quorums: list[Price]
     standbys: list[Standby]
 

@@ -15,6 +15,7 @@ PATRONI: Final = replace(
     client="postgres",
     places={"local": 12.0},
     schemes=(),
+    observer="",
     promise=(
         "In synchronous mode, Patroni promotes only a standby that has every acknowledged "
         "commit. Unless strict mode is on, commits stop waiting when no standby is left."

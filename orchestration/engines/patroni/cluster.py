@@ -15,7 +15,7 @@ import httpx
 import psutil
 
 from orchestration.engines.base.connections import close_all
-from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.base.programs import (
     find_program,
     give,
@@ -28,17 +28,13 @@ from orchestration.engines.etcd import cluster as etcd
 from orchestration.engines.patroni import runbook
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres.cluster import (
-    CREATE,
+from orchestration.engines.postgres.local import (
     PARAMETERS,
-    SETTING,
-    TABLE,
     USER,
     PostgresCluster,
-    PostgresServers,
     free_shared_memory,
-    quorum_of,
 )
+from orchestration.engines.postgres.queries import SETTING, PostgresServers, quorum_of
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
@@ -59,7 +55,7 @@ ANSWER_TIMEOUT_S = 5.0
 SYNCHRONOUS = {"sync_standby", "quorum_standby"}  # roles of members
 
 
-class PatroniCluster(PostgresServers, ElectingServers):
+class PatroniCluster(PostgresServers, ElectingCluster):
     """Each node is a Patroni and its server; the first one leads at first."""
 
     refuses_root = True
@@ -164,8 +160,7 @@ class PatroniCluster(PostgresServers, ElectingServers):
         followers = self.spec.followers
         if self._ask(self.leader_url, streaming)[0][0] < followers:
             return False
-        if self._ask(self.leader_url, f"SELECT to_regclass('{TABLE}')")[0][0] is None:
-            self._ask(self.leader_url, CREATE)
+        self.ensure_table()
         is_quorum = runbook.parameters(self.policy(self._k))["synchronous_mode"] == "quorum"
         counting = followers if is_quorum else self._k
         return (

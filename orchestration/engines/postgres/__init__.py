@@ -1,10 +1,14 @@
 """The engine postgres."""
 
+import re
 from typing import Final
 
+from orchestration.engines.address import without_driver
 from orchestration.engines.engine import Engine, Manual, Program
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError
 
-# All that libpq takes, except those with a secret, "replication", and "load_balance_hosts".
+# All that libpq takes, except those with a secret, and "replication".
 LIBPQ_PARAMETERS: Final = (
     *("host", "hostaddr", "port", "dbname", "user", "passfile", "service", "options"),
     *("application_name", "fallback_application_name", "client_encoding", "target_session_attrs"),
@@ -13,9 +17,33 @@ LIBPQ_PARAMETERS: Final = (
     *("ssl", "sslmode", "requiressl", "sslnegotiation", "sslcompression", "sslsni", "sslcertmode"),
     *("sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir", "sslkeylogfile"),
     *("ssl_min_protocol_version", "ssl_max_protocol_version", "channel_binding", "require_auth"),
-    *("requirepeer", "gssencmode", "krbsrvname", "gsslib", "gssdelegation"),
+    *("requirepeer", "gssencmode", "krbsrvname", "gsslib", "gssdelegation", "load_balance_hosts"),
 )
-POSTGRES: Final = Engine(
+
+
+class Postgres(Engine):
+    """PostgreSQL, whose addresses libpq parses."""
+
+    def recognizes(self, address: str) -> bool:
+        if keyword := re.match(r"\s*(\w+)\s*=", address):
+            return bool(self.schemes) and keyword[1] in LIBPQ_PARAMETERS
+        return super().recognizes(without_driver(address))
+
+    def parse_address(self, address: str, option: str) -> str:
+        from orchestration.engines.postgres.address import parse  # noqa: PLC0415 - keeps --help fast
+
+        return parse(address, option)
+
+    def check_reads(self, spec: ClusterSpec, nodes: str) -> None:
+        super().check_reads(spec, nodes)
+        if nodes == "followers" and spec.attached and not spec.attached.follower_urls:
+            raise UsageError(
+                "--read-from followers requires the addresses of the standbys, which a PostgreSQL "
+                "primary does not know. Pass each one with --follower."
+            )
+
+
+POSTGRES: Final = Postgres(
     name="postgres",
     title="PostgreSQL, synchronous replication",
     module="orchestration.engines.postgres.cluster",
@@ -57,8 +85,10 @@ POSTGRES: Final = Engine(
         }
     },
     delay_ms=(0.0, 0.0),
+    reads=("leader", "followers"),
     promotes=("quorum", "most-received", "most-applied"),
     runbook="orchestration.engines.postgres.runbook",
+    observer="orchestration.engines.postgres.observer",
     leader_noun="primary",
     follower_noun="standby",
     default_ack="fsync",

@@ -6,15 +6,18 @@ undo the commit, which succeeds with a warning: such a write is under-acknowledg
 
 from __future__ import annotations
 
+import json
 import math
 import threading
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import quote, urlencode
 
 import psycopg
+from psycopg.conninfo import conninfo_to_dict
 
+from orchestration.load.contract.passwords import has_password
 from orchestration.load.drivers.base import (
     Committed,
     Delete,
@@ -23,7 +26,6 @@ from orchestration.load.drivers.base import (
     Read,
     UnderAcknowledgedError,
     Write,
-    parse_target,
 )
 
 if TYPE_CHECKING:
@@ -36,6 +38,9 @@ UPSERT = (
 )
 REMOVE = f"DELETE FROM {TABLE} WHERE key = %s"  # noqa: S608 - as above
 SELECT = f"SELECT value FROM {TABLE} WHERE key = %s"  # noqa: S608 - as above
+# Quorumeter lists hosts and ports in the table's comment: a primary does not know its standbys'.
+SERVERS = f"SELECT obj_description(to_regclass('{TABLE}'), 'pg_class')"
+EXAMPLE = "postgresql://user@host:5432/database"
 # How many more connections the server accepts from ordinary users.
 FREE = """
 SELECT current_setting('max_connections')::int - sum(numbackends)::int
@@ -61,7 +66,10 @@ class _Connection:
             "fallback_application_name": "quorumeter",
             "connect_timeout": CONNECT_TIMEOUT_S,
         }
-        for name, _ in parse_qsl(urlsplit(target).query):
+        given = conninfo_to_dict(target)
+        if "," in f"{given.get('host')}{given.get('hostaddr')}":
+            defaults["target_session_attrs"] = "primary"
+        for name in given:
             defaults.pop(name, None)
         self.client = psycopg.connect(
             target, password=password, autocommit=True, prepare_threshold=0, **defaults
@@ -73,18 +81,51 @@ class _Connection:
 
 
 class PostgresDriver(PooledDriver[_Connection]):
-    """One server, at a URL like postgresql://user@host:port/database."""
+    """One server, at a libpq address. Of several hosts, libpq chooses the primary."""
 
     follower_noun = "standby"
 
     def __init__(self, target: str, token: str | None = None) -> None:
-        parse_target(target, ("postgresql", "postgres"), "postgresql://user@host:5432/database")
+        if has_password(target):
+            raise ValueError(f"The URL contains a password. Use the form {EXAMPLE}, without it")
+        try:
+            self._parameters = conninfo_to_dict(target)
+        except psycopg.Error:  # its message would quote the address
+            raise ValueError(
+                f"The URL is not valid for this engine. Use the form {EXAMPLE}, without a password"
+            ) from None
         super().__init__(target, token)
         self._is_closed = threading.Event()
 
     def prepare(self, write_quorum: int | None) -> None:
         super().prepare(write_quorum)
         threading.Thread(target=self._cancel_late, daemon=True).start()
+
+    def followers(self) -> list[str]:
+        """The other servers in the table's comment.
+
+        Only their hosts and ports come from the database. The user, the TLS settings and the paths
+        of files are those of the primary's address.
+        """
+        connection = self._take()
+        try:
+            (comment,) = connection.client.execute(SERVERS).fetchone() or (None,)
+            primary = connection.client.info.host, str(connection.client.info.port)
+            servers = [(str(host), str(port)) for host, port in json.loads(comment or "[]")]
+        except psycopg.Error as error:
+            raise DriverError("unreachable", definite=True, detail=str(error)) from error
+        except (TypeError, ValueError):  # the user has created the table, with another comment
+            return []
+        finally:
+            self._idle.put(connection)
+        return [self._url_of(*server) for server in servers if server != primary]
+
+    def _url_of(self, host: str, port: str) -> str:
+        # Explicit values also override those of a service file and of PG* variables.
+        parameters = self._parameters | {"hostaddr": "", "target_session_attrs": "any"}
+        rest = {name: value for name, value in parameters.items() if name not in {"host", "port"}}
+        server = f"{quote(host, safe='')}:{quote(port, safe='')}"
+        return f"postgresql://{server}?{urlencode(rest, quote_via=quote)}"
 
     def close(self) -> None:
         self._is_closed.set()

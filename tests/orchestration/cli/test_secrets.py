@@ -29,6 +29,9 @@ STRINGS = [
         f"127.0.0.1:1/shop;pwd={MARKER}",
     )
 ] + [
+    f"postgresql+asyncpg://app:{MARKER}@127.0.0.1:1,127.0.0.1:2/shop",
+    f"jdbc:mysql://(host=127.0.0.1,port=1)(password1={MARKER})/shop",
+    f"host=127.0.0.1 port=1 scram_client_key={MARKER}",
     f"host=127.0.0.1 port=1 password={MARKER}",
     f"host=127.0.0.1 password = '{MARKER} x'",
     f"Server=127.0.0.1;Uid=app;Pwd={MARKER};",
@@ -41,6 +44,11 @@ UNRECOGNISED = [
     f"app/{MARKER}@127.0.0.1",
     f"postgresql://127.0.0.1:1/shop?auth={MARKER}",
     f"postgresql://127.0.0.1:1/shop?{MARKER}",
+    f"postgresql://127.0.0.1:{MARKER}/shop",
+    f"postgresql://127.0.0.1:1/%zz{MARKER}",
+    f"jdbc:postgresql://127.0.0.1:1/shop?auth={MARKER}",
+    f"host=127.0.0.1 port=1 {MARKER}",
+    f"host=127.0.0.1 port=1 user='{MARKER}",
     f"mongodb://127.0.0.1:1/?authMechanismProperties=AWS_SESSION_TOKEN:{MARKER}",
     f"redis://{MARKER}@127.0.0.1:1",
     f"http://127.0.0.1:1/?token={MARKER}",

@@ -20,13 +20,13 @@ from hypothesis import strategies as st
 from orchestration.cli.main import run
 from orchestration.commands.estimate import command, results
 from orchestration.commands.estimate.command import document
-from orchestration.commands.estimate.primary import WatchedPostgres
 from orchestration.commands.estimate.results import Activity, Waits, prices, waits
-from orchestration.commands.estimate.state import StandbyState, State, describe
 from orchestration.engines import faults
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres import cluster as postgres
+from orchestration.engines.postgres import attached as postgres
+from orchestration.engines.postgres.observer import WatchedPostgres
+from orchestration.engines.postgres.state import StandbyState, State
 from tests.orchestration.clusters import cluster_of, described
 
 UNKNOWN = Activity(commits_per_s=0.0)
@@ -165,7 +165,8 @@ def test_standby_without_an_answer_has_no_price():
         "waiting for gone. During these 9 s, the most advanced standby lagged by up to about 1 "
         "commit."
     )
-    columns = {column.heading: column.texts for column in document(found).tables[0].columns}
+    state = State(synchronous_standby_names="", synchronous_commit="on", standbys=[])
+    columns = {column.heading: column.texts for column in document(found, state).tables[0].columns}
     assert columns["p50 (ms)"] == ["2.0", "blocks"]
     nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
@@ -206,7 +207,7 @@ def test_state_says_what_the_cluster_survives(setting, level, standbys, archiver
         standbys=[StandbyState(name="s", sync_state=one) for one in standbys.split()],
         other_receivers=[StandbyState(name="a", sync_state=one) for one in archivers.split()],
     )
-    assert words in describe(state)[-1]
+    assert words in state.describe()[-1]
 
 
 def test_state_takes_the_levels_of_other_roles_into_account():
@@ -220,7 +221,7 @@ def test_state_takes_the_levels_of_other_roles_into_account():
         )
 
     for spelling in ("off", "LOCAL", "false", "no", "0"):
-        assert "off or local wait for no standby" in describe(state("on", spelling, "s1"))[-1]
+        assert "off or local wait for no standby" in state("on", spelling, "s1").describe()[-1]
     assert state("local", "on").is_blocked
 
 
@@ -359,6 +360,20 @@ def test_suggested_command_repeats_the_options_with_a_longer_duration(
     assert int(words[3].removesuffix("s")) > 10  # the writer commits less than 100 times per second
     assert run(words) == 0
     assert json.loads(capfd.readouterr().out)["ack"] == "apply"
+
+
+@pytest.mark.usefixtures("writer")
+def test_primary_is_found_among_the_hosts_and_named(cluster, estimate):
+    ports = ",".join(str(urlsplit(node.url).port) for node in reversed(cluster.nodes))
+    hosts = ",".join(["127.0.0.1"] * len(cluster.nodes))
+    code, result, said = estimate(url=f"host={hosts} port={ports} user=quorumeter dbname=postgres")
+    assert (code, result["leader_url"]) == (0, cluster.leader_url)
+    assert f"Observing commits on {cluster.leader_url} " in said
+
+
+def test_engine_without_an_observer_is_refused(capfd):
+    assert run(["estimate", "valkey://127.0.0.1:1"]) == 64
+    assert "supports only postgres" in " ".join(capfd.readouterr().err.split())
 
 
 def test_standby_is_no_primary(cluster, estimate):
@@ -537,7 +552,7 @@ def test_standbys_without_a_name_are_told_apart(monkeypatch):
     names = enumerate(["walreceiver"] * 2 + ["s3"])
     rows = [(name, pid, "async", True, 0, 0, None) for pid, name in names]
     monkeypatch.setattr(WatchedPostgres, "_ask", lambda *_: rows)
-    primary = WatchedPostgres(*described(url="postgresql://db1.example"))
+    primary = WatchedPostgres(POSTGRES, *described("postgres", url="postgresql://127.0.0.1:1"))
     assert [*primary.standbys().values()] == ["walreceiver 0", "walreceiver 1", "s3"]
 
 

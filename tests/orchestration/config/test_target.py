@@ -11,6 +11,9 @@ from tests.orchestration.requests import sweep_request
     ("url", "engine"),
     [
         ("postgresql://app@db1.example/shop", "postgres"),
+        ("host=db1.example dbname=shop", "postgres"),
+        ("jdbc:postgresql://db1.example/shop", "postgres"),
+        ("postgresql+psycopg2://db1.example/shop", "postgres"),
         ("valkey://cache", "valkey"),
         ("mysql://app@db1:3307", "mariadb"),
         ("http://127.0.0.1:8000", "kv"),
@@ -18,12 +21,16 @@ from tests.orchestration.requests import sweep_request
 )
 def test_url_tells_the_engine(url, engine):
     """Nobody has to say it twice."""
-    assert sweep_request(attach_url=parse_target(url, "--attach")).what.name == engine
+    assert (
+        sweep_request(attach_url=parse_target(url, "--attach")).cluster.selected_engine.name
+        == engine
+    )
 
 
 def test_http_is_spoken_by_several_engines():
     """So that etcd has to be named."""
-    assert sweep_request(attach_url="http://10.0.0.1:2379", engine="etcd").what.name == "etcd"
+    request = sweep_request(attach_url="http://10.0.0.1:2379", engine="etcd")
+    assert request.cluster.selected_engine.name == "etcd"
 
 
 def test_engine_and_url_must_agree():
@@ -59,22 +66,14 @@ def test_password_in_a_url_is_refused_and_not_repeated(url):
 @pytest.mark.parametrize(
     ("url", "remedy"),
     [
-        ("mysql://app@db1?ssl-mode=VERIFY_IDENTITY", "TLS is supported only for"),
-        ("mysql://app@db1?ssl_ca=ca.pem", "TLS is supported only for"),
-        ("rediss://cache", "TLS is supported only for"),
-        ("mysql://app@db1?connectTimeout=3", "connectTimeout is not supported"),
         ("postgresql://app@db1/shop?schema=public", "schema is not supported"),
         ("valkey://cache?db=3", "db is not supported"),
+        ("rediss://cache", "TLS is not supported"),
         ("mongodb://db1/?w=twoDC", "only as w=majority"),
         ("mongodb://db1/?journal=true;w=2", "only as w=majority"),
         ("mongodb://db1/?retryWrites=true", "only as retryWrites=false"),
-        ("mongodb://db1,db2/?replicaSet=rs0", "one server, the primary"),
-        ("postgresql://db1:5432,db2:5432/shop", "one server, the primary"),
-        ("postgresql:///?service=shop", "one server, the primary"),
-        ("mongodb+srv://cluster.example", "use the URL of the primary"),
-        ("redis+sentinel://cache", "use the URL of the primary"),
-        ("postgresql+psycopg2://app@db1/shop", "postgresql://USER@HOST"),
-        ("host=db1 user=app", "postgresql://USER@HOST"),
+        ("oracle://db1", "schemes are .*postgresql, .*mongodb"),
+        ("Server=db1;Database=shop", "libpq connection string"),
     ],
 )
 def test_what_would_not_be_honoured_is_refused_with_the_remedy(url, remedy):

@@ -15,20 +15,21 @@ from urllib.parse import urlsplit
 import pytest
 
 from orchestration.engines import faults, registry
-from orchestration.engines.base.attached import AttachedServers
-from orchestration.engines.base.local import LocalServers
+from orchestration.engines.base.attached import AttachedCluster
+from orchestration.engines.base.local import LocalCluster
 from orchestration.engines.etcd.cluster import OURS, EtcdServers
 from orchestration.engines.mysql.mariadb import number_of
 from orchestration.engines.mysql.mysql import count_of
-from orchestration.engines.postgres.cluster import PostgresCluster, quorum_of
+from orchestration.engines.postgres.local import PostgresCluster
+from orchestration.engines.postgres.queries import quorum_of
 from orchestration.engines.postgres.runbook import literal
 from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.engines.valkey import VALKEY
-from orchestration.engines.valkey.cluster import ask
+from orchestration.engines.valkey.client import ask
 from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import DriverError, client_of
-from orchestration.runner.session import resolve
+from orchestration.runner.benchmark import resolve
 from orchestration.system.network import free_ports
 from orchestration.text import plural
 from tests.cluster.nodes import wait_until
@@ -98,7 +99,7 @@ def theirs(request, tmp_path_factory, require_server):
 
 def attached(theirs, url="", **more):
     """The deployment, as `--attach` finds it; its followers are named unless that is changed."""
-    assert isinstance(theirs, LocalServers)
+    assert isinstance(theirs, LocalCluster)
     name = theirs.engine.name
     options = dict(
         url=url or theirs.leader_url,
@@ -106,7 +107,7 @@ def attached(theirs, url="", **more):
         **{"follower_urls": tuple(theirs.follower_urls), **more},
     )
     cluster = cluster_of(name, **options)
-    assert isinstance(cluster, AttachedServers)
+    assert isinstance(cluster, AttachedCluster)
     return cluster
 
 
@@ -927,7 +928,7 @@ def test_interrupted_sweep_of_a_frozen_server_ends_and_the_next_cleans_up(
     assert seen(theirs) == before
 
 
-class BusyServers(AttachedServers):
+class BusyServers(AttachedCluster):
     """A deployment whose own clients never stop writing: its leader is always further."""
 
     place = "a place"

@@ -15,7 +15,7 @@ from orchestration.engines.mysql.mariadb import MariadbCluster
 from orchestration.engines.mysql.mysql import MysqlCluster
 from orchestration.engines.patroni.cluster import PatroniCluster
 from orchestration.engines.polling import wait_until
-from orchestration.engines.postgres.cluster import PostgresCluster
+from orchestration.engines.postgres.local import PostgresCluster
 from orchestration.engines.registry import find
 from orchestration.engines.valkey.cluster import ValkeyCluster
 from tests.orchestration.clusters import described

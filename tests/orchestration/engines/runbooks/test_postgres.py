@@ -5,8 +5,7 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.commands.estimate.state import listed_names
-from orchestration.engines.postgres.cluster import quorum_of
+from orchestration.engines.postgres.queries import listed_names, quorum_of
 from orchestration.engines.postgres.runbook import standby_names
 from tests.cluster.nodes import wait_until
 from tests.orchestration.engines.runbooks.memos import filled_in, memo_for

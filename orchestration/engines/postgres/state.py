@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.guarantees import Layout, guarantees
-from orchestration.engines.postgres.cluster import listed_names, quorum_of
-from orchestration.engines.postgres.runbook import literal
+from orchestration.engines.postgres.queries import listed_names, quorum_of
+from orchestration.engines.postgres.runbook import SYNCHRONOUS_COMMIT, literal
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -86,23 +86,78 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     def is_blocked(self) -> bool:
         return self.blocked_commits > 0 or (self.waits and self.candidates < self.k)
 
+    @property
+    def ack(self) -> str:
+        levels = {level: name for name, level in SYNCHRONOUS_COMMIT.items()}
+        return levels.get(self.synchronous_commit, "fsync")
+
+    @property
+    def quorum_in_force(self) -> int:
+        return self.k if self.waits and not self.is_by_priority else 0
+
+    def describe(self) -> list[str]:
+        """Return a line each on the settings, the standbys, and what the cluster survives."""
+        standbys = ", ".join(f"{standby.name} ({standby.sync_state})" for standby in self.standbys)
+        return [
+            (
+                "Current settings: synchronous_standby_names = "
+                f"{literal(self.synchronous_standby_names)}, synchronous_commit = "
+                f"{self.synchronous_commit}."
+            ),
+            f"Connected standbys: {standbys or 'none'}.",
+            " ".join(_survival(self)),
+        ]
+
+    def warnings(self) -> list[str]:
+        sentences = [
+            (
+                f"{name} is listed in synchronous_standby_names, but is not connected. Ignore "
+                "this if it is the primary's own name."
+            )
+            for name in self.missing
+        ]
+        sentences += [
+            f"{standby.name} applies WAL at least {standby.apply_delay_s:.0f} s late, and may be "
+            "a delayed standby. It is slow to promote, and with remote_apply commits wait for the "
+            "delay."
+            for standby in self.standbys
+            if standby.apply_delay_s
+        ]
+        if not any(self.levels_wait):
+            sentences.append(
+                f"With synchronous_commit = {self.synchronous_commit}, no value of k takes effect."
+            )
+        if self.overrides:
+            sentences.append(f"synchronous_commit is {', '.join(self.overrides)}.")
+        return sentences
+
+    def notes(self) -> list[str]:
+        note = (
+            "The current setting lists standbys by priority. Commits wait for each standby whose "
+            "state is sync, so use the table of standbys, not the table of k."
+        )
+        return [note] if self.waits and self.is_by_priority else []
+
+    def obstacle(self, leader_url: str) -> str:
+        if self.is_blocked:
+            return (
+                "Commits are blocked, so there is nothing to estimate. Reconnect a synchronous "
+                "standby, or lower k in synchronous_standby_names."
+            )
+        if not self.standbys:
+            return (
+                f"No standby is connected to {leader_url}, so there is nothing to estimate. A "
+                "managed service can replicate in a way that PostgreSQL does not show. In that "
+                "case, or to plan new standbys, use `quorumeter predict`."
+            )
+        return ""
+
+    def settings_for(self, ack: str) -> str:
+        return f"ANY k and synchronous_commit = {SYNCHRONOUS_COMMIT[ack]}"
+
 
 def _synchronous(receivers: list[StandbyState]) -> int:
     return sum(receiver.sync_state != "async" for receiver in receivers)
-
-
-def describe(state: State) -> list[str]:
-    """Return a line on the settings, one on the standbys, and one on what the cluster survives."""
-    standbys = ", ".join(f"{standby.name} ({standby.sync_state})" for standby in state.standbys)
-    return [
-        (
-            "Current settings: synchronous_standby_names = "
-            f"{literal(state.synchronous_standby_names)}, synchronous_commit = "
-            f"{state.synchronous_commit}."
-        ),
-        f"Connected standbys: {standbys or 'none'}.",
-        " ".join(_survival(state)),
-    ]
 
 
 def _survival(state: State) -> Iterator[str]:
@@ -135,26 +190,3 @@ def _survival(state: State) -> Iterator[str]:
         yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
     else:
         yield "Commits will block if one more synchronous standby fails."
-
-
-def warnings(state: State) -> list[str]:
-    found = [
-        (
-            f"{name} is listed in synchronous_standby_names, but is not connected. Ignore this if "
-            "it is the primary's own name."
-        )
-        for name in state.missing
-    ]
-    found += [
-        f"{standby.name} applies WAL at least {standby.apply_delay_s:.0f} s late, and may be a "
-        "delayed standby. It is slow to promote, and with remote_apply commits wait for the delay."
-        for standby in state.standbys
-        if standby.apply_delay_s
-    ]
-    if not any(state.levels_wait):
-        found.append(
-            f"With synchronous_commit = {state.synchronous_commit}, no value of k takes effect."
-        )
-    if state.overrides:
-        found.append(f"synchronous_commit is {', '.join(state.overrides)}.")
-    return found

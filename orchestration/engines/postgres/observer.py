@@ -8,18 +8,24 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from orchestration.commands.estimate.state import StandbyState, State
-from orchestration.engines.postgres.cluster import NOT_READABLE, SETTING, AttachedPostgres, error_of
+from orchestration.engines.observer import Sessions
+from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres
+from orchestration.engines.postgres.queries import SETTING, error_of
+from orchestration.engines.postgres.state import StandbyState, State
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from numpy.typing import NDArray
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.observer import Observer
+    from orchestration.engines.spec import ClusterSpec
 
 # By what an acknowledgment means: the position that counts, and that of the step before it.
 POSITIONS = {"memory": ("write", "sent"), "fsync": ("flush", "write"), "apply": ("replay", "flush")}
@@ -58,19 +64,6 @@ SELECT count(*), count(*) FILTER (WHERE wait_event IN ('transactionid', 'tuple')
 FROM pg_stat_activity WHERE backend_type = 'client backend'
 """
 SAMPLE_S = 0.02
-
-
-@dataclass(slots=True)
-class Sessions:
-    """Samples of the client sessions.
-
-    Attributes:
-        lock_waits: for each sample, how many sessions were waiting for a row lock.
-        most: the largest number of sessions.
-    """
-
-    lock_waits: list[int] = field(default_factory=list)
-    most: int = 0
 
 
 class WatchedPostgres(AttachedPostgres):
@@ -137,11 +130,8 @@ class WatchedPostgres(AttachedPostgres):
     @contextmanager
     def sampling_sessions(self) -> Iterator[Sessions]:
         """Sample the sessions on a second connection for as long as the block lasts."""
-        sessions, is_over, sampler = (
-            Sessions(),
-            threading.Event(),
-            WatchedPostgres(self.engine, self.spec, self.context),
-        )
+        sessions, is_over = Sessions(), threading.Event()
+        sampler = WatchedPostgres(self.engine, self.spec, self.context)
 
         def sample() -> None:
             while not is_over.wait(SAMPLE_S):
@@ -168,3 +158,7 @@ class WatchedPostgres(AttachedPostgres):
             yield from self._connections[self.leader_url].cursor().stream(query)
         except psycopg.Error as problem:
             raise error_of(self.leader_url, problem) from problem
+
+
+def create_observer(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Observer:
+    return WatchedPostgres(engine, spec, context)

@@ -1,0 +1,237 @@
+"""Addresses of PostgreSQL servers. libpq parses them, and every form becomes a libpq URL.
+
+libpq's own error messages quote the address, which may contain a secret, so none is passed on.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+from urllib.parse import parse_qsl, quote, urlencode
+
+from orchestration.engines.address import check_parameters, scheme_of, without_driver
+from orchestration.engines.postgres import POSTGRES
+from orchestration.errors import ClusterError, UsageError
+from orchestration.text import series
+
+Parameters = dict[str, str]
+
+DEFAULT_PORT: Final = "5432"
+LARGEST_PORT: Final = 65_535
+# The parameters that list servers, with one entry for each.
+_SERVER_LISTS: Final = ("host", "hostaddr", "port")
+_ACCEPT_PRIMARY: Final = ("any", "primary", "read-write")
+
+_FROM_JDBC: Final = {
+    "ApplicationName": "application_name",
+    "channelBinding": "channel_binding",
+    "connectTimeout": "connect_timeout",
+    "gssEncMode": "gssencmode",
+    "kerberosServerName": "krbsrvname",
+    "loginTimeout": "connect_timeout",
+    "sslNegotiation": "sslnegotiation",
+}
+# These tune the application's driver, and do not decide which server it reaches or how.
+_DRIVER_TUNING: Final = (
+    *("assumeMinServerVersion", "autosave", "binaryTransfer", "currentSchema", "stringtype"),
+    *("defaultRowFetchSize", "hostRecheckSeconds", "loadBalanceHosts", "preferQueryMode"),
+    *("prepareThreshold", "preparedStatementCacheQueries", "reWriteBatchedInserts"),
+    *("socketTimeout", "tcpKeepAlive", "prepared_statement_cache_size"),
+)
+_NO_VERIFICATION: Final = "org.postgresql.ssl.NonValidatingFactory"
+
+
+def parse(address: str, option: str) -> str:
+    """Return an address as a libpq URL that names its hosts. A URL that does so stays as it is.
+
+    Raises:
+        UsageError: The address cannot be used; the message does not repeat it.
+    """
+    if without_driver(address) != address:
+        address = _from_driver_url(address)
+    if scheme_of(address):
+        query = address.partition("?")[2]
+        check_parameters(query, POSTGRES.url_parameters or {}, POSTGRES.name, option)
+        if POSTGRES.missing_client():  # a command that never connects works without it
+            return address
+    try:
+        given = _parameters_of(address)
+        check_parameters(urlencode(given), POSTGRES.url_parameters or {}, POSTGRES.name, option)
+        # A name such as service=shop can mean another cluster tomorrow, so the hosts are stored.
+        parameters = given if _names_hosts(given) else given | _identity(_with_defaults(given))
+        _split(parameters)
+    except ValueError as problem:
+        raise UsageError(f"{option} cannot be used: {problem}.") from None
+    # Otherwise successive connections could go to different servers behind one name.
+    parameters = {name: text for name, text in parameters.items() if name != "load_balance_hosts"}
+    return address if scheme_of(address) and parameters == given else _url_of(parameters)
+
+
+def server_urls(address: str, *, of_standbys: bool = False) -> list[str]:
+    """Return a URL for each server of an address. The URL of one server stays as it is.
+
+    The URLs name the server in full, so that they mean the same to a process on another machine.
+
+    Raises:
+        ClusterError: libpq does not accept the address.
+    """
+    try:
+        given = _parameters_of(address)
+        effective = _with_defaults(given)
+        servers = _split(effective)
+        is_complete = _names_hosts(given) and servers == _split(given)
+    except ValueError as problem:
+        raise ClusterError(f"The address of the cluster cannot be used: {problem}.") from None
+    if is_complete and len(servers) == 1:
+        return [address]
+    shared = given | _identity(effective)
+    accepted = ("any",) if of_standbys else _ACCEPT_PRIMARY
+    if effective.get("target_session_attrs", "any") not in accepted:
+        shared["target_session_attrs"] = "any"
+    shared = {name: text for name, text in shared.items() if name not in _SERVER_LISTS}
+    return [*dict.fromkeys(_url_of(shared | server) for server in servers)]
+
+
+def host_and_port(url: str) -> tuple[str, str]:
+    """Return the host and the port of a URL from `server_urls`."""
+    server = _split(_parameters_of(url))[0]
+    return server.get("host") or server.get("hostaddr", ""), server["port"]
+
+
+def _from_driver_url(address: str) -> str:
+    """Translate a URL of JDBC or SQLAlchemy. Unknown parameters stay, to be refused by name."""
+    base, _, query = without_driver(address).partition("?")
+    pairs = parse_qsl(query, keep_blank_values=True)
+    parameters = {
+        _FROM_JDBC.get(name, name): text for name, text in pairs if name not in _DRIVER_TUNING
+    }
+    if address.startswith("jdbc:"):
+        if parameters.pop("targetServerType", "") in {"primary", "master"}:
+            parameters["target_session_attrs"] = "primary"
+        is_verified = parameters.get("sslfactory") != _NO_VERIFICATION
+        if not is_verified:
+            del parameters["sslfactory"]
+        # In libpq, ssl=true would mean only "require".
+        if parameters.pop("ssl", "false").lower() != "false":
+            parameters.setdefault("sslmode", "verify-full" if is_verified else "require")
+    else:
+        if mode := parameters.pop("ssl", ""):  # asyncpg's name for sslmode
+            parameters["sslmode"] = {"true": "require", "false": "disable"}.get(mode.lower(), mode)
+        # SQLAlchemy lists several servers as host=db1:5432&host=db2:5433.
+        servers = [re.split(r":(?=\d+$)", text) for name, text in pairs if name == "host"]
+        if servers:
+            parameters["host"] = ",".join(server[0] for server in servers)
+        if any(server[1:] for server in servers):
+            parameters["port"] = ",".join("".join(server[1:]) for server in servers)
+    return base + _query_of(parameters)
+
+
+def _parameters_of(address: str) -> Parameters:
+    try:
+        import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
+    except ImportError as problem:
+        raise ClusterError(POSTGRES.missing_client()) from problem
+    try:
+        parameters = psycopg.conninfo.conninfo_to_dict(address)
+    except (psycopg.Error, UnicodeError):
+        parameters = None
+    # libpq would take a fragment as part of a name, and ignore everything after a null character.
+    if parameters is None or "\0" in address or (scheme_of(address) and "#" in address):
+        raise ValueError(
+            "it is not a valid libpq connection string. Check the spelling of its keywords. In a "
+            "URL, percent-encode special characters; otherwise put values with spaces in single "
+            "quotes"
+        )
+    return {name: str(value) for name, value in parameters.items()}
+
+
+def _with_defaults(given: Parameters) -> Parameters:
+    """Return the parameters in effect, including those of a service file and of PG* variables.
+
+    libpq has no function for this. It fills in the defaults at the start of a connection attempt,
+    and then validates them, so an invalid value ends the attempt before any network access.
+    """
+    from psycopg import pq  # noqa: PLC0415 - an optional dependency
+
+    def attempt(name: str) -> Parameters:
+        # With a password of its own, the attempt does not read the user's.
+        query = _query_of(given | {name: "invalid", "password": "unused"})
+        connection = pq.PGconn.connect_start(f"postgresql://{query}".encode())
+        try:
+            values = {
+                option.keyword.decode(): option.val.decode(errors="replace")
+                for option in connection.info
+                if option.val
+            }
+            if name not in values:  # the messages about service files quote none of their lines
+                reason = connection.get_error_message().strip()
+                raise ValueError(f"{reason}. Check ~/.pg_service.conf or PGSERVICEFILE")
+            return {keyword: text for keyword, text in values.items() if keyword != name}
+        finally:
+            connection.finish()
+
+    # Each attempt hides the real value of its own parameter.
+    return attempt("sslmode") | attempt("target_session_attrs")
+
+
+def _identity(effective: Parameters) -> Parameters:
+    """Return the parameters that select the servers, the login and the level of encryption."""
+    names = (*_SERVER_LISTS, "user", "dbname", "sslmode")
+    identity = {name: effective[name] for name in names if name in effective}
+    if identity.get("sslmode") == "prefer":
+        del identity["sslmode"]
+    return identity
+
+
+def _names_hosts(parameters: Parameters) -> bool:
+    return bool(parameters.get("host") or parameters.get("hostaddr"))
+
+
+def _split(parameters: Parameters) -> list[Parameters]:
+    """Return the host, hostaddr and port of each server. No host means the default socket."""
+    lists = {name: parameters[name].split(",") for name in _SERVER_LISTS if parameters.get(name)}
+    ports = [port.strip() or DEFAULT_PORT for port in lists.pop("port", [""])]
+    count = max(map(len, lists.values()), default=1)
+    lists["port"] = ports * count if len(ports) == 1 else ports
+    if any(len(entries) != count for entries in lists.values()):
+        raise ValueError(f"its lists of {series(lists)} have different lengths")
+    if not all(port.isdecimal() and 0 < int(port) <= LARGEST_PORT for port in ports):
+        raise ValueError(f"a port is not a number from 1 to {LARGEST_PORT}")
+    if not all(map(_is_host, lists.get("host", ()))):
+        raise ValueError("a host is neither a name, an IP address, nor the path of a socket")
+    return [
+        {name: entries[index] for name, entries in lists.items() if entries[index]}
+        for index in range(count)
+    ]
+
+
+def _is_host(host: str) -> bool:
+    if re.match(r"[/@]|[A-Za-z]:[/\\]", host):
+        return True
+    try:
+        host.encode("idna")
+    except UnicodeError:
+        return False
+    return bool(re.fullmatch(r"[\w.:%-]*", host))
+
+
+def _url_of(parameters: Mapping[str, str]) -> str:
+    rest = dict(parameters)
+    user = f"{quote(rest.pop('user'), safe='')}@" if rest.get("user") else ""
+    path = f"/{quote(rest.pop('dbname'), safe='')}" if rest.get("dbname") else ""
+    hosts, ports = rest.get("host", "").split(","), rest.get("port", "").split(",")
+    servers = []
+    # A list of hosts in this part of a URL would override PGPORT, even without ports.
+    if all(hosts) and (len(hosts) == 1 or rest.get("port")):
+        del rest["host"]
+        rest.pop("port", None)
+        ports = ports * len(hosts) if len(ports) == 1 else ports
+        for host, port in zip(hosts, ports, strict=True):
+            is_ipv6 = re.fullmatch(r"[\da-fA-F.]*:[\da-fA-F:.]+", host)
+            name = f"[{host}]" if is_ipv6 else quote(host, safe="")
+            servers.append(f"{name}:{port}" if port else name)
+    return f"postgresql://{user}{','.join(servers)}{path}{_query_of(rest)}"
+
+
+def _query_of(parameters: Mapping[str, str]) -> str:
+    query = urlencode(sorted(parameters.items()), safe="/,", quote_via=quote)
+    return f"?{query}" if query else ""

@@ -1,0 +1,191 @@
+"""PostgreSQL on this machine: starts the servers, and promotes a standby."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+from contextlib import suppress
+from typing import TYPE_CHECKING, ClassVar
+from urllib.parse import urlsplit
+
+from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
+from orchestration.engines.base.programs import give
+from orchestration.engines.polling import wait_until
+from orchestration.engines.postgres import runbook
+from orchestration.engines.postgres.queries import SETTING, PostgresServers
+from orchestration.errors import ClusterError
+from orchestration.system.network import HOST
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+    from pathlib import Path
+
+    import psutil
+
+    from orchestration.engines.status import Promotion
+
+
+USER = "quorumeter"
+PARAMETERS = {
+    "unix_socket_directories": "",
+    "max_connections": 300,
+    "max_wal_senders": 32,  # enough for all standbys and a pg_basebackup
+    "shared_buffers": "32MB",
+    "wal_keep_size": "256MB",  # a copy follows although another one was made after it
+    "wal_retrieve_retry_interval": "100ms",  # between two tries to reach the primary
+    "lc_messages": "C",  # in English, as `start` looks for PORT_TAKEN in the log
+}
+# The standby that has received most is promoted; by the rule "most-applied", that has applied most.
+POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
+RECEIVING = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+
+
+class PostgresCluster(PostgresServers, LocalCluster):
+    """Servers on this machine; each standby starts from a copy of the primary's files."""
+
+    refuses_root = True
+    ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.send_signal(
+        # SIGQUIT does not wait for clients, nor write a checkpoint of data that is deleted anyway.
+        getattr(signal, "SIGQUIT", signal.SIGTERM)
+    )
+
+    def launch(self, ports: Sequence[int]) -> None:
+        self._make_database()
+        for index in range(1, len(ports)):
+            folder = self.home / str(index)
+            shutil.copytree(self.home / "0", folder)
+            (folder / "standby.signal").touch()
+            self._set_leader(index, self.link_to_leader(index, ports[0]))
+            give(folder, self.account)
+        for index, port in enumerate(ports):
+            url = f"postgresql://{USER}@{HOST}:{port}/postgres"
+            self.spawn(self._command(index, port), url, None, **self._login)
+
+    @property
+    def _login(self) -> dict[str, str]:
+        """The environment variable with the password."""
+        return {"PGPASSWORD": self.secret}
+
+    def _command(self, index: int, port: int) -> list[str | Path]:
+        options = {
+            "port": port,
+            "listen_addresses": HOST,
+            "synchronous_commit": runbook.parameters(self.policy(0))["synchronous_commit"],
+            **PARAMETERS,
+        }
+        words = [word for name, value in options.items() for word in ("-c", f"{name}={value}")]
+        return [self.program, "-D", self.home / str(index), *words]
+
+    def rejoin(self, index: int) -> None:
+        """Start a server as a standby, from a new copy of the primary's files.
+
+        With its own files a former primary could not follow: it may have writes that no other has.
+        """
+        url, leader = self.nodes[index].url, urlsplit(self.leader_url)
+        self._forget(url)
+        folder = self.home / str(index)
+        self.remove(folder)
+        self.run(
+            self._program("pg_basebackup"),
+            *(f"--pgdata={folder}", f"--host={HOST}", f"--port={leader.port}"),
+            *(f"--username={USER}", "--checkpoint=fast", "--no-sync", "--no-password"),
+            PGPASSWORD=self.secret,
+        )
+        (folder / "standby.signal").touch()
+        self._set_leader(index, self.link_to_leader(index, leader.port or 0))
+        give(folder, self.account)
+        self.spawn(self._command(index, urlsplit(url).port or 0), url, index=index, **self._login)
+
+    def remove(self, folder: Path) -> None:
+        free_shared_memory(self, self.program, folder)
+        super().remove(folder)
+
+    def is_ready(self) -> bool:
+        """Whether all standbys stream from the primary and have the table."""
+        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+        if self._ask(self.leader_url, streaming)[0][0] < self.spec.followers:
+            return False
+        self.ensure_table()
+        return True
+
+    def stop(self) -> None:
+        close_all(self._connections)
+        super().stop()
+
+    def set_quorum(self, k: int) -> None:
+        super().set_quorum(k)
+        self.tell_quorum(runbook.parameters(self.policy(k))[SETTING])
+
+    def promote(self, rule: str) -> Promotion:
+        check_rule(rule, self.engine.promotes)
+        function, quorum = POSITIONS.get(rule, runbook.RECEIVED), self.quorum()
+        answering = self._standby_positions(function)
+        choose(rule, answering, quorum, "standby")  # or raise an error
+        # A standby that has received more than the new primary could not follow it: so all stop.
+        self._follow(answering, NOWHERE)
+        wait_until(
+            lambda: not any(self._ask(url, RECEIVING) for url in answering),
+            "a standby is still receiving WAL from the old primary",
+        )
+        chosen = choose(rule, positions := self._standby_positions(function), quorum, "standby")
+        # The standby first applies all that it has received; a waiting session could block that.
+        self._ask(chosen, "SELECT pg_promote(wait => false)")
+        in_recovery = "SELECT pg_is_in_recovery()"
+        wait_until(
+            lambda: not self._ask(chosen, in_recovery)[0][0],
+            f"{chosen} has not finished its promotion",
+        )
+        self.lead(chosen)
+        self._follow(positions.keys() - {chosen}, urlsplit(chosen).port or 0)
+        # The new primary has its own settings: until k is set there, commits wait for no standby.
+        self.tell_quorum(runbook.parameters(self.policy(quorum.k))[SETTING], len(positions) - 1)
+        return promoted(chosen, positions, quorum)
+
+    def _standby_positions(self, function: str) -> dict[str, int]:
+        """The position of each standby that answers, by URL."""
+        found = {url: self._position(url, function) for url in self.follower_urls}
+        return {url: position for url, position in found.items() if position is not None}
+
+    def _follow(self, urls: Collection[str], port: int) -> None:
+        """Have these running standbys stream from this port; from `NOWHERE`, they stop."""
+        for index, node in enumerate(self.nodes):
+            if node.url in urls:
+                self._set_leader(index, self.link_to_leader(index, port))
+                self._ask(node.url, "SELECT pg_reload_conf()")
+
+    def _make_database(self) -> None:
+        """Create the files of the primary; each login will need the password."""
+        password = self.home / "password"
+        password.touch(mode=0o600)
+        password.write_text(self.secret, encoding="ascii")
+        give(password, self.account)
+        self.run(
+            self._program("initdb"),
+            *(f"--pgdata={self.home / '0'}", f"--username={USER}", f"--pwfile={password}"),
+            *("--auth=scram-sha-256", "--encoding=UTF8", "--locale=C"),
+            *("--no-sync", "--no-instructions"),
+        )
+        password.unlink()
+
+    def _program(self, name: str) -> Path:
+        """Another program of the same installation."""
+        return self.program.resolve().with_name(self.program.name.replace("postgres", name))
+
+    def _set_leader(self, index: int, port: int) -> None:
+        """Have a standby connect to this port from its next start or reload on."""
+        connection = f"host={HOST} port={port} user={USER} application_name={self.name_of(index)}"
+        path = self.home / str(index) / "postgresql.auto.conf"
+        path.write_text(f"primary_conninfo = '{connection}'\n", encoding="ascii")
+
+
+def free_shared_memory(servers: LocalCluster, program: Path, folder: Path) -> None:
+    """Free the shared memory that killed servers of a folder have left; else it stays until a boot.
+
+    A new start on their data frees it. A standby in single-user mode exits right after that.
+    """
+    for pid_file in [*folder.glob("postmaster.pid"), *folder.glob("*/postmaster.pid")]:
+        with suppress(ClusterError, OSError):
+            pid_file.unlink()
+            pid_file.with_name("standby.signal").touch()
+            servers.run(program, "--single", "-D", pid_file.parent, "postgres")

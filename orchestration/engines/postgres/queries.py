@@ -1,0 +1,216 @@
+"""Queries that local and existing PostgreSQL clusters share.
+
+Two settings of the primary decide what a commit waits for: ``synchronous_standby_names`` has k, and
+``synchronous_commit`` whether those standbys write, flush or apply it. If fewer than k are
+connected, a commit waits indefinitely; if its client gives up, the write stays on the primary.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import weakref
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.connections import close_all
+from orchestration.engines.polling import wait_until
+from orchestration.engines.postgres import POSTGRES, runbook
+from orchestration.engines.postgres.address import host_and_port
+from orchestration.engines.status import FollowerPosition, Positions, Written
+from orchestration.errors import ClusterError, RefusedError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    import psycopg
+
+    from orchestration.engines.context import ClusterContext
+    from orchestration.engines.engine import Engine
+    from orchestration.engines.spec import ClusterSpec
+
+
+CONNECT_TIMEOUT_S = 5
+# The ``sync_state`` of standbys in pg_stat_replication, under ANY k (...) and FIRST k (...).
+STANDBY_STATES = {"ANY": ("quorum",), "FIRST": ("sync", "potential")}
+SETTING = runbook.STANDBY_NAMES
+# The primary's WAL senders reload the setting even if their standby is frozen. A standby that has
+# not reported a position yet is always "async".
+STREAMING = """
+SELECT application_name, sync_state FROM pg_stat_replication
+WHERE state = 'streaming' AND flush_lsn IS NOT NULL
+"""
+_STANDBY_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
+# Tells the connections of this tool from those of others, unless the URL has an application_name.
+APPLICATION = "quorumeter"
+TABLE = "quorumeter.kv"
+# Half-empty pages have room for the next version of a row: then an update changes no index.
+CREATE = f"""
+CREATE SCHEMA quorumeter;
+CREATE TABLE {TABLE} (key text PRIMARY KEY, value text NOT NULL) WITH (fillfactor = 50)
+"""
+
+
+class PostgresServers(BaseCluster):
+    """Queries for local and attached PostgreSQL.
+
+    Attributes:
+        secret: the password; if it is empty, libpq looks for one, such as in ``PGPASSFILE``.
+    """
+
+    secret: str
+    engine: Engine
+    opening: ClassVar[str] = ""
+    """SQL that each new connection executes first."""
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        super().__init__(engine, spec, context)
+        self._connections: dict[str, psycopg.Connection[Any]] = {}
+        # Closes connections that were opened before `start` or after `stop`.
+        weakref.finalize(self, close_all, self._connections)
+
+    def tell_quorum(self, wanted: str, standbys: int = 0) -> None:
+        """Set `SETTING` on the primary, and return once it is in force for every connected standby.
+
+        Args:
+            wanted: its new value.
+            standbys: how many standbys must also be connected.
+        """
+        self._set(f"SET {SETTING} = {runbook.literal(wanted)}")
+        states = STANDBY_STATES[wanted.partition(" ")[0]] if wanted else ("async",)
+        names = listed_names(wanted)
+
+        def holds() -> bool:
+            # Only a new connection is sure to show the value that the server has now.
+            self._forget(self.leader_url)
+            (shown,) = self._ask(self.leader_url, f"SHOW {SETTING}")[0]
+            has_reloaded = [
+                state in states
+                for name, state in self._ask(self.leader_url, STREAMING)
+                if name in names or not wanted
+            ]
+            return shown == wanted and all(has_reloaded) and len(has_reloaded) >= standbys
+
+        problem = f"the primary has not applied k={quorum_of(wanted)}"
+        wait_until(holds, problem + " with all remaining standbys connected" * bool(standbys))
+
+    def create_table(self, server_urls: Iterable[str]) -> None:
+        """Create the test table, with a comment that lists these servers for the load generator.
+
+        A primary does not know at which addresses clients reach its standbys.
+        """
+        servers = json.dumps([host_and_port(url) for url in server_urls])
+        comment = f"COMMENT ON TABLE {TABLE} IS {runbook.literal(servers)}"
+        self._ask(self.leader_url, f"{CREATE}; {comment}")
+
+    def has_table(self, url: str) -> bool:
+        return self._ask(url, f"SELECT to_regclass('{TABLE}')")[0][0] is not None
+
+    def ensure_table(self) -> None:
+        """Create the test table of a local cluster if it is missing, and wait until all have it."""
+        if not self.has_table(self.leader_url):
+            self.create_table(node.url for node in self.nodes)
+            wait_until(
+                lambda: all(map(self.has_table, self.follower_urls)),
+                "a standby has not applied the test table",
+            )
+
+    def written(self) -> Written:
+        """Rows written; the server may count a write up to a second later."""
+        query = (
+            "SELECT pg_postmaster_start_time()::text, n_tup_ins + n_tup_upd + n_tup_del "
+            "FROM pg_stat_user_tables WHERE relid = %s::regclass"
+        )
+        started, writes = self._ask(self.leader_url, query, TABLE)[0]
+        return Written(started, int(writes))
+
+    def positions(self) -> Positions:
+        """Bytes of the log that the primary has written, and that each standby has applied."""
+        query = "SELECT (pg_current_wal_lsn() - '0/0')::bigint"
+        leader = int(self._ask(self.leader_url, query)[0][0])
+        names = {node.url: node.node_id for node in self.nodes}
+        followers = [
+            FollowerPosition(names[url], self._position(url, "pg_last_wal_replay_lsn()"))
+            for url in self.follower_urls
+        ]
+        return Positions(leader, tuple(followers))
+
+    def check(self) -> None:
+        self._ask(self.leader_url, "SELECT 1")
+
+    def contents(self, url: str) -> Mapping[str, str]:
+        return dict(self._ask(url, f"SELECT key, value FROM {TABLE}"))  # noqa: S608 - a name of our own
+
+    def _set(self, change: str) -> None:
+        """Change a setting of the primary for good, by "SET name = value" or "RESET name"."""
+        self._ask(self.leader_url, f"ALTER SYSTEM {change}")
+        self._ask(self.leader_url, "SELECT pg_reload_conf()")
+
+    def _position(self, url: str, function: str) -> int | None:
+        with suppress(ClusterError):
+            (position,) = self._ask(url, f"SELECT ({function} - '0/0')::bigint")[0]
+            return None if position is None else int(position)
+        return None
+
+    def _ask(self, url: str, query: str, *values: object) -> list[tuple[Any, ...]]:
+        """Rows of a query; ClusterError if the server does not answer."""
+        self.refuse_if_frozen(url)
+        try:
+            import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
+        except ImportError as problem:
+            raise ClusterError(POSTGRES.missing_client()) from problem
+        try:
+            connection = self._connections.get(url)
+            if connection is None or connection.closed:
+                defaults: dict[str, Any] = {
+                    "connect_timeout": CONNECT_TIMEOUT_S,
+                    "fallback_application_name": APPLICATION,
+                }
+                for name in psycopg.conninfo.conninfo_to_dict(url):
+                    defaults.pop(name, None)
+                connection = self._connections[url] = psycopg.connect(
+                    url, password=self.secret or None, autocommit=True, **defaults
+                )
+                if self.opening:
+                    connection.execute(self.opening)
+            cursor = connection.execute(query, values or None)
+            return cursor.fetchall() if cursor.description is not None else []
+        except psycopg.Error as problem:
+            self._forget(url)
+            raise error_of(url, problem) from problem
+
+    def _forget(self, url: str) -> None:
+        if connection := self._connections.pop(url, None):
+            connection.close()
+
+
+def error_of(url: str, problem: psycopg.Error) -> ClusterError:
+    """Tell a server's refusal from a failed connection.
+
+    libpq gives a failed login no SQLSTATE, but it quotes the server's message with its severity.
+    """
+    if problem.sqlstate:
+        return RefusedError(f"{url} reported an error: {problem}")
+    if problem.pgconn is not None and problem.pgconn.needs_password:
+        return RefusedError(f"{url} requires a password. Set QUORUMETER_PASSWORD.")
+    if reason := str(problem).partition("FATAL:")[2].strip().partition("\n")[0]:
+        return RefusedError(f"{url} rejected the connection: {reason}")
+    return ClusterError(f"The connection to {url} failed: {problem}")
+
+
+def quorum_of(setting: str) -> int:
+    """The k of "ANY 2 (a, b)", "FIRST 1 (a)", "2 (a, b)" or "a, b"."""
+    if not setting.strip():
+        return 0
+    found = re.match(r"\s*(?:ANY|FIRST)?\s*(\d+)\s*\(", setting, re.IGNORECASE)
+    return int(found[1]) if found else 1
+
+
+def listed_names(setting: str) -> list[str]:
+    """Return the names in 'ANY 1 ("db-2", db3)' or in 'db2, db3'."""
+    inside = re.fullmatch(
+        r"\s*(?:ANY|FIRST)?\s*\d+\s*\((.*)\)\s*", setting, re.IGNORECASE | re.DOTALL
+    )
+    matches = _STANDBY_NAME.findall(inside[1] if inside else setting)
+    return [bare or quoted.replace('""', '"') for quoted, bare in matches]
