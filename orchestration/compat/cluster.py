@@ -6,14 +6,16 @@ can run a released engine.
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, Protocol, Self
 
 from orchestration.analysis.links import Link, each_of, same_links
+from orchestration.engines.base.local import ElectingCluster, LocalCluster
 from orchestration.engines.context import ClusterContext
+from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine
 from orchestration.engines.lifecycle import create_cluster
 from orchestration.engines.polling import wait_until
@@ -31,6 +33,7 @@ from orchestration.engines.spec import (
 )
 from orchestration.engines.status import ClusterInfo as Facts
 from orchestration.engines.status import (
+    ClusterStatus,
     FollowerPosition,
     Node,
     Positions,
@@ -255,6 +258,18 @@ class _WithReleasedInterface(_Adapter):
 
 class _WithCurrentInterface(_Adapter):
     _refused_rule = ""
+
+    _status: ClusterStatus | None = None
+
+    def status(self) -> ClusterStatus:
+        """A released class may have a method of this name that means something else."""
+        for base in (ElectingCluster, LocalCluster):
+            if isinstance(self._cluster, base):
+                return base.status(self._cluster)  # type: ignore[arg-type] # checked just above
+        with suppress(ClusterError):
+            self.find_leader()
+        self._status = observe(self, self._status)  # type: ignore[arg-type] # it adapts to that
+        return self._status
 
     def info(self) -> Facts:
         facts: Facts = self._cluster.facts()

@@ -11,7 +11,7 @@ __path__: list[str] = []
 choose = local.choose
 
 
-class LocalServers(local.LocalServers, Cluster):
+class LocalServers(local.LocalCluster, Cluster):
     def __init__(self, engine: Engine, order: ClusterOrder) -> None:
         super().__init__(engine, order.spec(engine.name), order.context())
         self.order = order
@@ -20,12 +20,12 @@ class LocalServers(local.LocalServers, Cluster):
         return self.info()
 
 
-class ElectingServers(LocalServers, local.ElectingServers):
+class ElectingServers(LocalServers, local.ElectingCluster):
     def promote(self, rule: str) -> str:  # type: ignore[override] # as released
-        return local.ElectingServers.promote(self, rule).leader_url
+        return local.ElectingCluster.promote(self, rule).leader_url
 
 
-class AttachedServers(attached.AttachedServers, Cluster):
+class AttachedServers(attached.AttachedCluster, Cluster):
     def __init__(self, engine: Engine, order: ClusterOrder) -> None:
         super().__init__(engine, order.spec(engine.name), order.context())
         self.order = order

@@ -8,7 +8,15 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
-from orchestration.engines.status import ClusterStatus, Positions, Promotion, Written
+from orchestration.analysis.links import Link
+from orchestration.engines.status import (
+    Acknowledgments,
+    ClusterStatus,
+    Positions,
+    Promotion,
+    Written,
+)
+from orchestration.errors import RefusedError
 
 # --------------------------------------------------------------------------------------------------
 # Changing a cluster
@@ -40,6 +48,36 @@ class Promotes(Protocol):
         """Return whether all other nodes follow the leader, and their acknowledgments count."""
 
 
+class ForceRequiredError(RefusedError):
+    """A promotion could lose data. The message says why, and ends with a way to avoid that."""
+
+
+@runtime_checkable
+class PromotesByName(Protocol):
+    """A cluster in which any follower can take over, because it fetches the writes it lacks."""
+
+    def promote_node(self, node_id: str, *, force: bool) -> Promotion:
+        """Make this node the leader, even while the current leader is running.
+
+        Raises:
+            ForceRequiredError: That could lose data, and ``force`` is false.
+        """
+
+
+@runtime_checkable
+class SetsLinks(Protocol):
+    """A cluster whose link delays can be changed while it runs."""
+
+    def set_links(self, links: tuple[Link, ...]) -> None:
+        """Replace `ClusterStatus.links`."""
+
+
+@runtime_checkable
+class PrefersFollower(Protocol):
+    def prefer(self, node_id: str | None) -> None:
+        """Make `Promotes.promote` choose this follower, unless another one has more data."""
+
+
 @runtime_checkable
 class ElectsLeader(Protocol):
     """A cluster whose leader can change without a call to `Promotes.promote`."""
@@ -57,6 +95,12 @@ class InjectsFaults(Protocol):
 
     def restart(self, node_id: str) -> None:
         """Make a killed node or a former leader follow the current leader."""
+
+
+@runtime_checkable
+class SlowsDisks(Protocol):
+    def slow_disk(self, node_id: str, delay_ms: float) -> None:
+        """Make each sync of a node's disk take this much longer; 0 restores its speed."""
 
 
 @runtime_checkable
@@ -112,6 +156,12 @@ class ReportsWaits(Protocol):
 
         The writes are a sample, which is complete at k=0.
         """
+
+
+@runtime_checkable
+class RanksFollowers(Protocol):
+    def acknowledgments(self) -> Acknowledgments:
+        """Return how long writes waited, and in which order the followers acknowledged them."""
 
 
 def positions_of(cluster: object) -> Positions | None:

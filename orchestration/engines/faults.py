@@ -1,26 +1,23 @@
-"""Injects faults into nodes; if a command is killed meanwhile, the next one ends its faults."""
+"""The faults that can be injected into nodes, and the actions that begin and end them."""
 
-import os
 import shutil
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal, get_args
+from typing import Final, Literal, NamedTuple, get_args
 
-import msgspec
 import psutil
 
-from orchestration.engines.capabilities import InjectsFaults
+from orchestration.engines.capabilities import InjectsFaults, SlowsDisks
+from orchestration.engines.derived_status import status_of
 from orchestration.engines.engine import Engine
 from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import Ack
-from orchestration.engines.state import replace_file, state_folder
-from orchestration.engines.status import Node
-from orchestration.errors import ClusterError
+from orchestration.engines.status import Node, NodeState
+from orchestration.errors import ClusterError, UsageError
 from orchestration.system import processes
-from orchestration.system.processes import ProcessMark
-from orchestration.text import count
 
 Fault = Literal[
     "crash",
@@ -70,15 +67,15 @@ FULL_DISK_TIMEOUT_S = 10.0
 
 def injectable(engine: Engine, ack: Ack, *, has_relays: bool) -> list[Fault]:
     """The faults that can be injected into an engine's local nodes; relays can cut links."""
-    found = ["crash", "pause", "silent-follower"]
+    supported = ["crash", "pause", "silent-follower"]
     if engine.delays_own_links or has_relays:
-        found += ["isolate", "zone", "long-isolate"]
+        supported += ["isolate", "zone", "long-isolate"]
     if engine.agent_of:
-        found.append("crash-server")
-    found += engine.disk_faults(ack)
-    if "full-disk" in found and not hasattr(psutil, "RLIMIT_FSIZE"):
-        found.remove("full-disk")
-    return [fault for fault in FAULTS if fault in found]
+        supported.append("crash-server")
+    supported += engine.disk_faults(ack)
+    if "full-disk" in supported and not hasattr(psutil, "RLIMIT_FSIZE"):
+        supported.remove("full-disk")
+    return [fault for fault in FAULTS if fault in supported]
 
 
 def prepare(fault: Fault, cluster: InjectsFaults, node: Node) -> Callable[[], None]:
@@ -89,15 +86,15 @@ def prepare(fault: Fault, cluster: InjectsFaults, node: Node) -> Callable[[], No
     """
     if fault in PARTITIONS:
         return partial(cluster.isolate, node.node_id, is_on=True)
-    found = _processes_of(node, is_whole=fault != "crash-server")
+    family = _processes_of(node, is_whole=fault != "crash-server")
     if fault == "zone":
-        return partial(_cut_off_and_kill, found, cluster, node)
+        return partial(_cut_off_and_kill, family, cluster, node)
     if fault == "full-disk":
-        return partial(_fill_disk, found[0])
+        return partial(_fill_disk, family[0])
     if fault == "wipe":
-        return partial(_wipe, found, node)
+        return partial(_wipe, family, node)
     return partial(
-        processes.freeze if fault in {"pause", SILENT_FOLLOWER} else processes.kill, found
+        processes.freeze if fault in {"pause", SILENT_FOLLOWER} else processes.kill, family
     )
 
 
@@ -106,19 +103,19 @@ def begin(fault: Fault, cluster: InjectsFaults, node: Node) -> None:
     prepare(fault, cluster, node)()
 
 
-def _cut_off_and_kill(found: Sequence[psutil.Process], cluster: InjectsFaults, node: Node) -> None:
+def _cut_off_and_kill(family: Sequence[psutil.Process], cluster: InjectsFaults, node: Node) -> None:
     if node.unplug_signal is None:
         cluster.isolate(node.node_id, is_on=True)
     else:
-        found[0].send_signal(node.unplug_signal)
+        family[0].send_signal(node.unplug_signal)
         wait_until(
-            lambda: found[0].status() in processes.INACTIVE, f"{node.node_id} is still running"
+            lambda: family[0].status() in processes.INACTIVE, f"{node.node_id} is still running"
         )
-    processes.kill(found)
+    processes.kill(family)
 
 
-def _wipe(found: Sequence[psutil.Process], node: Node) -> None:
-    processes.kill(found)
+def _wipe(family: Sequence[psutil.Process], node: Node) -> None:
+    processes.kill(family)
     if node.data_dir is not None:
         shutil.rmtree(node.data_dir)
 
@@ -129,7 +126,7 @@ def _fill_disk(process: psutil.Process) -> None:
     Raises:
         ClusterError: The process still runs, since there were no writes.
     """
-    logs = [one.path for one in process.open_files() if one.fd in STANDARD]
+    logs = [file.path for file in process.open_files() if file.fd in STANDARD]
     limit = max((Path(path).stat().st_size for path in logs), default=0) + LAST_WORDS_BYTES
     process.rlimit(psutil.RLIMIT_FSIZE, (limit, psutil.RLIM_INFINITY))
     _, alive = psutil.wait_procs([process], FULL_DISK_TIMEOUT_S)
@@ -141,7 +138,7 @@ def _fill_disk(process: psutil.Process) -> None:
 
 
 def end(fault: Fault, cluster: InjectsFaults, node: Node) -> None:
-    """End a fault; a node whose process has ended needs `Cluster.restart`, too."""
+    """End a fault; a node whose process has ended needs `InjectsFaults.restart`, too."""
     if fault in PARTITIONS:
         cluster.isolate(node.node_id, is_on=False)
     elif fault in {"pause", SILENT_FOLLOWER}:
@@ -155,110 +152,148 @@ def end(fault: Fault, cluster: InjectsFaults, node: Node) -> None:
 def _processes_of(node: Node, *, is_whole: bool = True) -> list[psutil.Process]:
     """All processes of a node, or of its server: some servers have one per connection."""
     mark = node.process if is_whole else node.server
-    found = processes.find(mark) if mark is not None else None
-    if found is None:
+    process = processes.find(mark) if mark is not None else None
+    if process is None:
         raise ClusterError(
             f"Cannot inject a fault into {node.node_id}, because it is not running as a process on "
             "this machine."
         )
-    return processes.family(found, node.pid_file)
+    return processes.family(process, node.pid_file)
 
 
 # --------------------------------------------------------------------------------------------------
-# Cleans up after a run with faults that was killed.
-#
-# Nodes normally end with the process that started them, but not if they are frozen, and on some
-# systems not at all. In an existing cluster, a node that was cut off stays so. So a run notes its
-# nodes before the first fault, and the next command looks for such notes.
+# The actions of ``quorumeter node`` and of the live page. Each begins or ends a fault.
 
-PATTERN = "faults-*.json"
+SYNC_DELAY_MS: Final = 100.0
+# A restarted node may have much data to load. It then needs a leader to catch up.
+RESPONSE_TIMEOUT_S, CATCH_UP_TIMEOUT_S = 60.0, 10.0
 
 
-class _Note(msgspec.Struct):
-    """The nodes of a run: processes to end, and by name the URLs of nodes to reconnect."""
+class Action(NamedTuple):
+    """The beginning or the end of a fault.
 
-    owner: ProcessMark
-    nodes: list[ProcessMark]
-    urls: dict[str, str] = {}
+    Attributes:
+        outcome: the sentence to print, with {name} for the node.
+    """
 
-
-def note_fault(nodes: Iterable[Node]) -> None:
-    """Note the nodes of this process's run, in place of an earlier note."""
-    found = _Note(processes.mark(os.getpid()), [])
-    for node in nodes:
-        if node.process is None:
-            found.urls[node.node_id] = node.url
-        else:
-            found.nodes.append(node.process)
-            if node.pid_file is not None and (server := node.server):
-                found.nodes.append(server)
-    replace_file(_path(), msgspec.json.encode(found))
+    fault: Literal["pause", "crash", "isolate", "slow-disk"]
+    begins: bool
+    outcome: str
 
 
-def forget_fault() -> None:
-    """Remove the note of this process."""
-    _path().unlink(missing_ok=True)
+ACTIONS: Final[Mapping[str, Action]] = {
+    "freeze": Action(
+        "pause",
+        begins=True,
+        outcome="{name} is frozen. It does not respond, but its connections stay open.",
+    ),
+    "thaw": Action("pause", begins=False, outcome="{name} is running again."),
+    "kill": Action(
+        "crash",
+        begins=True,
+        outcome="{name} was killed. Restart it with `quorumeter node start {name}`.",
+    ),
+    "start": Action(
+        "crash", begins=False, outcome="{name} was started. It will catch up automatically."
+    ),
+    "isolate": Action(
+        "isolate",
+        begins=True,
+        outcome="{name} is isolated from the other nodes. Clients can still reach it.",
+    ),
+    "reconnect": Action(
+        "isolate", begins=False, outcome="{name} is reconnected to the other nodes."
+    ),
+    "slow-disk": Action(
+        "slow-disk",
+        begins=True,
+        outcome=f"{{name}} now has a slow disk. Each sync takes {SYNC_DELAY_MS:g} ms longer.",
+    ),
+    "restore-disk": Action(
+        "slow-disk", begins=False, outcome="The disk of {name} is back to normal speed."
+    ),
+}
+REPAIRS: Final[Mapping[NodeState, str]] = {
+    NodeState.FROZEN: "thaw",
+    NodeState.KILLED: "start",
+    NodeState.PARTITIONED: "reconnect",
+}
+"""The action that brings a node in each of these states back."""
 
 
-def mend_leftovers(folder: Path | None = None) -> list[str]:
-    """Stop the nodes and heal the partitions that killed runs left behind; return messages."""
-    messages: list[str] = []
-    for path in (folder or state_folder()).glob(PATTERN):
-        try:
-            found = msgspec.json.decode(path.read_bytes(), type=_Note)
-        except (OSError, msgspec.MsgspecError):
-            continue
-        if processes.find_own(found.owner) is not None:
-            continue
-        if ended := _end(found.nodes):
-            messages.append(
-                f"Stopped {count(ended, 'node')} left behind by a chaos run that was killed."
-            )
-        silent = _reconnect(found.urls, messages) if found.urls else {}
-        if silent:
-            replace_file(path, msgspec.json.encode(_Note(found.owner, [], silent)))
-            messages.append(f"If these nodes no longer exist, delete {path}.")
-        else:
-            path.unlink(missing_ok=True)
-    return messages
+def apply_action(action: str, cluster: Cluster, name: str) -> str:
+    """Apply one of `ACTIONS` to a node, and return the sentence to print.
+
+    Raises:
+        UsageError: There is no such node, or the engine does not support the action.
+        ClusterError: The action is not possible in the cluster's current state.
+    """
+    fault, begins, outcome = ACTIONS[action]
+    node = _local_node(cluster, name)
+    if not isinstance(cluster, InjectsFaults):
+        raise UsageError(f"Cannot {action} {name}, because this engine does not support faults.")
+    if fault == "crash" and not begins:
+        _start(cluster, node)
+    elif fault == "slow-disk":
+        if not isinstance(cluster, SlowsDisks):
+            raise UsageError(f"This engine does not support {action}. Use freeze instead.")
+        _require_running(node, may_be_frozen=False)
+        cluster.slow_disk(name, SYNC_DELAY_MS if begins else 0)
+    else:
+        _require_running(node, may_be_frozen=fault != "isolate")
+        (begin if begins else end)(fault, cluster, node)
+    return outcome.format(name=name)
 
 
-def _end(nodes: Iterable[ProcessMark]) -> int:
-    """Kill the processes that still run; returns how many."""
-    left = []
-    for mark in nodes:
-        if process := processes.find_own(mark):
-            left.append(mark)
-            with suppress(psutil.Error):
-                process.resume()  # a frozen process cannot end politely
-    processes.stop(left)
-    return len(left)
+def _local_node(cluster: Cluster, name: str) -> Node:
+    nodes = {node.node_id: node for node in cluster.nodes}
+    if not nodes:
+        raise ClusterError("Cannot control the nodes, because Quorumeter did not start them.")
+    if all(node.process is None for node in nodes.values()):
+        raise ClusterError(
+            "This command cannot control nodes in containers. Use Docker instead, for example "
+            "`docker compose pause`."
+        )
+    if name not in nodes:
+        raise UsageError(
+            f"The cluster has no node named {name!r}. Choose one of {', '.join(nodes)}."
+        )
+    return nodes[name]
 
 
-def _reconnect(urls: Mapping[str, str], messages: list[str]) -> dict[str, str]:
-    """Reconnect nodes to the others, and add messages; return the nodes that did not answer."""
-    # Imported only if needed: the HTTP client would slow down every command.
-    from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient  # noqa: PLC0415
-
-    silent = {}
-    with NodeClient.from_environment() as control:
-        for name, url in urls.items():
-            try:
-                if not control.status(url, timeout_s=LOOK_TIMEOUT_S).get("isolated"):
-                    continue
-                control.isolate(url, is_on=False)
-                messages.append(
-                    f"Reconnected {name}, which was left partitioned by a chaos run that was "
-                    "killed."
-                )
-            except ClusterError as problem:
-                silent[name] = url
-                messages.append(
-                    f"{name} may still be partitioned by a chaos run that was killed. It could not "
-                    f"be reconnected: {problem}"
-                )
-    return silent
+def _require_running(node: Node, *, may_be_frozen: bool) -> None:
+    name, state = node.node_id, node.process_state
+    if state == NodeState.KILLED:
+        raise ClusterError(f"{name} is not running. Start it with `quorumeter node start {name}`.")
+    if state == NodeState.FROZEN and not may_be_frozen:
+        raise ClusterError(f"{name} is frozen. Run `quorumeter node thaw {name}` first.")
 
 
-def _path() -> Path:
-    return state_folder() / PATTERN.replace("*", str(os.getpid()))
+def _start(cluster: Cluster, node: Node) -> None:
+    """Restart a killed node, and wait until it follows. A slow start is not an error."""
+    assert isinstance(cluster, InjectsFaults)  # noqa: S101 - see `apply_action`
+    name = node.node_id
+    if node.process_state != NodeState.KILLED:
+        raise ClusterError(f"{name} is already running.")
+    if not status_of(cluster).can_start_nodes:
+        raise ClusterError(
+            f"Cannot start {name}, because it has to copy its data from the leader, which is down. "
+            "Run `quorumeter failover` first."
+        )
+    cluster.restart(name)
+
+    def has_joined() -> bool:
+        status = status_of(cluster)
+        return not status.leader_url or status.node(name).state != NodeState.JOINING
+
+    with suppress(ClusterError):
+        wait_until(
+            lambda: status_of(cluster).node(name).state != NodeState.UNREACHABLE,
+            "",
+            RESPONSE_TIMEOUT_S,
+        )
+        wait_until(has_joined, "", CATCH_UP_TIMEOUT_S)
+    if (started := _local_node(cluster, name)).process_state == NodeState.KILLED:
+        raise ClusterError(
+            f"{name} failed to start. The last lines of its log:\n{started.last_lines}"
+        )

@@ -1,5 +1,6 @@
 """What a running cluster reports about itself, as typed values."""
 
+from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -24,6 +25,8 @@ class Node:
         has_one_thread: whether the main thread of its process does all the work.
         pid_file: names the server, if ``process`` is an agent that starts one and outlives it.
         unplug_signal: cuts the node off and freezes it in one step; None if it has no such signal.
+        log_path: None if its log is not on this machine.
+        log_start: the size of the log when it was started; earlier starts wrote that part.
     """
 
     node_id: str
@@ -33,6 +36,23 @@ class Node:
     has_one_thread: bool = field(default=True, kw_only=True)
     pid_file: Path | None = field(default=None, kw_only=True)
     unplug_signal: int | None = field(default=None, kw_only=True)
+    log_path: Path | None = field(default=None, kw_only=True)
+    log_start: int = field(default=0, kw_only=True)
+
+    @property
+    def last_lines(self) -> str:
+        """The last lines that it has logged since it was started."""
+        return processes.tail(self.log_path, self.log_start) if self.log_path else "(no log)"
+
+    @property
+    def process_state(self) -> "NodeState | None":
+        """Killed or frozen; None if its process is running, or is not on this machine."""
+        if self.process is None:
+            return None
+        with suppress(psutil.NoSuchProcess):
+            if process := processes.find_own(self.process):
+                return NodeState.FROZEN if process.status() == psutil.STATUS_STOPPED else None
+        return NodeState.KILLED
 
     @property
     def server(self) -> ProcessMark | None:
@@ -98,6 +118,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
         position: its position in the log, in `Engine.lag_unit`; None if that is unknown.
         lag: how far a follower is behind the leader, in the same unit.
         detail: why it is not up, as a clause; empty if there is nothing to add.
+        link: a follower's link to the current leader; None if its delays are unknown.
     """
 
     name: str
@@ -107,6 +128,7 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True):
     position: int | None = None
     lag: int | None = None
     detail: str = ""
+    link: Link | None = None
 
 
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,11 +137,24 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         leader_url: empty if no leader is reachable.
         quorum: the last known one, if no leader is reachable.
+        nodes: in a fixed order, which a failover does not change.
+        can_start_nodes: false while a killed node would have no leader to copy its data from.
+        links: the injected delays, as in `ClusterSpec.links`; empty if none are known.
+        epoch: the leader's epoch; 0 if the engine does not report one.
+        committed: the leader's committed position; 0 if positions do not count writes.
     """
 
     leader_url: str
     quorum: Quorum
     nodes: tuple[NodeStatus, ...]
+    can_start_nodes: bool = True
+    links: tuple[Link, ...] = ()
+    delay_model: str = "independent"
+    epoch: int = 0
+    committed: int = 0
+
+    def node(self, name: str) -> NodeStatus:
+        return next(node for node in self.nodes if node.name == name)
 
 
 class Promotion(NamedTuple):
@@ -128,10 +163,28 @@ class Promotion(NamedTuple):
     Attributes:
         leader_url: the URL of the new leader.
         is_forced: whether no reachable follower was guaranteed to have every acknowledged write.
+        epoch: the new leader's; 0 if it is unknown.
+        kept: the last log position that survived; None if it is unknown.
+        k: the write quorum now in force; None if it is unknown or has not changed.
     """
 
     leader_url: str
     is_forced: bool = False
+    epoch: int = 0
+    kept: int | None = None
+    k: int | None = None
+
+
+class Acknowledgments(NamedTuple):
+    """How many writes a leader has counted since it started.
+
+    Attributes:
+        waits: by k and the time in ms until k followers had the write.
+        ranks: by a follower's URL and its rank, which is 1 for the first to acknowledge.
+    """
+
+    waits: Counter[tuple[int, float]]
+    ranks: Counter[tuple[str, int]]
 
 
 class Written(NamedTuple):

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from rich.table import Table
 
-    from orchestration.engines.kv.cluster import LocalCluster
+    from orchestration.engines.kv.local import LocalKvCluster
     from tests.bench.part import Bench
     from tests.bench.tree import Tree
     from tests.bench.turns import LoadResult
@@ -140,7 +140,7 @@ def _in_memory(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[s
 
 
 def _write(
-    bench: Bench, cluster: LocalCluster, requests: Path, connections: int
+    bench: Bench, cluster: LocalKvCluster, requests: Path, connections: int
 ) -> tuple[LoadResult, tuple[float, float]]:
     """Return the result of a load, and the CPU µs per write of the leader and all followers."""
     leader, *followers = [psutil.Process(node.process.pid) for node in cluster.nodes]
@@ -162,7 +162,7 @@ def _on_disk(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[str
 @contextlib.contextmanager
 def _store(
     tree: Tree, folder: Path, *, followers: int, write_quorum: int, is_durable: bool
-) -> Iterator[LocalCluster]:
+) -> Iterator[LocalKvCluster]:
     with run_store(
         folder,
         followers=followers,

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from orchestration.engines.kv.cluster import LocalCluster
+    from orchestration.engines.kv.local import LocalKvCluster
     from tests.bench.part import Bench
 
 CHART = Path("docs/store/growth.png")
@@ -102,7 +102,7 @@ def measure_growth(bench: Bench) -> None:
     loads = {load: None for axis in AXES for load in _loads(axis)}
     turns: dict[Load, list[Turn]] = defaultdict(list)
     with bench.fresh_folder() as folder, contextlib.ExitStack() as stack:
-        clusters: dict[tuple[int, int], LocalCluster] = {}
+        clusters: dict[tuple[int, int], LocalKvCluster] = {}
         counted: dict[tuple[int, int], int] = defaultdict(int)
         for load in loads:
             where = load.followers, load.keys
@@ -132,7 +132,7 @@ def _loads(axis: str) -> list[Load]:
 
 
 @contextlib.contextmanager
-def _cluster(folder: Path, load: Load) -> Iterator[LocalCluster]:
+def _cluster(folder: Path, load: Load) -> Iterator[LocalKvCluster]:
     """A cluster that holds all keys of a load."""
     with run_store(
         folder, followers=load.followers, write_quorum=load.write_quorum, is_durable=False
@@ -149,7 +149,9 @@ def _requests(folder: Path, load: Load) -> Path:
     return write_requests(folder / name, spread_puts(load.keys, load.value_bytes))
 
 
-def _take_turn(cluster: LocalCluster, requests: Path, load: Load, seconds: int) -> tuple[Turn, int]:
+def _take_turn(
+    cluster: LocalKvCluster, requests: Path, load: Load, seconds: int
+) -> tuple[Turn, int]:
     """Loads a cluster; returns what was measured, and how many writes succeeded."""
     # The values of the turn before had another size: nodes get and return memory at first.
     warmup = run_wrk(cluster.leader_url, requests, connections=load.connections, duration_s=1)

@@ -17,7 +17,7 @@ from tests.bench.wrk import run_wrk
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from orchestration.engines.kv.cluster import LocalCluster
+    from orchestration.engines.kv.local import LocalKvCluster
     from tests.bench.part import Bench
     from tests.bench.turns import LoadResult, Results
 
@@ -87,7 +87,7 @@ def _measure_follower(bench: Bench, label: str, *, is_durable: bool) -> None:
     )
 
 
-def _prepare_reads(cluster: LocalCluster, folder: Path) -> Path:
+def _prepare_reads(cluster: LocalKvCluster, folder: Path) -> Path:
     """Write the key that will be read, and return the request file for wrk."""
     with NodeClient() as control:
         control.put(cluster.leader_url, keys()[0], value(), timeout_s=10)

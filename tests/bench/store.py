@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from orchestration.engines.base.programs import availability
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.cluster import LocalCluster
 from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.kv.local import LocalKvCluster
 from orchestration.engines.registry import find
 from tests.orchestration.clusters import cluster_of, described
 
@@ -28,7 +28,7 @@ def run_store(
     write_quorum: int,
     is_durable: bool,
     environment: Mapping[str, str] | None = None,
-) -> Iterator[LocalCluster]:
+) -> Iterator[LocalKvCluster]:
     """Run a cluster of the built-in store for the duration of the block.
 
     Its logs, and its data if it is durable, are stored in ``folder``. The nodes inherit
@@ -38,9 +38,10 @@ def run_store(
         followers=followers,
         initial_quorum=write_quorum,
         data_dir=folder if is_durable else None,
+        log_dir=folder,
     )
     with NodeClient() as control:
-        cluster = LocalCluster(settings, folder, control, environment=environment)
+        cluster = LocalKvCluster(*settings, control, environment=environment)
         try:
             cluster.start()
             yield cluster
@@ -83,7 +84,7 @@ def run_engine(
         cluster.stop()
 
 
-def require_replicas(cluster: LocalCluster, acknowledged: int) -> None:
+def require_replicas(cluster: LocalKvCluster, acknowledged: int) -> None:
     """Check that the log contains every acknowledged write and that all replicas are equal.
 
     Raises:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Self
 import httpx
 import psutil
 
-from orchestration.engines.kv.cluster import NODE_VARIABLES, node_environments
+from orchestration.engines.kv.local import NODE_VARIABLES, node_environments
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from tests.campaigns.campaign import Violation

@@ -20,8 +20,8 @@ import psutil
 import pytest
 from xprocess import ProcessStarter
 
-from orchestration.engines.kv.cluster import NODE_VARIABLES
 from orchestration.engines.kv.forking import CAN_FORK, PRELOAD
+from orchestration.engines.kv.local import NODE_VARIABLES
 from orchestration.system.forking import ForkServer
 from orchestration.system.network import free_ports
 

@@ -1,16 +1,18 @@
-"""Existing deployments of other vendors' servers: used, then left as they were found."""
+"""Existing clusters, which a command uses and then leaves as it found them."""
 
-import json
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import ClassVar, NamedTuple
 
+from orchestration.engines import journal
+from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.capabilities import positions_of
 from orchestration.engines.context import ClusterContext
+from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine
 from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
 from orchestration.engines.replica_check import (
     SETTLE_TIMEOUT_S,
     Parity,
@@ -19,8 +21,13 @@ from orchestration.engines.replica_check import (
     nothing_compared,
 )
 from orchestration.engines.spec import Attached, ClusterSpec
-from orchestration.engines.state import Before, forget_before, note_before, noted_before
-from orchestration.engines.status import ClusterInfo, FollowerPosition, Positions, Quorum
+from orchestration.engines.status import (
+    ClusterInfo,
+    ClusterStatus,
+    FollowerPosition,
+    Positions,
+    Quorum,
+)
 from orchestration.errors import ClusterError, UsageError, bad_value
 from orchestration.text import count, plural
 
@@ -36,7 +43,7 @@ class Replica(NamedTuple):
     why_unfit: str = ""
 
 
-class AttachedServers(Cluster):
+class AttachedCluster(BaseCluster):
     """The deployment at ``location.url``.
 
     All writes go into a place of our own (a schema, or keys with a prefix), which must not exist
@@ -50,10 +57,11 @@ class AttachedServers(Cluster):
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
         assert isinstance(spec.location, Attached)  # noqa: S101 - see `create_cluster`
-        self.engine, self.spec, self.context = engine, spec, context
+        super().__init__(engine, spec, context)
         self.location = spec.location
-        self.secret = context.secret
-        self._is_used = False
+        # What `setting` returned, from `start` until it is restored.
+        self._original_setting: dict[str, str] | None = None
+        self._last_status: ClusterStatus | None = None
         self._counted: list[str] | None = None
 
     # --- what an engine defines ------------------------------------------------------------------
@@ -123,6 +131,28 @@ class AttachedServers(Cluster):
         """The commands with which the owner can clean up and restore the setting."""
         del setting
         return f"remove {self.place}"
+
+    @property
+    def journal_key(self) -> str:
+        """What identifies this cluster in the cleanup journal."""
+        return self.leader_url
+
+    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+        """Return the steps that undo a run. Each is tried even if an earlier one fails.
+
+        Raises:
+            ClusterError: No step can succeed.
+        """
+        self.check()  # if the server hangs, wait for it only once
+        # The setting comes first, because commits that wait for a follower lock the place.
+        return [*[partial(self.restore, setting)] * bool(setting), self._remove_place]
+
+    def describe_recovery(self, setting: Mapping[str, str]) -> str:
+        """Say what was cleaned up after a killed run."""
+        del setting
+        return (
+            f"An earlier run on {self.leader_url} did not finish its cleanup. Removed {self.place}."
+        )
 
     # --- the methods of `Cluster` ---------------------------------------------------------------
 
@@ -221,9 +251,7 @@ class AttachedServers(Cluster):
                 "no record of an earlier run with this URL. If you do not need that data, "
                 f"remove it with: {self.by_hand({})}"
             )
-        setting = self.setting()
-        note_before(self.leader_url, Before(0, setting=json.dumps(dict(setting))))
-        self._is_used = True
+        self._record_setting(dict(self.setting()))
         self.make_place()
 
     def stop(self) -> None:
@@ -232,23 +260,27 @@ class AttachedServers(Cluster):
         Raises:
             ClusterError: Something is left; the message says what to do.
         """
-        if self._is_used:
-            self._leave(self._noted() or {})
-            self._is_used = False
+        if self._original_setting is not None:
+            self._leave(self._original_setting)
+            self._original_setting = None
         self._counted = None
 
     def set_quorum(self, k: int) -> None:
         """Refuse another k than the deployment's if that cannot be changed."""
-        found = self.quorum()
-        if found.is_fixed and k != found.k:
-            raise bad_value("k", k, f"{found.k}, because k cannot be changed on this cluster")
-        if not found.is_fixed and k > found.followers:
+        quorum = self.quorum()
+        if quorum.is_fixed and k != quorum.k:
+            raise bad_value("k", k, f"{quorum.k}, because k cannot be changed on this cluster")
+        if not quorum.is_fixed and k > quorum.followers:
             noun = self.engine.follower_noun
             raise ClusterError(
                 f"Cannot set k={k}, because writes would block: {self.leader_url} now has "
-                f"only {count(found.followers, f'connected {noun}')} counting toward k. "
+                f"only {count(quorum.followers, f'connected {noun}')} counting toward k. "
                 f"Reconnect the other {plural(noun)}, then resume the run."
             )
+
+    def status(self) -> ClusterStatus:
+        self._last_status = observe(self, self._last_status)
+        return self._last_status
 
     def info(self) -> ClusterInfo:
         counted = self.counted()
@@ -274,7 +306,9 @@ class AttachedServers(Cluster):
             # With a time limit: in a busy deployment, followers may catch up for hours.
             with suppress(ClusterError):
                 wait_until(lambda: not behind(positions_of(self), wanted), "", SETTLE_TIMEOUT_S)
-            return Parity.of(_by_position(one, wanted) for one in self._positions().followers)
+            return Parity.of(
+                _by_position(follower, wanted) for follower in self._positions().followers
+            )
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
 
@@ -283,27 +317,24 @@ class AttachedServers(Cluster):
 
     # --- leaving no trace -----------------------------------------------------------------------
 
+    def _record_setting(self, setting: dict[str, str]) -> None:
+        journal.record_settings(self.journal_key, setting)
+        self._original_setting = setting
+
     def _clean_up_after_a_kill(self) -> None:
         if (setting := self._noted()) is not None:
             self._leave(setting)
-            self.context.say(
-                f"An earlier run on {self.leader_url} did not finish its cleanup. Removed "
-                f"{self.place}."
-            )
+            self.context.say(self.describe_recovery(setting))
 
     def _noted(self) -> dict[str, str] | None:
         """The setting to restore, also after a killed run; None if nothing was changed."""
-        before = noted_before(self.leader_url)
-        return None if before is None else dict(json.loads(before.setting or "{}"))
+        return journal.recorded_settings(self.journal_key)
 
     def _leave(self, setting: Mapping[str, str]) -> None:
         """Undo each change, even if others cannot be undone; then the note stays, too."""
-        steps = [self._remove_place]
-        if setting:  # first, since commits that wait for a follower lock the place
-            steps.insert(0, lambda: self.restore(setting))
         problems = []
         try:
-            self.check()  # if the server hangs, wait for it only once
+            steps = self.cleanup_steps(setting)
         except ClusterError as problem:
             problems, steps = [str(problem)], []
         for step in steps:
@@ -318,7 +349,7 @@ class AttachedServers(Cluster):
                 "attaches to this URL will retry. To clean up manually, run: "
                 f"{self.by_hand(setting)}"
             )
-        forget_before(self.leader_url)
+        journal.forget_settings(self.journal_key)
 
     def _remove_place(self) -> None:
         if self.has_place():

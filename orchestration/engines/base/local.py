@@ -1,6 +1,7 @@
-"""Clusters of other vendors' servers on this machine."""
+"""Clusters whose nodes are processes on this machine."""
 
 import os
+import re
 import secrets
 import shutil
 import subprocess
@@ -12,7 +13,9 @@ from typing import IO, ClassVar
 from urllib.parse import urlsplit
 
 import psutil
+from msgspec.structs import replace
 
+from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.delayed_links import DelayedLinks
 from orchestration.engines.base.programs import (
     find_program,
@@ -22,20 +25,30 @@ from orchestration.engines.base.programs import (
     version_of,
 )
 from orchestration.engines.context import ClusterContext
+from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine
 from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
 from orchestration.engines.runbook import Policy
-from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
-from orchestration.engines.status import ClusterInfo, Node, Promotion, Quorum
+from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec, Local
+from orchestration.engines.status import (
+    ClusterInfo,
+    ClusterStatus,
+    Node,
+    NodeState,
+    NodeStatus,
+    Promotion,
+    Quorum,
+)
 from orchestration.errors import ClusterError, PortTakenError, bad_value
 from orchestration.system import processes
+from orchestration.system.forking import Process
 from orchestration.system.network import HOST, free_ports
 from orchestration.text import count, plural
 
 # Another program may take a free port before the server does; then all servers start again.
 START_ATTEMPTS = 3
-PORT_TAKEN = "already in use"  # in the server's log; its exit code does not tell
+# In a server's log, because its exit code does not tell. Windows has a description of its own.
+PORT_TAKEN = re.compile(r"already in use|EADDRINUSE\)|Only one usage of each socket address")
 START_TIMEOUT_S = 90.0
 REAP_TIMEOUT_S = 1.0
 # In place of the leader's port, this cuts a link: no server listens at port 0.
@@ -45,13 +58,12 @@ NO_RELAY = "Cannot isolate {}, because a network partition requires delayed link
 ELECTION_TIMEOUT_S = 60.0
 
 
-class LocalServers(Cluster):
+class LocalCluster(BaseCluster):
     """A leader and its followers as processes; each engine has its own `launch` and `is_ready`.
 
     Attributes:
         home: the folder with the servers' data; `Path()` if they need no disk.
         account: the user that the servers run as; None is the user of this process.
-        secret: the servers' password; empty if the engine has none.
     """
 
     refuses_root: ClassVar[bool] = False
@@ -59,21 +71,28 @@ class LocalServers(Cluster):
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.terminate()
     unset: ClassVar[tuple[str, ...]] = ()
     """Prefixes of variables that servers do not get: they could lead to a cluster of the user."""
+    rejoins_by_itself: ClassVar[bool] = False
+    """Whether a node finds the current leader by itself, and can start while there is none."""
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        self.engine, self.spec, self.context = engine, spec, context
+        super().__init__(engine, spec, context)
+        self._first_port = spec.location.port if isinstance(spec.location, Local) else None
         self.folder = context.log_dir or Path()
         self.secret = context.secret or secrets.token_hex(16) if engine.has_password else ""
         self.program = Path()
         self.home = Path()
         self.account = unprivileged() if self.refuses_root else None
-        self._children: list[processes.Child] = []
+        self._children: list[Process] = []
         self._commands: list[Sequence[str | Path]] = []
         self._nodes: list[Node] = []
         self._leader = 0
         self._is_leader_cut_off = False
         self._isolated: set[str] = set()
+        # Nodes that missed a failover, and nodes that were restarted and may not follow yet.
+        self._left_behind: set[str] = set()
+        self._rejoining: set[str] = set()
         self._k = 0
+        self._preferred: str | None = None
         self._links: DelayedLinks | None = None
         self._relay_ms = 0.0
 
@@ -118,6 +137,7 @@ class LocalServers(Cluster):
         index = len(self._nodes) if index is None else index
         name = self.name_of(index)
         words = [str(word) for word in command]
+        log_start = self.log_size(name)
         with self.context.held():
             child = processes.spawn(
                 words,
@@ -135,10 +155,15 @@ class LocalServers(Cluster):
                 mark,
                 has_one_thread=self.engine.has_one_thread,
                 pid_file=self.pid_file_of(index),
+                log_path=self.log_of(name),
+                log_start=log_start,
             )
-            self._children[index : index + 1] = [child]
+            self._register_node(index, child, node)
             self._commands[index : index + 1] = [command]
-            self._nodes[index : index + 1] = [node]
+
+    def _register_node(self, index: int, child: Process, node: Node) -> None:
+        self._children[index : index + 1] = [child]
+        self._nodes[index : index + 1] = [node]
 
     def run(self, *command: str | Path, stdin: IO[bytes] | None = None, **variables: str) -> None:
         """Run a tool such as ``initdb`` to its end, as the servers' user.
@@ -202,23 +227,41 @@ class LocalServers(Cluster):
     def log_of(self, name: str) -> Path:
         return self.folder / f"{name}.log"
 
+    def log_size(self, name: str) -> int:
+        return self.log_of(name).stat().st_size if self.log_of(name).exists() else 0
+
     # --- the methods of `Cluster` ---------------------------------------------------------------
 
     @property
     def leader_url(self) -> str:
-        return self._nodes[self._leader].url
+        """Empty before `start`, because ``isinstance`` with a protocol can read properties."""
+        return self._nodes[self._leader].url if self._nodes else ""
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
-        return {node.url: node.url for node in self._nodes if node.url != self.leader_url}
+        # `choose` takes the first of several followers that have the same position.
+        nodes = sorted(self._nodes, key=lambda node: node.node_id != self._preferred)
+        return {node.url: node.url for node in nodes if node.url != self.leader_url}
+
+    def prefer(self, node_id: str | None) -> None:
+        self._preferred = node_id
 
     @property
     def nodes(self) -> Sequence[Node]:
         return tuple(self._nodes)
 
     def lead(self, url: str) -> None:
-        self._leader = [node.url for node in self._nodes].index(url)
+        former, self._leader = self._leader, [node.url for node in self._nodes].index(url)
         self._is_leader_cut_off = False
+        if former != self._leader and not self.rejoins_by_itself:
+            # A promotion links the followers that respond to the new leader, and no other node.
+            self._left_behind |= {
+                node.node_id
+                for index, node in enumerate(self._nodes)
+                if index == former or node.process_state
+            }
+            self._left_behind.discard(self._nodes[self._leader].node_id)
+            self._isolated &= self._left_behind
 
     def start(self) -> None:
         """Start the servers; returns once all replicas follow.
@@ -231,9 +274,9 @@ class LocalServers(Cluster):
             try:
                 self._start()
             except PortTakenError:
-                if attempt == START_ATTEMPTS:
-                    raise
                 self.stop()
+                if self._first_port is not None or attempt == START_ATTEMPTS:
+                    raise
             else:
                 return
 
@@ -245,7 +288,7 @@ class LocalServers(Cluster):
         """
         nodes, self._nodes, self._leader = self._nodes, [], 0
         self._is_leader_cut_off = False
-        self._isolated.clear()
+        self._isolated, self._left_behind, self._rejoining = set(), set(), set()
         marks = [node.process for node in nodes if node.process is not None]
         left = processes.stop(marks, type(self).ask_to_end)
         for child in self._children:
@@ -259,9 +302,9 @@ class LocalServers(Cluster):
             self.remove(self.home)
             self.home = Path()
         if left:
-            pids = ", ".join(str(one.pid) for one in left)
+            pids = ", ".join(str(mark.pid) for mark in left)
             raise ClusterError(
-                f"Cannot stop {self.program.name}. Stop these processes manually: {pids}."
+                f"Cannot stop {self.engine.display_name}. Stop these processes manually: {pids}."
             )
 
     def set_quorum(self, k: int) -> None:
@@ -292,27 +335,26 @@ class LocalServers(Cluster):
             processes.stop([mark], type(self).ask_to_end)
         self._children[index].wait()
         self._isolated.discard(node_id)
+        self._left_behind.discard(node_id)
+        self._rejoining.add(node_id)
         self.rejoin(index)
 
     def isolate(self, node_id: str, *, is_on: bool) -> None:
         """Cut a follower's link to the leader, or all links of the leader; clients still reach it.
 
-        Only a follower is linked again by ``is_on=False``. A leader stays cut off until `restart`.
+        A link is restored once neither of its ends is isolated.
         """
         index = self.index_of(node_id)
-        is_leader = index == self._leader
-        if is_leader and is_on:
-            self._is_leader_cut_off = True
         if self._links is None:
             raise ClusterError(NO_RELAY.format(node_id))
-        self._note_isolation(node_id, is_on=is_on or (is_leader and self._is_leader_cut_off))
-        if is_on:
-            cut = range(len(self._nodes)) if is_leader else [index]
-            for each in cut:
-                if each != self._leader:
-                    self.link_to_leader(each, NOWHERE)
-        elif not is_leader and not self._is_leader_cut_off:
-            self.link_to_leader(index, urlsplit(self.leader_url).port or 0)
+        if index == self._leader:
+            self._is_leader_cut_off = is_on
+        self._note_isolation(node_id, is_on=is_on)
+        for other, node in enumerate(self._nodes):
+            if other != self._leader and index in {other, self._leader}:
+                is_cut = self._is_leader_cut_off or node.node_id in self._isolated
+                port = NOWHERE if is_cut else urlsplit(self.leader_url).port or 0
+                self.link_to_leader(other, port)
 
     def _note_isolation(self, node_id: str, *, is_on: bool) -> None:
         (self._isolated.add if is_on else self._isolated.discard)(node_id)
@@ -337,45 +379,90 @@ class LocalServers(Cluster):
             return self.is_ready()
         return False
 
+    def status(self) -> ClusterStatus:
+        # Some engines connect a restarted server in `is_ready`.
+        if self._rejoining and self.is_whole():
+            self._rejoining.clear()
+        status = observe(self, partitioned=self._isolated)
+        is_leader_up = any(node.is_leader and node.state == NodeState.UP for node in status.nodes)
+        return replace(
+            status,
+            quorum=self.quorum(),
+            nodes=tuple(map(self._with_history, status.nodes)),
+            can_start_nodes=self.rejoins_by_itself or is_leader_up,
+            links=self.spec.link_per_follower if self._links else (),
+            delay_model="fifo" if self._links else status.delay_model,
+        )
+
+    def _with_history(self, node: NodeStatus) -> NodeStatus:
+        """Correct a running node's state by what this process has done to it."""
+        if node.state not in {NodeState.UP, NodeState.UNREACHABLE}:
+            return node
+        if node.name in self._left_behind:
+            detail = "it missed a failover; kill it and start it again"
+            return replace(node, state=NodeState.UNREACHABLE, lag=None, detail=detail)
+        if node.name in self._rejoining and node.position is None:
+            return replace(node, state=NodeState.JOINING, detail="it is starting")
+        return node
+
     def chunks(self) -> Sequence[int] | None:
         return self._links.chunks() if self._links else None
 
     # --- starting -------------------------------------------------------------------------------
 
-    def _start(self) -> None:
+    def _prepare_servers(self) -> None:
+        """Find the server's program, create `home`, and start the relay."""
         self.program = find_program(self.engine.program)
         if self.context.data_dir is not None:
             self.home = make_home(self.context.data_dir / "servers", self.account)
             self.program = reachable(self.program, self.account, self.home)
-        if max(self.spec.delay_ms or NO_DELAY_MS) > 0 and self.spec.followers:
+        if self.spec.has_delays and self.spec.followers:
             with self.context.held():
                 self._links = DelayedLinks(self.spec, self.context, self.log_of("relay"))
             self._relay_ms = self._links.own_ms()
-        self.launch(free_ports(self.spec.followers + 1))
 
-        def ended() -> list[str]:
-            started = zip(self._nodes, self._children, strict=True)
-            return [node.node_id for node, child in started if child.poll() is not None]
+    def _choose_ports(self) -> list[int]:
+        if self._first_port is None:
+            return free_ports(self.spec.followers + 1)
+        return [self._first_port + index for index in range(self.spec.followers + 1)]
 
-        reason = ""
+    def _start(self) -> None:
+        self._prepare_servers()
+        self.launch(self._choose_ports())
         problem = f"not all {plural(self.engine.follower_noun)} are replicating"
         try:
-            wait_until(lambda: bool(ended()) or self.is_ready(), problem, START_TIMEOUT_S)
+            wait_until(lambda: bool(self._exited()) or self.is_ready(), problem, START_TIMEOUT_S)
         except ClusterError as error:
-            reason = str(error)
-        if names := ended():
-            reason = f"The node {names[0]} exited during startup."
-        if reason:
-            log = self.log_of(next(iter(names), self._nodes[0].node_id))
-            lines = processes.tail(log)
-            kind = PortTakenError if PORT_TAKEN in lines else ClusterError
-            raise kind(
-                f"Cannot start {self.program.name}. {reason}\nLast lines of {log.name}:\n{lines}"
-            )
+            raise self._start_failure(self._nodes[0], str(error)) from error
+        for node, code in self._exited():
+            if PORT_TAKEN.search(node.last_lines):
+                raise PortTakenError(
+                    f"{node.node_id} cannot listen at {node.url}, because another program is "
+                    "using the port. Stop that program, or choose another --port."
+                )
+            reason = f"The node {node.node_id} exited with code {code} during startup."
+            raise self._start_failure(node, reason)
+        self._verify_nodes()
+
+    def _verify_nodes(self) -> None:
+        """Raise `PortTakenError` if another program has answered in place of a node."""
+
+    def _exited(self) -> list[tuple[Node, int]]:
+        """Return the nodes whose process has exited, each with its exit code."""
+        codes = zip(self._nodes, (child.poll() for child in self._children), strict=True)
+        return [(node, code) for node, code in codes if code is not None]
+
+    def _start_failure(self, node: Node, reason: str) -> ClusterError:
+        return ClusterError(
+            f"Cannot start {self.program.name or self.engine.display_name}. {reason}\n"
+            f"Last lines of {node.log_path}:\n{node.last_lines}"
+        )
 
 
-class ElectingServers(LocalServers):
+class ElectingCluster(LocalCluster):
     """Members that choose their leader. Each has one address for all others: `address_of`."""
+
+    rejoins_by_itself = True
 
     @abstractmethod
     def leads(self, url: str) -> bool:
@@ -406,7 +493,13 @@ class ElectingServers(LocalServers):
             self._links.request("lead", self._leader)
 
     def find_leader(self) -> None:
-        self.has_leader(node.url for node in self._nodes)
+        # A partitioned leader may not know yet that the others have replaced it.
+        nodes = sorted(self._nodes, key=lambda node: node.node_id in self._isolated)
+        self.has_leader(node.url for node in nodes if not node.process_state)
+
+    def status(self) -> ClusterStatus:
+        self.find_leader()
+        return super().status()
 
     def has_leader(self, urls: Iterable[str]) -> bool:
         """Whether one of these members leads; then it becomes `leader_url`."""
@@ -433,6 +526,7 @@ class ElectingServers(LocalServers):
         if self._links is not None:
             self.isolate(node_id, is_on=False)
         if self._children[index := self.index_of(node_id)].poll() is not None:
+            self._rejoining.add(node_id)
             self.rejoin(index)
 
     def isolate(self, node_id: str, *, is_on: bool) -> None:

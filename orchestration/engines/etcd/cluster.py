@@ -14,8 +14,9 @@ from typing import Any
 
 import httpx
 
-from orchestration.engines.base.attached import AttachedServers
-from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.base.attached import AttachedCluster
+from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import Engine
 from orchestration.engines.protocol import Cluster
@@ -36,13 +37,13 @@ OURS = {
 }
 
 
-class EtcdServers(Cluster):
+class EtcdServers(BaseCluster):
     """Calls for local and attached etcd."""
 
     secret: str  # the token of a user
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        super().__init__(engine, spec, context)  # type: ignore[call-arg]  # calls a subclass's other base
+        super().__init__(engine, spec, context)
         # HTTP_PROXY and the like are ignored, as members are on this machine or in its network.
         self._client = httpx.Client(timeout=ANSWER_TIMEOUT_S, trust_env=False)
         # Not closed by `stop`: members may be asked after it, too.
@@ -77,6 +78,7 @@ class EtcdServers(Cluster):
         return self._ask(url, "/v3/maintenance/status", {})
 
     def _ask(self, url: str, path: str, document: dict[str, Any]) -> dict[str, Any]:
+        self.refuse_if_frozen(url)
         try:
             headers = {"Authorization": self.secret} if self.secret else {}
             answer = self._client.post(url + path, json=document, headers=headers)
@@ -91,7 +93,7 @@ class EtcdServers(Cluster):
             ) from problem
 
 
-class EtcdCluster(EtcdServers, ElectingServers):
+class EtcdCluster(EtcdServers, ElectingCluster):
     """Members on this machine."""
 
     unset = ("ETCD_",)
@@ -149,7 +151,7 @@ def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]
     return [f"--{name}={value}" for name, value in options.items()]
 
 
-class AttachedEtcd(EtcdServers, AttachedServers):
+class AttachedEtcd(EtcdServers, AttachedCluster):
     """An existing cluster."""
 
     place = "the keys with the prefix quorumeter/"

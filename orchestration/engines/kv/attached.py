@@ -1,19 +1,28 @@
 """An existing cluster of the built-in store, found through one of its nodes."""
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 
+import msgspec
+
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv.addresses import endpoint
-from orchestration.engines.kv.client import CONTROL_TIMEOUT_S, NodeClient, by_url, newest_leader
+from orchestration.engines.kv.client import (
+    CONTROL_TIMEOUT_S,
+    LOOK_TIMEOUT_S,
+    Delays,
+    NodeClient,
+    by_url,
+    newest_leader,
+)
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.replica_check import Parity, compare_contents
-from orchestration.engines.spec import Attached, ClusterSpec
-from orchestration.engines.state import Before, forget_before, note_before, noted_before
-from orchestration.engines.status import Node, Quorum
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import ClusterStatus, Node, Quorum
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import network
 from orchestration.text import exact
@@ -21,18 +30,27 @@ from orchestration.text import exact
 READY_TIMEOUT_S = 10.0
 
 
-class AttachedCluster(KvCluster):
+# The key of k among the recorded settings. Every other key is the URL of a node.
+_QUORUM = "write_quorum"
+
+
+class _OriginalDelays(msgspec.Struct):
+    """A node's delays before they were changed. A restart changes its ID, and restores them."""
+
+    start_id: str
+    delays: Delays
+
+
+class AttachedKvCluster(KvCluster, AttachedCluster):
     """The cluster of the node at ``Attached.url``, which may be a follower.
 
-    ``start`` notes the write quorum, and the delays if it changes them; ``stop`` restores both. If
-    this process is killed, the next command restores them.
+    The write quorum is replicated, so it is restored on whichever node leads at the end. Each node
+    has its own link delays.
     """
 
     def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
-        super().__init__(control)
-        location = spec.location
-        assert isinstance(location, Attached)  # noqa: S101 - see `create_cluster`
-        self._spec, self._context = spec, context
+        super().__init__(spec, context, control)
+        location = self.location
         self._leader_url = location.url.rstrip("/")
         # With the node itself: another node may lead by now.
         named = (location.url, *location.follower_urls) if location.follower_urls else ()
@@ -40,9 +58,7 @@ class AttachedCluster(KvCluster):
         self._nodes: tuple[Node, ...] = ()
         # Each node's URL as the others know it, mapped to the URL that works from here.
         self._urls: dict[str, str] = {}
-        # The cluster's id and its former settings, from `start` to `stop`.
-        self._cluster = ""
-        self._before: Before | None = None
+        self._cluster_id = ""
 
     @property
     def leader_url(self) -> str:
@@ -58,13 +74,15 @@ class AttachedCluster(KvCluster):
         return self._nodes
 
     def lead(self, url: str) -> None:
+        if url != self._leader_url and self._leader_url not in self._urls.values():
+            self._urls[self._leader_url] = self._leader_url
         self._leader_url = url
 
     def restart(self, node_id: str) -> None:
         """Do nothing: no process was ended, and a reconnected node follows by itself."""
 
     def warning(self) -> str:
-        if not self._context.may_fail:
+        if not self.context.may_fail:
             return ""
         return (
             f"This run repeatedly isolates the leader of the cluster at {self._leader_url} and "
@@ -74,10 +92,18 @@ class AttachedCluster(KvCluster):
 
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare digests; if they differ, other clients may write: compare only our keys."""
-        found = super().compare(say)
-        if found.status == "match" or not self._context.key_tag or not self.is_whole():
-            return found
-        return compare_contents(self, say, tag=self._context.key_tag)
+        parity = super().compare(say)
+        if parity.status == "match" or not self.context.key_tag or not self.is_whole():
+            return parity
+        return compare_contents(self, say, tag=self.context.key_tag)
+
+    def status(self) -> ClusterStatus:
+        if not self._urls:
+            try:
+                self.find(timeout_s=LOOK_TIMEOUT_S)
+            except ClusterError:
+                self._urls = {url: url for url in self._reached_urls}
+        return super().status()
 
     def quorum(self) -> Quorum:
         if not self._urls:
@@ -85,34 +111,31 @@ class AttachedCluster(KvCluster):
         return super().quorum()
 
     def start(self) -> None:
-        """Find the nodes, wait until they take writes, note what will be restored, set the delays.
+        """Find the nodes, wait until they accept writes, record the settings, and set the delays.
 
         Raises:
-            ClusterError: No node answers, or no leader takes writes.
+            ClusterError: No node is reachable, or no leader accepts writes.
         """
         self.find()
         self._wait_until_ready()
-        status = self._control.status(self._leader_url)
-        self._cluster = str(status.get("cluster_id") or self._leader_url)
-        self._restore_after_a_kill()
-        # The k that the owner set last: after a failover a smaller k may be in force.
-        wanted = self._control.status(self._leader_url).get("wanted")
-        quorum = self._control.quorum(self._leader_url)[0] if wanted is None else int(wanted)
-        before = Before(quorum)
-        if self._spec.delay_ms is not None:
-            delays = self._control.delays(self._leader_url)
-            start_id = self._control.health(self._leader_url).start_id
-            delay_ms = (delays.min_delay_ms, delays.max_delay_ms)
-            links = dict(delays.links) or None
-            before = Before(quorum, self._leader_url, start_id, delay_ms, links=links)
-        self._note(before)
-        self._before = before
-        self._set_delays()
+        cluster_id = self._control.status(self._leader_url).get("cluster_id")
+        self._cluster_id = str(cluster_id or self._leader_url)
+        super().start()
+        self._apply_links()
 
-    def _set_delays(self) -> None:
-        if self._spec.delay_ms is not None:
-            links = by_url(self.follower_urls, self._spec.custom_links)
-            self._control.set_delays(self._leader_url, self._spec.delay_ms, links)
+    def _apply_links(self) -> None:
+        if self.spec.delay_ms is not None:
+            links = by_url(self.follower_urls, self.spec.custom_links)
+            self._set_delays(Delays(*self.spec.delay_ms, links=links))
+
+    def _set_delays(self, delays: Delays) -> None:
+        url, setting = self._leader_url, self._original_setting
+        if setting is not None:
+            start_id, recorded = self._control.health(url).start_id, _delays_in(setting).get(url)
+            if recorded is None or recorded.start_id != start_id:
+                original = _OriginalDelays(start_id, self._control.delays(url))
+                self._record_setting(setting | {url: msgspec.json.encode(original).decode()})
+        super()._set_delays(delays)
 
     def find(self, *, timeout_s: float = CONTROL_TIMEOUT_S) -> None:
         """Find leader and followers, and change nothing.
@@ -123,122 +146,130 @@ class AttachedCluster(KvCluster):
         if self._control.health(self._leader_url, timeout_s=timeout_s).role != "leader":
             self._leader_url = self._find_leader()
         self._urls = self._find_followers()
-        if self._context.may_fail:
+        if self.context.may_fail:
             known = str(self._control.status(self._leader_url)["url"])
             self._urls = {known: self._leader_url, **self._urls}
             self._nodes = self._find_nodes()
 
-    def stop(self) -> None:
-        """Reconnect all nodes, delete our keys, and restore k and delays.
+    # --- what a run changes ---------------------------------------------------------------------
 
-        Raises:
-            ClusterError: Something could not be restored; the message has the command for it.
-        """
-        if self._before is None:
-            return
-        self._restore(self._before)
-        self._before = None
-        forget_before(self._cluster)
+    @property
+    def journal_key(self) -> str:
+        return self._cluster_id
 
-    def _restore(self, before: Before) -> None:
-        """Restore k on the present leader, as it is replicated, and delays on their node."""
-        problems = [
-            _tried(
-                partial(self.isolate, node.node_id, is_on=False),
-                f"{node.node_id} may still be isolated from the other nodes",
-                f"{node.url}/admin/isolation",
-                isolated=False,
-            )
-            for node in self._nodes
+    @property
+    def place(self) -> str:
+        return f"the keys that contain {self.context.key_tag!r}"
+
+    def has_place(self) -> bool:
+        """Each run has a tag of its own, so no earlier data can be in the way."""
+        return False
+
+    def make_place(self) -> None: ...
+
+    def remove_place(self) -> None:
+        with _explained(f"Test keys that contain {self.context.key_tag!r} may remain"):
+            keys = self._control.dump(self._leader_url)
+            ours = [key for key in keys if self.context.key_tag in key]
+            self._control.delete_all(self._leader_url, ours)
+
+    def ack(self) -> str:
+        return self._control.ack(self._leader_url)
+
+    def setting(self) -> Mapping[str, str]:
+        """The k that the owner set last. After a failover, a smaller k may be in force."""
+        wanted = self._control.status(self._leader_url).get("wanted")
+        return {_QUORUM: str(self.quorum().k if wanted is None else int(wanted))}
+
+    def _record_setting(self, setting: dict[str, str]) -> None:
+        try:
+            super()._record_setting(setting)
+        except OSError as problem:
+            if self._original_setting is None:
+                self.context.say(
+                    f"Cannot save the cluster's current settings ({problem.filename}: "
+                    f"{problem.strerror}). If this run is killed, the write quorum will not be "
+                    f"restored to k={setting[_QUORUM]}."
+                )
+            self._original_setting = setting
+
+    def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
+        steps: list[Callable[[], None]] = []
+        if not self._is_recovering:
+            steps += [partial(self._reconnect, node) for node in self._nodes]
+            steps.append(self._follow_leader)
+            steps += [self.remove_place] * bool(self.context.key_tag)
+        steps.append(partial(self.restore, setting))
+        return steps + [
+            partial(self._restore_delays, *node) for node in _delays_in(setting).items()
         ]
-        urls = [self._leader_url, *self.follower_urls.values()]
-        self._leader_url = newest_leader(self._control.healths(urls)) or self._leader_url
-        if self._nodes:
-            with suppress(ClusterError):  # if it takes no writes, the next steps report that
-                self._wait_until_ready()
-        left = f"Test keys that contain {self._context.key_tag!r} may remain in the cluster"
-        problems += [
-            _tried(self._delete_written, left),
-            self._restore_quorum(before),
-            self._restore_delays(before),
+
+    def restore(self, setting: Mapping[str, str]) -> None:
+        with _explained(f"The write quorum was not restored to k={setting[_QUORUM]}"):
+            self.set_quorum(int(setting[_QUORUM]))
+
+    def by_hand(self, setting: Mapping[str, str]) -> str:
+        calls: list[tuple[str, Mapping[str, object]]] = [
+            (f"{node.url}/admin/isolation", {"isolated": False}) for node in self._nodes
         ]
-        if any(problems):
-            raise ClusterError("\n".join(filter(None, problems)))
+        calls.append((f"{self._leader_url}/admin/quorum", {_QUORUM: int(setting[_QUORUM])}))
+        calls += [_call_for(url, original.delays) for url, original in _delays_in(setting).items()]
+        return "; ".join(_curl(*call) for call in calls)
 
-    def _delete_written(self) -> None:
-        if tag := self._context.key_tag:
-            found = self._control.dump(self._leader_url)
-            self._control.delete_all(self._leader_url, [key for key in found if tag in key])
-
-    def _restore_quorum(self, before: Before) -> str:
-        return _tried(
-            partial(self._control.set_quorum, self._leader_url, before.quorum),
-            f"The cluster's write quorum was not restored to k={before.quorum}",
-            f"{self._leader_url}/admin/quorum",
-            write_quorum=before.quorum,
-        )
-
-    def _restore_delays(self, before: Before) -> str:
-        if not self._may_be_changed(before):
-            return ""
-        url, (low, high) = before.changed_url, before.delay_ms
-        return _tried(
-            partial(self._control.set_delays, url, before.delay_ms, before.links or {}),
-            f"The link delays at {url} were not restored (they were {_delay_range(before)})",
-            f"{url}/admin/delays",
-            min_delay_ms=low,
-            max_delay_ms=high,
-            **({"links": before.links} if before.links else {}),
-        )
-
-    def _may_be_changed(self, before: Before) -> bool:
-        """Whether the node may still have our delays: a restart ends them."""
-        if not before.changed_url:
-            return False
-        with suppress(ClusterError):
-            return self._control.health(before.changed_url).start_id == before.start_id
-        return True
-
-    def _restore_after_a_kill(self) -> None:
-        before = noted_before(self._cluster)
-        if before is None:
-            return
-        if problem := self._restore_quorum(before):
-            raise ClusterError(problem)
-        if problem := self._restore_delays(before):
-            if endpoint(before.changed_url) == endpoint(self._leader_url):
-                raise ClusterError(problem)
-            # The node may no longer exist: the others are usable without it.
-            self._context.say(problem)
-        forget_before(self._cluster)
-        restored = f"the write quorum to k={before.quorum}"
-        if before.changed_url and not problem:
-            restored += f" and the link delays ({_delay_range(before)})"
-        self._context.say(
+    def describe_recovery(self, setting: Mapping[str, str]) -> str:
+        restored = f"the write quorum to k={setting[_QUORUM]}"
+        if original := _delays_in(setting).get(self._leader_url):
+            restored += f" and the link delays ({_delay_range(original.delays)})"
+        return (
             "An earlier run on this cluster was killed before it could clean up. "
             f"This run has restored {restored}."
         )
 
-    def _note(self, before: Before) -> None:
+    @property
+    def _is_recovering(self) -> bool:
+        """Whether the cleanup is that of a killed run, and not of this one."""
+        return self._original_setting is None
+
+    def _reconnect(self, node: Node) -> None:
+        with _explained(f"{node.node_id} may still be isolated from the other nodes"):
+            self._control.isolate(node.url, is_on=False)
+
+    def _follow_leader(self) -> None:
+        urls = [self._leader_url, *self.follower_urls.values()]
+        self._leader_url = newest_leader(self._control.healths(urls)) or self._leader_url
+        if self._nodes:
+            with suppress(ClusterError):  # if it accepts no writes, the next steps report that
+                self._wait_until_ready()
+
+    def _restore_delays(self, url: str, original: _OriginalDelays) -> None:
+        with suppress(ClusterError):
+            if self._control.health(url).start_id != original.start_id:
+                return
+        delays = original.delays
         try:
-            note_before(self._cluster, before)
-        except OSError as problem:
-            self._context.say(
-                f"Cannot save the cluster's current settings ({problem.filename}: "
-                f"{problem.strerror}). If this run is killed, the write quorum will not be "
-                f"restored to k={before.quorum}."
-            )
+            with _explained(
+                f"The link delays at {url} were not restored (they were {_delay_range(delays)})"
+            ):
+                self._control.set_delays(url, delays.range_ms, delays.links)
+        except ClusterError as problem:
+            if not self._is_recovering or endpoint(url) == endpoint(self._leader_url):
+                raise
+            # The node may no longer exist, and the others are usable without it.
+            command = _curl(*_call_for(url, delays))
+            self.context.say(f"{problem}. When the node is available again, run: {command}")
+
+    # --- finding the nodes ----------------------------------------------------------------------
 
     def _find_leader(self) -> str:
         """Find the leader among the URLs that work from here, else ask the node for its leader."""
-        if found := newest_leader(self._control.healths(self._reached_urls)):
-            return found
+        if leader_url := newest_leader(self._control.healths(self._reached_urls)):
+            return leader_url
         with suppress(ClusterError):
             status = self._control.status(self._leader_url)
-            found = self._checked(status.get("leader_url")) if status.get("leader_url") else ""
-            if found and self._control.health(found).role == "leader":
-                return found
-        last_known = f" Its last known leader is {found}." if found else ""
+            leader_url = self._checked(status.get("leader_url")) if status.get("leader_url") else ""
+            if leader_url and self._control.health(leader_url).role == "leader":
+                return leader_url
+        last_known = f" Its last known leader is {leader_url}." if leader_url else ""
         raise ClusterError(
             f"{self._leader_url} is not the leader, and no leader is reachable from this machine."
             f"{last_known} Pass the leader's URL with --attach, or run quorumeter failover if the "
@@ -288,21 +319,30 @@ class AttachedCluster(KvCluster):
             ) from problem
 
 
-def _delay_range(before: Before) -> str:
-    low, high = before.delay_ms
-    return f"{exact(low)} to {exact(high)} ms"
+def _delays_in(setting: Mapping[str, str]) -> dict[str, _OriginalDelays]:
+    return {
+        url: msgspec.json.decode(text, type=_OriginalDelays)
+        for url, text in setting.items()
+        if url != _QUORUM
+    }
 
 
-def _tried(step: Callable[[], None], failure: str, url: str = "", **values: object) -> str:
-    """Run a step. If it fails, return a message with the command that repeats it, else ""."""
+def _delay_range(delays: Delays) -> str:
+    return f"{exact(delays.min_delay_ms)} to {exact(delays.max_delay_ms)} ms"
+
+
+def _call_for(url: str, delays: Delays) -> tuple[str, Mapping[str, object]]:
+    values = {"min_delay_ms": delays.min_delay_ms, "max_delay_ms": delays.max_delay_ms}
+    return f"{url}/admin/delays", values | ({"links": delays.links} if delays.links else {})
+
+
+def _curl(url: str, values: Mapping[str, object]) -> str:
+    return f"curl -X POST {url} -H 'Content-Type: application/json' -d '{json.dumps(values)}'"
+
+
+@contextmanager
+def _explained(consequence: str) -> Iterator[None]:
     try:
-        step()
+        yield
     except ClusterError as problem:
-        message = f"{failure} ({problem})."
-        if not url:
-            return message
-        return (
-            f"{message} When the node is available again, run: curl -X POST {url} "
-            f"-H 'Content-Type: application/json' -d '{json.dumps(values)}'"
-        )
-    return ""
+        raise ClusterError(f"{consequence} ({problem})") from problem

@@ -88,6 +88,10 @@ class Delays:
     delay_model: str = "independent"
     links: Mapping[str, Any] = field(default_factory=dict)
 
+    @property
+    def range_ms(self) -> tuple[float, float]:
+        return self.min_delay_ms, self.max_delay_ms
+
     def of(self, urls: Iterable[str]) -> tuple[NetworkLink, ...]:
         """The link to each of these followers; none if all have the same range."""
         if not self.links:

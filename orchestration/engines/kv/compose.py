@@ -12,7 +12,7 @@ from pathlib import Path
 
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv import KV
-from orchestration.engines.kv.attached import AttachedCluster
+from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.polling import wait_until
 from orchestration.engines.spec import Attached, ClusterSpec, Compose
@@ -37,7 +37,7 @@ DELAY_VARIABLES = ("MIN_DELAY_MS", "MAX_DELAY_MS", "DELAY_MODEL")
 PORT_TAKEN_WORDS = ("port is already allocated", "address already in use")
 
 
-class ComposeCluster(AttachedCluster):
+class ComposeCluster(AttachedKvCluster):
     """Builds the image, starts the containers, and removes all that belongs to their project.
 
     Delays that the spec leaves open are those of docker-compose.yml.
@@ -71,8 +71,8 @@ class ComposeCluster(AttachedCluster):
         self._compose("up", "--build", "-d", timeout_s=BUILD_TIMEOUT_S)
         self._wait_until_ready()
         self.find()
-        if self._spec.custom_links:
-            self._set_delays()
+        if self.spec.custom_links:
+            self._apply_links()
 
     def stop(self) -> None:
         """Remove containers, network and volumes of the project; keep the logs.
@@ -82,9 +82,9 @@ class ComposeCluster(AttachedCluster):
         """
         if self._command is None:
             return
-        if self._context.log_dir is not None:
+        if self.context.log_dir is not None:
             with suppress(OSError):  # even if the disk is full, remove the containers
-                self._keep_logs(self._context.log_dir)
+                self._keep_logs(self.context.log_dir)
         down = ("down", "-v", "--remove-orphans")
         done = self._run(*down, "-t", str(STOP_TIMEOUT_S), timeout_s=DOWN_TIMEOUT_S)
         if done.returncode:
@@ -113,9 +113,9 @@ class ComposeCluster(AttachedCluster):
     def _is_ready(self) -> bool:
         """Return True, or raise a `ClusterError` with the reason why a node is not ready."""
         for url, node_id in zip(NODE_URLS, NODE_IDS, strict=True):
-            found = self._control.health(url).node_id
-            if found != node_id:
-                raise ClusterError(f"The node at {url} is {found}, but {node_id} was expected.")
+            actual = self._control.health(url).node_id
+            if actual != node_id:
+                raise ClusterError(f"The node at {url} is {actual}, but {node_id} was expected.")
             self._control.check_ready(url)
         return True
 

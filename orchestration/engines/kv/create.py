@@ -4,17 +4,18 @@ import weakref
 
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import Engine
-from orchestration.engines.kv.attached import AttachedCluster
+from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.cluster import KvCluster, LocalCluster
+from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.kv.compose import ComposeCluster
+from orchestration.engines.kv.local import LocalKvCluster
 from orchestration.engines.spec import ClusterSpec
 
 
 def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> KvCluster:
     del engine
     control = NodeClient.from_environment()
-    kinds = {"local": LocalCluster, "attached": AttachedCluster, "compose": ComposeCluster}
+    kinds = {"local": LocalKvCluster, "attached": AttachedKvCluster, "compose": ComposeCluster}
     cluster: KvCluster = kinds[spec.place](spec, context, control)
     # `stop` does not close it, because the nodes may still be queried afterward.
     weakref.finalize(cluster, control.close)

@@ -12,7 +12,7 @@ from base64 import b64decode, urlsafe_b64decode
 from typing import TYPE_CHECKING, Any, BinaryIO
 from urllib.parse import urlsplit
 
-from orchestration.engines.base.local import ElectingServers
+from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.system.network import HOST, free_ports
@@ -44,7 +44,7 @@ cluster {{ name: quorumeter, listen: "{host}:{port}", advertise: "{address}", ro
 """
 
 
-class NatsCluster(ElectingServers):
+class NatsCluster(ElectingCluster):
     """Servers on this machine; the leader is the one that leads the stream."""
 
     def launch(self, ports: Sequence[int]) -> None:
@@ -161,6 +161,7 @@ class NatsCluster(ElectingServers):
     def _ask(
         self, url: str, subject: str, document: dict[str, Any] | None = None
     ) -> dict[str, Any]:
+        self.refuse_if_frozen(url)
         body = b"" if document is None else json.dumps(document).encode()
         (answer,) = _ask_all(url, [(subject, body)])
         found: dict[str, Any] = json.loads(answer)

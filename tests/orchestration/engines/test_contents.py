@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from orchestration.engines.nats import NATS
 from orchestration.engines.nats import cluster as nats
 from orchestration.engines.nats.cluster import NatsCluster
 from orchestration.engines.polling import POLL_S
@@ -29,7 +30,7 @@ def test_replicas_of_a_stream_are_compared_by_all_their_subjects(monkeypatch):
         page = names[asked["offset"] :][:3]
         return {"total": 7, "state": {"subjects": dict.fromkeys(page, 1)}}
 
-    cluster = NatsCluster(*described())
+    cluster = NatsCluster(NATS, *described("nats"))
     monkeypatch.setattr(cluster, "_ask", ask)
     monkeypatch.setattr(NatsCluster, "leader_url", "nats://leader")
     monkeypatch.setattr(nats, "_ask_all", lambda _url, asked: [b"value"] * len(asked))

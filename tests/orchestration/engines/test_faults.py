@@ -12,15 +12,18 @@ import psutil
 import pytest
 
 from orchestration.engines import faults
-from orchestration.engines.base.local import NOWHERE, wait_until
+from orchestration.engines.base.local import NOWHERE
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import NodeClient
+from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql import MARIADB
+from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.registry import ENGINES
 from orchestration.engines.status import Node
 from orchestration.engines.valkey import VALKEY
 from orchestration.engines.valkey.cluster import ValkeyCluster
+from orchestration.errors import ClusterError, UsageError
 from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.test_servers import SECRET, client_of
 
@@ -68,7 +71,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
     try:
         cluster.start()
         cluster.set_quorum(1)
-        found = FEW.get(engine.name) or faults.injectable(engine, order.ack, has_relays=True)
+        found = FEW.get(engine.name) or faults.injectable(engine, options["ack"], has_relays=True)
         found = [fault for fault in found if fault not in {"long-isolate", "silent-follower"}]
         for number, fault in enumerate(found):
             with client_of(engine, cluster.leader_url) as client:
@@ -77,7 +80,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
             shared += shared_memory_of(old)
             faults.begin(fault, cluster, old)
             promotion = cluster.promote(engine.promotes[0])
-            assert promotion == cluster.leader_url
+            assert promotion.leader_url == cluster.leader_url
             assert engine.promotes[0] == "own" or not promotion.is_forced
             assert cluster.leader_url != old.url or fault == "crash-server"  # it may win again
             faults.end(fault, cluster, old)
@@ -115,6 +118,10 @@ def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
     assert ports == {0: NOWHERE, 1: NOWHERE}
     cluster.lead(urls[2])
     cluster.isolate("2", is_on=False)
+    assert ports[0] == 7003
+    cluster.isolate("3", is_on=True)
+    assert ports[0] == NOWHERE
+    cluster.isolate("3", is_on=False)
     assert ports[0] == 7003
 
 
@@ -202,7 +209,50 @@ def test_copied_server_of_mariadb_serves_a_replica_that_is_where_the_copy_began(
             assert "committed" in client.ask("write", "key", "value")
         old, copied, behind = cluster.nodes
         faults.begin("crash", cluster, old)
-        assert cluster.promote("quorum") == copied.url
+        assert cluster.promote("quorum").leader_url == copied.url
         wait_until(lambda: "key" in cluster.contents(behind.url), "follower2 does not follow")
     finally:
         cluster.stop()
+
+
+def states_of(cluster):
+    return [str(node.state) for node in cluster.status().nodes]
+
+
+@pytest.mark.parametrize("name", [KV.name, VALKEY.name])
+def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_server):
+    require_server(name)
+    options = {"followers": 2, "log_dir": tmp_path, "ack": "memory", "delay_ms": (1.0, 1.0)}
+    with open_cluster(*described(name, **options)) as cluster:
+        wait_whole(cluster)
+
+        def act(action, node, *states):
+            assert node in faults.apply_action(action, cluster, node)
+            wait_until(lambda: tuple(states_of(cluster)) == states, f"{action} had no effect")
+
+        def refuse(action, node, words, error=ClusterError):
+            with pytest.raises(error, match=words):
+                faults.apply_action(action, cluster, node)
+
+        refuse("kill", "nobody", "Choose one of leader, follower1, follower2", UsageError)
+        refuse("start", "leader", "already running")
+        act("freeze", "follower1", "up", "frozen", "up")
+        refuse("isolate", "follower1", "node thaw follower1")
+        act("kill", "follower1", "up", "killed", "up")
+        refuse("thaw", "follower1", "node start follower1")
+        act("start", "follower1", "up", "up", "up")
+        act("isolate", "follower2", "up", "up", "partitioned")
+        act("reconnect", "follower2", "up", "up", "up")
+        faults.apply_action("isolate", cluster, "leader")
+        assert states_of(cluster)[0] == "partitioned"
+        act("reconnect", "leader", "up", "up", "up")
+        act("freeze", "leader", "frozen", "up", "up")
+        assert not cluster.status().leader_url
+        if name == VALKEY.name:
+            refuse("slow-disk", "follower1", "does not support slow-disk", UsageError)
+            cluster.promote("most-received")
+            faults.apply_action("thaw", cluster, "leader")
+            assert "missed a failover" in cluster.status().node("leader").detail
+            new = next(node.name for node in cluster.status().nodes if node.is_leader)
+            faults.apply_action("kill", cluster, new)
+            refuse("start", new, "quorumeter failover")

@@ -1,17 +1,22 @@
-"""Notes of what clusters were like: kept apart, and held back while their writer runs."""
+"""The cleanup journal: entries are kept apart, and left alone while their owner runs."""
 
+import hashlib
+import json
 import os
+import subprocess
+import sys
 
 import psutil
 import pytest
 
-from orchestration.engines import faults
-from orchestration.engines.state import Before, forget_before, note_before, noted_before
+from orchestration.engines import journal
+from orchestration.engines.journal import forget_settings, record_settings, recorded_settings
 from orchestration.engines.status import Node
 from orchestration.errors import ClusterError
 from orchestration.system import processes
+from tests.orchestration.engines.kv.test_attached import LEADER, FakeNodes, attached
 
-BEFORE = Before(2, "http://leader", "s", (1.0, 2.0))
+SETTINGS = {"write_quorum": "2"}
 
 
 @pytest.fixture(autouse=True)
@@ -22,29 +27,29 @@ def _notes(tmp_path, monkeypatch):
 
 def test_a_note_is_of_one_cluster_until_it_is_removed():
     """What one cluster was like is never put back on another."""
-    note_before("one", BEFORE)
-    note_before("other", Before(1))
-    assert noted_before("one") == BEFORE
-    assert noted_before("other") == Before(1)
-    forget_before("one")
-    forget_before("one")
-    assert noted_before("one") is None
-    assert noted_before("other") == Before(1)
+    record_settings("one", SETTINGS)
+    record_settings("other", {})
+    assert recorded_settings("one") == SETTINGS
+    assert recorded_settings("other") == {}
+    forget_settings("one")
+    forget_settings("one")
+    assert recorded_settings("one") is None
+    assert recorded_settings("other") == {}
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", "[" * 100_000])
 def test_a_damaged_note_is_none(tmp_path, text):
     """It must not keep a cluster from use."""
-    note_before("one", BEFORE)
+    record_settings("one", SETTINGS)
     [path] = tmp_path.iterdir()
     path.write_text(text)
-    assert noted_before("one") is None
+    assert recorded_settings("one") is None
 
 
 def test_a_note_whose_writer_cannot_be_looked_at_is_in_use(monkeypatch):
     """A process that may run is not taken for a killed one."""
     own = os.getpid()
-    note_before("one", BEFORE)
+    record_settings("one", SETTINGS)
 
     def hide(wanted):
         raise psutil.AccessDenied(wanted.pid)
@@ -53,29 +58,68 @@ def test_a_note_whose_writer_cannot_be_looked_at_is_in_use(monkeypatch):
         patch.setattr(processes, "find", hide)
         patch.setattr(os, "getpid", lambda: own + 1)
         with pytest.raises(ClusterError, match=f"process {own}\\b"):
-            noted_before("one")
+            recorded_settings("one")
 
 
 def test_a_note_of_a_process_that_is_gone_is_to_be_put_back(monkeypatch):
     """That process can do it no more."""
     own = os.getpid()
-    note_before("one", BEFORE)
+    record_settings("one", SETTINGS)
     monkeypatch.setattr(processes, "find", lambda _: None)
     monkeypatch.setattr(os, "getpid", lambda: own + 1)
-    assert noted_before("one") == BEFORE
+    assert recorded_settings("one") == SETTINGS
 
 
 def test_a_node_that_may_be_cut_off_is_not_forgotten_while_it_does_not_answer(
     tmp_path, monkeypatch
 ):
     """Each command tries again, and says how that ends if the node is gone for good."""
-    faults.note_fault([Node("f1", "http://127.0.0.1:9", None)])
-    assert faults.mend_leftovers() == []  # the run goes on
+    journal.record_nodes("kv", [Node("f1", "http://127.0.0.1:9", None)])
+    assert journal.recover() == []  # the run goes on
     monkeypatch.setattr(processes, "find", lambda _: None)
     for _ in range(2):
-        silent, ending = faults.mend_leftovers()
+        silent, ending = journal.recover()
         assert "f1 may still be partitioned by a chaos run that was killed." in silent
         assert "http://127.0.0.1:9 did not respond" in silent
         assert str(*tmp_path.iterdir()) in ending
-    faults.forget_fault()
-    assert faults.mend_leftovers() == []
+    (path,) = tmp_path.iterdir()
+    path.unlink()
+    assert journal.recover() == []
+
+
+KILLED = {"pid": 1, "started": -1}
+
+
+def write_released_settings(folder, cluster, before):
+    path = folder / f"attached-{hashlib.sha256(cluster.encode()).hexdigest()[:16]}.json"
+    path.write_text(json.dumps({"before": before, "writer": KILLED}))
+
+
+def test_setting_that_a_released_version_recorded_is_read(tmp_path):
+    write_released_settings(tmp_path, "url", [0, "", "", [0.0, 0.0], '{"name": "ANY 1 (a)"}', None])
+    assert recorded_settings("url") == {"name": "ANY 1 (a)"}
+    forget_settings("url")
+    assert not [*tmp_path.iterdir()]
+
+
+def test_quorum_and_delays_that_a_released_version_recorded_are_restored(tmp_path):
+    write_released_settings(tmp_path, "c", [1, LEADER, "s", [3.0, 4.0]])
+    nodes = FakeNodes()
+    cluster = attached(LEADER, nodes.control())
+    cluster.start()
+    cluster.stop()
+    assert (nodes.quorum, nodes.delays, [*tmp_path.iterdir()]) == (1, [3.0, 4.0], [])
+
+
+def test_node_that_a_released_version_left_frozen_is_stopped(tmp_path):
+    with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as child:
+        try:
+            processes.freeze([psutil.Process(child.pid)])
+            node = {"pid": child.pid, "started": processes.mark(child.pid).started}
+            (tmp_path / "faults-1.json").write_text(json.dumps({"owner": KILLED, "nodes": [node]}))
+            assert journal.recover() == [
+                "Stopped 1 node left behind by a chaos run that was killed."
+            ]
+            assert (child.poll() is not None, [*tmp_path.iterdir()]) == (True, [])
+        finally:
+            child.kill()

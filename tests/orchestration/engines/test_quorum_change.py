@@ -6,7 +6,7 @@ from orchestration.engines import faults
 from orchestration.engines.polling import wait_until
 from orchestration.engines.registry import ENGINES
 from tests.orchestration.clusters import cluster_of
-from tests.orchestration.engines.test_servers import SECRET, client_of
+from tests.orchestration.engines.test_servers import SECRET, client_of, unconfirmed_writes
 
 
 @pytest.fixture(params=["postgres", "patroni", "mariadb", "mysql", "mongodb", "valkey"])
@@ -34,10 +34,10 @@ def assert_quorum_can_be_lowered(cluster):
     for k in (cluster.engine.quorums(2)[-1], 0, 1):
         cluster.set_quorum(k)
         assert cluster.quorum().k == k
-    unconfirmed = cluster.unconfirmed()
+    unconfirmed = unconfirmed_writes(cluster)
     with client_of(cluster.engine, cluster.leader_url) as client:
         wait_until(lambda: "committed" in client.ask("write", "key", "1"), "no write commits")
-    assert cluster.unconfirmed() == unconfirmed
+    assert unconfirmed_writes(cluster) == unconfirmed
 
 
 def test_k_changes_while_followers_are_frozen_partitioned_or_killed(cluster):

@@ -22,10 +22,12 @@ import httpx
 import pytest
 
 from orchestration.engines import faults
+from orchestration.engines.capabilities import CountsUnconfirmed
 from orchestration.engines.kv import KV
 from orchestration.engines.mongodb import runbook
 from orchestration.engines.polling import wait_until
 from orchestration.engines.registry import ENGINES
+from orchestration.engines.status import NodeState
 from orchestration.load.drivers.base import client_of as client_class
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -198,14 +200,40 @@ def frozen(cluster, count):
             faults.end("pause", cluster, node)
 
 
+def unconfirmed_writes(cluster):
+    return cluster.unconfirmed() if isinstance(cluster, CountsUnconfirmed) else None
+
+
+def test_status_shows_each_node_while_one_is_frozen(engine, cluster):
+    """A query to a frozen PostgreSQL server would never return."""
+
+    def states():
+        return sorted(node.state for node in cluster.status().nodes)
+
+    wait_until(lambda: states() == [NodeState.UP] * 3, "not all nodes are up")
+    with frozen(cluster, 1):
+        wait_until(lambda: states() == ["frozen", "up", "up"], "one node is not shown as frozen")
+        status = cluster.status()
+    (leader,) = (node for node in status.nodes if node.is_leader)
+    assert (leader.url, status.quorum.k) == (cluster.leader_url, 1)
+    assert [node.name for node in status.nodes] == [node.node_id for node in cluster.nodes]
+    if "attached" in engine.places:
+        attached = cluster_of(engine.name, url=cluster.leader_url, secret=cluster.secret)
+        wait_until(
+            lambda: [node.state for node in attached.status().nodes] == [NodeState.UP] * 3,
+            "the attached cluster does not show all nodes",
+        )
+        attached.stop()
+
+
 def write_beside_frozen(engine, cluster, k, count):
     """The outcome of a write, and how many writes the leader has let go without their quorum."""
-    before = cluster.unconfirmed() or 0
+    before = unconfirmed_writes(cluster) or 0
     with client_of(engine, cluster.leader_url, k) as client:
         assert "committed" in client.ask("write", "key", "1")
         with frozen(cluster, count):
             found = client.ask("write", "key", "2")
-    return found, (cluster.unconfirmed() or 0) - before
+    return found, (unconfirmed_writes(cluster) or 0) - before
 
 
 def test_write_without_enough_followers_is_no_success(engine, cluster):
@@ -214,7 +242,7 @@ def test_write_without_enough_followers_is_no_success(engine, cluster):
     if engine.name in {"mariadb", "mysql"}:  # they fall back in silence, and only count
         assert ("committed" in found, unconfirmed) == (True, 1)
         return
-    assert cluster.unconfirmed() is None
+    assert unconfirmed_writes(cluster) is None
     assert found.get("definite") is False, found
     if engine.axis == "k":
         assert found["error"] == "under_acknowledged"
@@ -266,8 +294,8 @@ def test_write_concern_follows_from_the_url_and_k(cluster, ack, concern):
 
 @pytest.mark.engines("patroni")
 def test_strict_mode_waits_for_one_certain_standby(cluster, monkeypatch):
-    order = replace(cluster.order, settings={"synchronous_mode": "strict"})
-    monkeypatch.setattr(cluster, "order", order)
+    spec = replace(cluster.spec, settings={"synchronous_mode": "strict"})
+    monkeypatch.setattr(cluster, "spec", spec)
     cluster.set_quorum(1)
     assert cluster._api("GET", "config")["synchronous_mode_strict"] is True
     ((names,),) = cluster._ask(cluster.leader_url, "SHOW synchronous_standby_names")

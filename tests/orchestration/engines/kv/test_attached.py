@@ -8,7 +8,8 @@ from typing import Any
 import httpx
 import pytest
 
-from orchestration.engines.kv.attached import AttachedCluster
+from orchestration.analysis.links import same_links
+from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.replica_check import Parity, ReplicaParity
@@ -104,7 +105,7 @@ class FailingNodes(FakeNodes):
 
 def attached(url, control, **settings):
     """The cluster at a URL."""
-    return AttachedCluster(*described(url=url, **settings), control)
+    return AttachedKvCluster(*described(url=url, **settings), control)
 
 
 def test_followers_are_those_that_the_leader_knows():
@@ -148,7 +149,7 @@ def test_cluster_that_takes_no_writes_can_still_be_looked_at():
 
 def test_followers_elsewhere_are_matched_by_their_ids():
     """The order of the URLs that were given does not matter."""
-    cluster = attached(LEADER, FakeNodes().control(), reached_urls=("http://f2/", "http://f1"))
+    cluster = attached(LEADER, FakeNodes().control(), follower_urls=("http://f2/", "http://f1"))
     cluster.start()
     assert cluster.follower_urls == {
         "http://inner-f1": "http://f1",
@@ -185,7 +186,7 @@ def test_replicas_that_others_write_to_are_compared_by_the_keys_of_the_run(
     """Others' writes may differ for a moment; what the run wrote may not."""
     differs = Parity.of([ReplicaParity(url="http://inner-f1", status="mismatch")])
     monkeypatch.setattr(KvCluster, "compare", lambda *_: differs)
-    cluster = attached(LEADER, FakeNodes().control(), tag="7f-")
+    cluster = attached(LEADER, FakeNodes().control(), key_tag="7f-")
     cluster.find()
     held = {LEADER: {"7f-a": "1", "b": "1"}}
     monkeypatch.setattr(cluster, "contents", lambda url: held.get(url, {"7f-a": theirs}))
@@ -219,7 +220,7 @@ def test_nodes_that_may_fail_are_all_known_whoever_leads():
     """By the URLs that work from here; what a run leaves to them is put right at its end."""
     nodes = FailingNodes()
     reached = ("http://f1", "http://f2")
-    cluster = attached(LEADER, nodes.control(), reached_urls=reached, may_fail=True, tag="7f-")
+    cluster = attached(LEADER, nodes.control(), follower_urls=reached, may_fail=True, key_tag="7f-")
     assert cluster.quorum() == (2, 2, False)
     assert [node.node_id for node in cluster.nodes] == ["f1", "f2", "leader"]
     cluster.start()
@@ -396,3 +397,14 @@ def test_a_stranger_at_the_url_is_told_in_a_sentence(response, words):
     control = NodeClient(transport=httpx.MockTransport(lambda _: response))
     with pytest.raises(ClusterError, match=words):
         control.health(LEADER)
+
+
+def test_delays_that_are_changed_during_a_run_are_restored():
+    nodes = FakeNodes()
+    cluster = attached(LEADER, nodes.control())
+    cluster.start()
+    for delay_ms in ((0.0, 1.0), (2.0, 3.0)):
+        cluster.set_links(same_links(1, delay_ms))
+        assert nodes.delays == [*delay_ms]
+    cluster.stop()
+    assert nodes.delays == [5.0, 7.0]

@@ -9,9 +9,11 @@ import httpx
 import pytest
 import yaml
 
-from orchestration.engines.kv import compose, kept
+from orchestration.engines.background import lookup
+from orchestration.engines.kv import compose
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.state import KeptCluster, KeptNode, StateFile
+from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.spec import Compose
 from orchestration.errors import ClusterError
 from tests.orchestration.clusters import described
 
@@ -21,8 +23,9 @@ if TYPE_CHECKING:
 
 def compose_cluster(control=None, **settings):
     """That of the project p."""
-    order = described(location=Compose("p"), **settings)
-    return compose.ComposeCluster(order, control or NodeClient())
+    return compose.ComposeCluster(
+        *described(location=Compose("p"), **settings), control or NodeClient()
+    )
 
 
 @pytest.fixture
@@ -162,10 +165,10 @@ def test_containers_that_docker_did_not_remove_are_not_called_removed(monkeypatc
         KeptNode(node_id, url, None)
         for node_id, url in zip(compose.NODE_IDS, compose.NODE_URLS, strict=True)
     )
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     state.write(KeptCluster("compose", nodes, known_urls=compose.NODE_URLS[1:], project="p"))
     with pytest.raises(ClusterError, match="may still be running") as told:
-        kept.end_kept(NodeClient())
+        lookup.stop()
     assert "no answer from the engine" in str(told.value)
     assert "docker compose -p p -f" in str(told.value)
     assert state.read() is not None

@@ -2,20 +2,15 @@
 
 import os
 import socket
-from pathlib import Path
 
 import httpx
 import pytest
 
 from kv_app.settings import Settings
-from orchestration.engines.kv import cluster as kv_cluster
+from orchestration.engines.base import local
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.cluster import (
-    NODE_VARIABLES,
-    LocalCluster,
-    node_environments,
-)
 from orchestration.engines.kv.forking import fork_server_for
+from orchestration.engines.kv.local import NODE_VARIABLES, LocalKvCluster, node_environments
 from orchestration.errors import PortTakenError
 from orchestration.system import processes
 from orchestration.system.network import free_ports
@@ -33,9 +28,8 @@ def test_a_cluster_runs_when_start_returns_and_is_gone_after_stop(tmp_path, cont
     """Its nodes are where it says, each with a log of its own, and none is left behind."""
     noted: list[int] = []
     foreign = {**os.environ, "ROLE": "follower", "WRITE_QUORUM": "7", "LOG_LEVEL": "nonsense"}
-    cluster = LocalCluster(
-        *described(followers=1, initial_quorum=1),
-        tmp_path / "logs",
+    cluster = LocalKvCluster(
+        *described(followers=1, initial_quorum=1, log_dir=tmp_path / "logs"),
         control,
         note=lambda: noted.append(len(cluster.nodes)),
         environment=foreign,
@@ -76,7 +70,7 @@ def test_a_port_that_was_asked_for_and_is_taken_is_told(tmp_path, control):
     """The sentence names the address and the way out, and no node is left."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        cluster = LocalCluster(*described(followers=0, port=port), tmp_path, control)
+        cluster = LocalKvCluster(*described(followers=0, port=port, log_dir=tmp_path), control)
         with pytest.raises(PortTakenError, match=f"http://127.0.0.1:{port}.*another --port"):
             cluster.start()
         assert cluster.nodes == ()
@@ -87,8 +81,8 @@ def test_a_port_that_was_taken_meanwhile_is_replaced(tmp_path, control, monkeypa
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         offered = iter([[port], free_ports(1)])
-        monkeypatch.setattr(kv_cluster, "free_ports", lambda _: next(offered))
-        cluster = LocalCluster(*described(followers=0), tmp_path, control)
+        monkeypatch.setattr(local, "free_ports", lambda _: next(offered))
+        cluster = LocalKvCluster(*described(followers=0, log_dir=tmp_path), control)
         try:
             cluster.start()
             assert cluster.leader_url != f"http://127.0.0.1:{port}"
@@ -106,7 +100,7 @@ def test_a_stranger_that_answers_is_not_taken_for_the_node(tmp_path, wrong):
 
     control = NodeClient(transport=httpx.MockTransport(answer))
     [port] = free_ports(1)
-    cluster = LocalCluster(*described(followers=0, port=port), tmp_path, control)
+    cluster = LocalKvCluster(*described(followers=0, port=port, log_dir=tmp_path), control)
     with pytest.raises(
         PortTakenError, match=(f"Another program is already listening at http://127.0.0.1:{port}")
     ):
@@ -116,9 +110,9 @@ def test_a_stranger_that_answers_is_not_taken_for_the_node(tmp_path, wrong):
 
 def test_ports_follow_the_one_that_was_asked_for(control):
     """Users find the followers by counting on; free ports differ from each other."""
-    cluster = LocalCluster(*described(followers=2, port=8100), Path(), control)
-    assert cluster._ports() == [8100, 8101, 8102]
-    assert len(set(LocalCluster(*described(followers=2), Path(), control)._ports())) == 3
+    cluster = LocalKvCluster(*described(followers=2, port=8100), control)
+    assert cluster._choose_ports() == [8100, 8101, 8102]
+    assert len(set(LocalKvCluster(*described(followers=2), control)._choose_ports())) == 3
 
 
 def test_nodes_have_no_delay_and_keep_nothing_unless_they_are_told_to():
@@ -138,7 +132,7 @@ def test_nodes_get_their_own_settings_and_share_a_start_id():
         delay_seed=9,
         initial_quorum=1,
     )
-    leader, *followers = node_environments(settings, [8000, 8001, 8002], "nonce")
+    leader, *followers = node_environments(*settings, [8000, 8001, 8002], "nonce")
     assert leader == {
         "ROLE": "leader",
         "NODE_ID": "leader",
@@ -186,7 +180,7 @@ def test_every_variable_that_a_node_reads_is_kept_from_it():
 def test_nodes_with_a_disk_have_a_folder_each(tmp_path):
     """Two nodes never share a folder, wherever the nodes are started."""
     settings = described(followers=1, data_dir=tmp_path)
-    folders = [node["DATA_DIR"] for node in node_environments(settings, [8000, 8001], "nonce")]
+    folders = [node["DATA_DIR"] for node in node_environments(*settings, [8000, 8001], "nonce")]
     assert folders == [str(tmp_path / "leader"), str(tmp_path / "follower1")]
 
 

@@ -1,0 +1,26 @@
+"""What local and attached clusters have in common."""
+
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import Engine
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import NodeState
+from orchestration.errors import ClusterError
+
+
+class BaseCluster(Cluster):
+    """The root of `LocalCluster`, of `AttachedCluster`, and of the queries that an engine shares.
+
+    Attributes:
+        secret: the servers' password; empty if there is none.
+    """
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        self.engine, self.spec, self.context = engine, spec, context
+        self.secret = context.secret
+
+    def refuse_if_frozen(self, url: str) -> None:
+        """Raise `ClusterError` before a query that would block until a timeout, or forever."""
+        for node in self.nodes:
+            if node.url == url and node.process_state == NodeState.FROZEN:
+                raise ClusterError(f"{url} does not respond, because {node.node_id} is frozen.")

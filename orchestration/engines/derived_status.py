@@ -1,0 +1,95 @@
+"""Derives a cluster's status from its processes and from its replicas' log positions."""
+
+from collections import Counter
+from collections.abc import Collection
+from contextlib import suppress
+
+from orchestration.engines.capabilities import ElectsLeader, ReportsStatus, positions_of
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.status import (
+    ClusterStatus,
+    Node,
+    NodeState,
+    NodeStatus,
+    Positions,
+    Quorum,
+)
+from orchestration.errors import ClusterError
+
+
+def status_of(cluster: Cluster, previous: ClusterStatus | None = None) -> ClusterStatus:
+    """Return the status of any cluster, even one that does not report it."""
+    if isinstance(cluster, ReportsStatus):
+        return cluster.status()
+    if isinstance(cluster, ElectsLeader):
+        with suppress(ClusterError):
+            cluster.find_leader()
+    return observe(cluster, previous)
+
+
+def observe(
+    cluster: Cluster, previous: ClusterStatus | None = None, partitioned: Collection[str] = ()
+) -> ClusterStatus:
+    """Return a cluster's status, using only the core interface and `ReportsPositions`.
+
+    Args:
+        cluster: its leader is not queried if that is frozen or killed.
+        previous: supplies the quorum and the followers' names while the leader is unreachable.
+        partitioned: the names of the nodes that were partitioned.
+    """
+    quorum = previous.quorum if previous else Quorum(0, len(cluster.follower_urls))
+    nodes, leader_url = list(cluster.nodes), cluster.leader_url
+    positions, problem, has_leader = None, "", False
+    if not any(node.process_state for node in nodes if node.url == leader_url):
+        try:
+            cluster.check()
+            quorum, positions, has_leader = cluster.quorum(), positions_of(cluster), True
+        except ClusterError as error:
+            problem = str(error)
+    reported = _by_name(positions)
+    if not nodes:
+        # In an existing cluster, only the leader knows which followers there are.
+        known = [node.name for node in previous.nodes[1:]] if previous else []
+        names = [*dict.fromkeys([*known, *reported])]
+        names += [f"follower{index + 1}" for index in range(len(names), quorum.followers)]
+        nodes = [Node("leader", leader_url, None), *(Node(name, "", None) for name in names)]
+
+    def describe(node: Node) -> NodeStatus:
+        position, lag, detail = None, None, ""
+        if node.url == leader_url:
+            position, detail = positions.leader if positions else None, problem
+        elif positions:
+            position = reported.get(node.node_id, reported.get(node.url))
+            if position is None:
+                detail = "it is not replicating from the leader"
+            else:
+                lag = max(positions.leader - position, 0)
+        elif node.process is None and not has_leader:
+            detail = "only the leader can report its state"
+        state = node.process_state or (
+            NodeState.PARTITIONED if node.node_id in partitioned else None
+        )
+        return NodeStatus(
+            name=node.node_id,
+            url=node.url,
+            state=state or (NodeState.UNREACHABLE if detail else NodeState.UP),
+            is_leader=has_leader and node.url == leader_url,
+            position=position,
+            lag=lag,
+            detail="" if state else detail,
+        )
+
+    return ClusterStatus(
+        leader_url=leader_url if has_leader else "",
+        quorum=quorum,
+        nodes=tuple(map(describe, nodes)),
+    )
+
+
+def _by_name(positions: Positions | None) -> dict[str, int | None]:
+    """Return the followers' positions. Followers that share a name are numbered."""
+    uses, by_name = Counter[str](), {}
+    for name, position in positions.followers if positions else ():
+        uses[name] += 1
+        by_name[name if uses[name] == 1 else f"{name} ({uses[name]})"] = position
+    return by_name

@@ -1,0 +1,154 @@
+"""The cleanup journal: what a command has to undo, saved in case the command is killed.
+
+Nodes normally exit with the process that started them, but not if they are frozen, and on some
+systems not at all. An existing cluster keeps its partitions and its changed settings. `recover`
+undoes the faults before every command. Settings are restored by the next command that attaches to
+the same cluster, because that can require a password.
+"""
+
+import hashlib
+import os
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+import psutil
+
+from orchestration.compat import journal as released
+from orchestration.engines.registry import find
+from orchestration.engines.state import replace_file, state_folder
+from orchestration.engines.status import Node
+from orchestration.errors import ClusterError, QuorumeterError
+from orchestration.system import processes
+from orchestration.system.processes import ProcessMark
+from orchestration.text import count
+
+
+class Entry(msgspec.Struct, frozen=True, kw_only=True):
+    """One file of the journal.
+
+    Attributes:
+        owner: the process that undoes the changes itself, unless it is killed.
+        settings: the original settings of an existing cluster, in its engine's own terms.
+        nodes: the processes to stop.
+        partitioned: by name, the URLs of the nodes that may have to be reconnected.
+        engine: the engine of these nodes.
+    """
+
+    owner: ProcessMark
+    settings: dict[str, str] | None = None
+    nodes: list[ProcessMark] = []
+    partitioned: dict[str, str] = {}
+    engine: str = ""
+
+
+def record_settings(cluster: str, settings: Mapping[str, str]) -> None:
+    """Save a cluster's settings before any of them is changed."""
+    _write(_path_of(cluster), Entry(owner=processes.mark(os.getpid()), settings=dict(settings)))
+
+
+def recorded_settings(cluster: str) -> dict[str, str] | None:
+    """Return the settings that have yet to be restored; None if there are none.
+
+    Raises:
+        ClusterError: Another process is still using the cluster.
+    """
+    entry = _read(_path_of(cluster)) or _read(released.settings_path(state_folder(), cluster))
+    if entry is not None and processes.is_another(entry.owner):
+        raise ClusterError(
+            f"Another quorumeter command (process {entry.owner.pid}) is using this cluster. "
+            "Wait for it to finish, then try again."
+        )
+    return None if entry is None else entry.settings
+
+
+def forget_settings(cluster: str) -> None:
+    for path in (_path_of(cluster), released.settings_path(state_folder(), cluster)):
+        with suppress(OSError):
+            path.unlink()
+
+
+def record_nodes(engine: str, nodes: Iterable[Node]) -> None:
+    """Save the nodes into which this process injects faults, replacing those saved before."""
+    entry = Entry(owner=processes.mark(os.getpid()), engine=engine)
+    for node in nodes:
+        if node.process is None:
+            entry.partitioned[node.node_id] = node.url
+        else:
+            entry.nodes.append(node.process)
+            if node.pid_file is not None and (server := node.server):
+                entry.nodes.append(server)
+    _write(_path_of(f"process {os.getpid()}"), entry)
+
+
+def forget_nodes() -> None:
+    _path_of(f"process {os.getpid()}").unlink(missing_ok=True)
+
+
+def recover() -> list[str]:
+    """Stop the nodes and heal the partitions that killed commands left behind; return messages."""
+    messages: list[str] = []
+    for path in [*state_folder().glob("cleanup-*.json"), *released.fault_paths(state_folder())]:
+        entry = _read(path)
+        if entry is None or entry.settings is not None or processes.find_own(entry.owner):
+            continue
+        if stopped := _stop(entry.nodes):
+            messages.append(
+                f"Stopped {count(stopped, 'node')} left behind by a chaos run that was killed."
+            )
+        unreachable = _reconnect(entry, messages)
+        path.unlink(missing_ok=True)
+        if unreachable:
+            rest = _path_of(f"process {entry.owner.pid} {entry.owner.started}")
+            _write(rest, Entry(owner=entry.owner, partitioned=unreachable, engine=entry.engine))
+            messages.append(f"If these nodes no longer exist, delete {rest}.")
+    return messages
+
+
+def _stop(marks: Iterable[ProcessMark]) -> int:
+    """Stop the processes that are still running, and return their number."""
+    running = []
+    for mark in marks:
+        if process := processes.find_own(mark):
+            running.append(mark)
+            with suppress(psutil.Error):
+                process.resume()  # a frozen process cannot handle SIGTERM
+    processes.stop(running)
+    return len(running)
+
+
+def _reconnect(entry: Entry, messages: list[str]) -> dict[str, str]:
+    """Reconnect the nodes, and add to the messages. Return the nodes that did not respond."""
+    unreachable = {}
+    for name, url in entry.partitioned.items():
+        try:
+            if find(entry.engine).reconnect(url):
+                messages.append(
+                    f"Reconnected {name}, which was left partitioned by a chaos run that was "
+                    "killed."
+                )
+        except QuorumeterError as problem:
+            unreachable[name] = url
+            messages.append(
+                f"{name} may still be partitioned by a chaos run that was killed. It could not "
+                f"be reconnected: {problem}"
+            )
+    return unreachable
+
+
+def _read(path: Path) -> Entry | None:
+    """Return None for a damaged entry too, because that must not block a cluster."""
+    try:
+        return msgspec.json.decode(released.upgrade(path.name, path.read_bytes()), type=Entry)
+    except (OSError, ValueError, RecursionError, msgspec.MsgspecError):
+        return None
+
+
+def _write(path: Path, entry: Entry) -> None:
+    replace_file(path, msgspec.json.encode(entry))
+
+
+def _path_of(subject: str) -> Path:
+    digest = hashlib.sha256(subject.encode(errors="replace")).hexdigest()[:16]
+    return state_folder() / f"cleanup-{digest}.json"
