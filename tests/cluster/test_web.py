@@ -241,3 +241,16 @@ def test_other_engine_takes_a_k_and_a_new_leader(tool, require_server, engine):
         web.click("replace", new, then="Click Force failover")
         web.until(lambda state: any("override" in card["actions"] for card in state["cards"]))
         web.click("override", new, then="none is reachable")
+
+
+def test_background_cluster_of_another_engine_is_used_and_left_whole(tool, require_server):
+    require_server("valkey")
+    tool.run("up", "--engine", "valkey", "--followers", "2", "--delay", "1", "--k", "1")
+    with playing(tool) as web:
+        assert "--engine valkey --followers 2 " in web.shown()["command"]
+        web.click("freeze", "leader", then="There is no primary")
+        web.until(lambda state: "replace" in state["cards"][0]["actions"])
+        web.click("replace", "leader", then="was promoted")
+        web.click("load", "50")
+        web.await_writes()
+    wait_until(lambda: tool.run("status").returncode == 0, "all nodes follow", 30)

@@ -7,41 +7,32 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 from queue import Empty, Full, Queue
 
 import httpx
 import msgspec
 
-from orchestration.commands.web.clusters import OtherStore, OwnStore
+from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.page import GENTLE_RATE, Board
-from orchestration.commands.web.suggestion import Sweep, as_typed
+from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
+from orchestration.commands.web.target import Target, open_target
 from orchestration.commands.web.view import View
 from orchestration.commands.web.wording import template_values
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
-from orchestration.engines.base.programs import availability
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import Engine
-from orchestration.engines.kv import kept
-from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.cluster import LocalCluster
-from orchestration.engines.lifecycle import create_cluster
 from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
 from orchestration.engines.registry import find
-from orchestration.engines.spec import Attached, ClusterSpec
-from orchestration.engines.state import StateFile, state_folder
 from orchestration.errors import ClusterError, QuorumeterError, UsageError
 from orchestration.json_lines import Channel
 from orchestration.load.contract import live
 from orchestration.load.contract.live import Click, Second, Steering
 from orchestration.report.media import render_template
-from orchestration.runner.clusters import ask_consent, password_of, resolve_cluster
 from orchestration.system import processes
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
@@ -51,7 +42,7 @@ from orchestration.trials.locust import SECRET_VARIABLE, locust_environment, loc
 
 UI_TIMEOUT_S = 60.0  # as for nodes: a busy machine may take half of that
 STEER_TIMEOUT_S = 15.0
-LOOK_S = 0.5
+POLL_S = 0.5
 MOST_WAITING_CLICKS = 8
 EVERYWHERE = "0.0.0.0"  # noqa: S104 - only if the user asks for it
 # The page sends it when it is opened.
@@ -64,8 +55,12 @@ def serve(
     web_port: int | None,
     *,
     quorum: int | None = None,
+    may_borrow: bool = True,
 ) -> int:
     """Serve until Ctrl-C, then stop everything; always ends with an exception.
+
+    Args:
+        may_borrow: whether to use the background cluster if it fits the request.
 
     Raises:
         ClusterError: the cluster or Locust did not start, or Locust exited unexpectedly.
@@ -73,33 +68,26 @@ def serve(
     """
     host = web_host or HOST
     _free_port(host, web_port)
-    spec, _ = resolve_cluster(request)
-    engine = find(spec.engine)
-    if spec.attached is None and (why_not := availability(engine).why_not):
-        raise ClusterError(why_not)
-    ask_consent(spec, request)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorumeter-web-")))
         guard = stack.enter_context(SignalGuard(watch_parent=True))
         context = ClusterContext(
-            log_dir=folder,
-            data_dir=folder / "data" if engine.uses_disk(spec.ack) else None,
-            secret=password_of(spec, request.password_file),
-            delay_seed=secrets.randbits(32),
-            held=guard.held,
-            say=print_note,
+            log_dir=folder, data_dir=folder / "data", held=guard.held, say=print_note
         )
-        cluster, store = _open_store(request, spec, context, folder, stack)
+        target = stack.enter_context(open_target(request, context, may_borrow=may_borrow))
+        cluster, controller, engine = target.cluster, target.controller, find(target.spec.engine)
         port, secret = _free_port(host, web_port), secrets.token_urlsafe(16) if web_host else ""
         key, url = secrets.token_hex(16), f"http://{HOST if host == EVERYWHERE else host}:{port}"
         client = httpx.Client(
             base_url=url, headers={"Authorization": key}, trust_env=False, timeout=STEER_TIMEOUT_S
         )
-        view = store.look()
+        view = controller.poll()
         _check_quorum(quorum, view)
+        ack = target.spec.ack or cluster.info().ack
+        options = sweep_options(target.spec, ack, request.password_file)
         delay_option = as_typed("--delay", sys.argv[1:])
-        board = Board(engine, Sweep(_sweep_options(request, cluster), delay_option, view.delays))
-        playground = Playground(store, board, engine, stack.enter_context(client), folder)
+        board = Board(engine, Sweep(options, delay_option, view.delays, engine.delay_models[0]))
+        playground = Playground(controller, board, engine, stack.enter_context(client), folder)
         # A cluster of --attach gets no load until the user clicks.
         playground.may_begin = request.attach_url is None
         command = [
@@ -108,13 +96,13 @@ def serve(
             *("--engine", engine.driver),
         ]
         variables = {live.KEY_VARIABLE: key, live.SECRET_VARIABLE: secret}
-        variables |= {SECRET_VARIABLE: context.secret} if context.secret else {}
+        variables |= {SECRET_VARIABLE: target.secret} if target.secret else {}
         log_path, threads = folder / "locust.log", stack.enter_context(ThreadPoolExecutor())
         with guard.held():
             locust = processes.spawn(
                 command, locust_environment(folder) | variables, log_path, has_pipes=True
             )
-            stack.callback(_held, context, processes.stop, [processes.mark(locust.pid)])
+            stack.callback(_stop_process, processes.mark(locust.pid), guard)
             stack.callback(playground.is_over.set)
         wait_until(
             lambda: locust.poll() is not None or _answers(client),
@@ -129,7 +117,7 @@ def serve(
             if quorum is not None:
                 playground.clicks.put(Click("k", str(quorum)))
                 playground.carry_out_next()
-            _announce(url, secret, cluster, engine, is_everywhere=host == EVERYWHERE)
+            _announce(url, secret, target, engine, is_everywhere=host == EVERYWHERE)
             if sys.stdout.isatty():  # a program that reads the address starts its own load
                 playground.clicks.put(OPENED)
             while not (ended := [task for task in tasks if task.done()]):
@@ -175,7 +163,7 @@ def _answers(client: httpx.Client) -> bool:
 
 
 def _announce(
-    url: str, secret: str, cluster: Cluster, engine: Engine, *, is_everywhere: bool
+    url: str, secret: str, target: Target, engine: Engine, *, is_everywhere: bool
 ) -> None:
     page = f"{url}{live.PAGE_PATH}{f'?secret={secret}' * bool(secret)}"
     # A script that reads stdout expects Locust's own address, and appends routes to it.
@@ -189,100 +177,16 @@ def _announce(
             "This URL lets anyone control the cluster, so keep it private. Others can watch at "
             f"{public}{live.PAGE_PATH}"
         )
-    stopped = "both." if cluster.nodes else "the web UI. The cluster keeps running."
+    stopped = "the web UI. The cluster keeps running." if target.keeps_running else "both."
     print_note(
-        f"Locust's web UI is at {url}, and the {engine.leader_noun} is at {cluster.leader_url}. "
-        f"Press Ctrl-C to stop {stopped}"
+        f"Locust's web UI is at {url}, and the {engine.leader_noun} is at "
+        f"{target.cluster.leader_url}. Press Ctrl-C to stop {stopped}"
     )
 
 
-# --------------------------------------------------------------------------------------------------
-# The cluster: an existing one, that of ``quorumeter up``, or a new one.
-
-
-def _open_store(
-    request: ClusterRequest,
-    spec: ClusterSpec,
-    context: ClusterContext,
-    folder: Path,
-    stack: ExitStack,
-) -> tuple[Cluster, OwnStore | OtherStore]:
-    """The cluster, in use until the stack's end."""
-    engine = request.selected_engine
-    cluster = _kept_cluster(request, spec, context, stack)
-    note = StateFile(state_folder()) if cluster else None
-    stays = cluster is not None
-    if cluster is None:
-        # Not for a kept cluster: it would end the nodes that a click has started again.
-        stack.enter_context(processes.no_child_left())
-        cluster = stack.enter_context(_running(spec, context))
-    if not engine.is_own:
-        return cluster, OtherStore(cluster, engine, spec.link_per_follower)
-    if isinstance(cluster, LocalCluster):
-        note = kept.share(cluster, print_note, StateFile(folder))
-        stack.callback(_held, context, kept.end_shared, note)
-    control = stack.enter_context(NodeClient.from_environment())
-    store = OwnStore(cluster, control, note, spec.custom_links)
-    if stays:
-        stack.callback(_held, context, store.restore)
-    return cluster, store
-
-
-def _held(context: ClusterContext, step: Callable[..., object], *arguments: object) -> None:
-    """Run a step of the clean-up; a second Ctrl-C waits until it is done."""
-    with context.held():
-        step(*arguments)
-
-
-def _kept_cluster(
-    request: ClusterRequest, spec: ClusterSpec, context: ClusterContext, stack: ExitStack
-) -> Cluster | None:
-    """The cluster of `quorumeter up`; None if the options ask for another, or it cannot be used."""
-    given = request.attach_url, request.followers, request.delay_model
-    if not request.selected_engine.is_own or any(option is not None for option in given):
-        return None
-    try:
-        if url := kept.find_kept():
-            spec = replace(spec, location=Attached(url), links=request.links or ())
-            return stack.enter_context(_running(spec, context))
-    except ClusterError as problem:
-        print_note(
-            "Cannot use the background cluster of `quorumeter up`, so a new cluster is started. "
-            f"{problem}"
-        )
-    return None
-
-
-@contextmanager
-def _running(spec: ClusterSpec, context: ClusterContext) -> Iterator[Cluster]:
-    cluster = create_cluster(spec, context)
-    if isinstance(cluster, LocalCluster):
-        cluster.is_forked = False
-    try:
-        cluster.start()
-        yield cluster
-    finally:
-        _held(context, cluster.stop)
-
-
-def _sweep_options(request: ClusterRequest, cluster: Cluster) -> list[str]:
-    """Return the options of a sweep of this cluster, except those that clicks change."""
-    engine, followers = request.selected_engine, cluster.quorum().followers
-    options = [] if engine.is_own else ["--engine", engine.name]
-    options += as_typed("--leader-zone", sys.argv[1:])
-    if request.attach_url is not None:
-        options += ["--attach", request.attach_url]
-        for option, values in (
-            ("--follower", request.follower_urls),
-            ("--replica", request.replica_names),
-            ("--password-file", [request.password_file] if request.password_file else []),
-        ):
-            options += [word for value in values for word in (option, str(value))]
-        return options
-    if engine.axis == "size":
-        return [*options, "--size", str(followers + 1)]
-    durable = ["--ack", "fsync"] if cluster.info().ack == "fsync" else []
-    return [*options, "--followers", str(followers), *durable]
+def _stop_process(mark: processes.ProcessMark, guard: SignalGuard) -> None:
+    with guard.held():
+        processes.stop([mark])
 
 
 # --------------------------------------------------------------------------------------------------
@@ -293,34 +197,36 @@ class Playground:
     """Keeps the page's state up to date, and carries out its clicks.
 
     `watch` and `listen` have a thread each, so that the charts move while a click takes seconds.
-    Clicks run in the main thread, since a server ends with the thread that has started it.
+    Clicks run in the main thread, because a server exits with the thread that started it.
     """
 
     def __init__(
         self,
-        store: OwnStore | OtherStore,
+        controller: Controller,
         board: Board,
         engine: Engine,
         locust: httpx.Client,
         folder: Path,
     ) -> None:
-        self._store, self._board, self._engine = store, board, engine
+        self._controller, self._board, self._engine = controller, board, engine
         self._locust, self._folder = locust, folder
         self.clicks: Queue[Click] = Queue(MOST_WAITING_CLICKS)
         self.is_over = threading.Event()
         self.may_begin = False
-        self._looking, self._writing = threading.Lock(), threading.Lock()
+        self._polling, self._writing = threading.Lock(), threading.Lock()
         self._start_s = time.monotonic()
         self._problem = self._ignored = ""
         self._doing: Click | None = None
-        page = render_template("cluster", **template_values(engine))
+        page = render_template(
+            "cluster", **template_values(engine, promotes_by_name=controller.promotes_by_name)
+        )
         replace_file(folder / live.PAGE_FILE, page.encode())
-        self._look()
+        self._poll()
         self._target = board.view.leader_url
 
     def watch(self) -> None:
-        while not self.is_over.wait(LOOK_S):
-            self._look()
+        while not self.is_over.wait(POLL_S):
+            self._poll()
 
     def listen(self, channel: Channel[live.Message]) -> None:
         """Take Locust's messages until it ends."""
@@ -346,7 +252,7 @@ class Playground:
         try:
             if self._board.view.leader_url not in {"", self._target}:
                 self._steer()
-            click = self.clicks.get(timeout=LOOK_S)
+            click = self.clicks.get(timeout=POLL_S)
             if click != OPENED:
                 with self._changing():
                     self._problem, self._doing = "", click
@@ -359,7 +265,7 @@ class Playground:
             self._problem = str(problem)
         except httpx.HTTPError as problem:
             self._problem = f"Cannot change the load, because the call to Locust failed: {problem}"
-        self._look()
+        self._poll()
         with self._changing():
             self._doing = None
 
@@ -376,7 +282,7 @@ class Playground:
         if click.action == "load":
             self._steer(float(click.value))
             return
-        if failover := self._store.act(click):
+        if failover := self._controller.act(click):
             with self._changing() as at_s:
                 self._board.add_failover(failover, at_s)
         if click.action == "k" and self._engine.quorum_is_of == "client":
@@ -390,9 +296,9 @@ class Playground:
         steering = msgspec.json.encode(Steering(self._target, rate_per_s, k))
         self._locust.post(live.STEER_PATH, content=steering).raise_for_status()
 
-    def _look(self) -> None:
-        with self._looking:
-            view = self._store.look()
+    def _poll(self) -> None:
+        with self._polling:
+            view = self._controller.poll()
             with self._changing() as at_s:
                 self._board.see(view, self._board.offered, at_s)
 

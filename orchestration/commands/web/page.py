@@ -11,8 +11,9 @@ from orchestration.analysis.wait import MS_PER_S, choose_wait
 from orchestration.commands.web import wording
 from orchestration.commands.web.losses import Ledger, Loss
 from orchestration.commands.web.suggestion import Sweep
-from orchestration.commands.web.view import Card, Failover, State, View
+from orchestration.commands.web.view import Card, Failover, View
 from orchestration.engines.engine import Engine
+from orchestration.engines.status import NodeState
 from orchestration.load.contract.live import Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
 from orchestration.load.contract.results import LatencyCounts
@@ -141,7 +142,7 @@ class Board:
         faults = [
             f"{self._title(card)}{f' ({leader})' * self._is_promoted(card)} {card.state}"
             for card in view.cards
-            if card.state != State.UP
+            if card.state != NodeState.UP
         ]
         return Configuration(
             view.k,
@@ -179,9 +180,9 @@ class Board:
         self._facts = facts
 
     def _fact_of(self, card: Card) -> tuple[str, Rank]:
-        if card.state in {State.UP, State.JOINING}:
-            return f"is {self._engine.leader_noun}" if card.leads else State.UP, Rank.REQUESTED
-        return card.state, Rank.OBSERVED if card.state == State.UNREACHABLE else Rank.REQUESTED
+        if card.state in {NodeState.UP, NodeState.JOINING}:
+            return f"is {self._engine.leader_noun}" if card.leads else NodeState.UP, Rank.REQUESTED
+        return card.state, Rank.OBSERVED if card.state == NodeState.UNREACHABLE else Rank.REQUESTED
 
     def _label(self, subject: str, text: str) -> str:
         card = next((card for card in self.view.cards if card.name == subject), None)
@@ -275,7 +276,7 @@ class Board:
 
     def _card_state(self, card: Card) -> dict[str, Any]:
         role = str(card.state)
-        if card.state == State.UP and self.view.leader:
+        if card.state == NodeState.UP and self.view.leader:
             role = self._engine.leader_noun if card.leads else self._engine.follower_noun
         facts = [f"zone {card.zone}"] if card.zone else []
         facts += [

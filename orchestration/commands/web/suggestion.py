@@ -4,11 +4,14 @@ import argparse
 import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import NamedTuple
 
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.web.view import View
 from orchestration.config.request import DEFAULT_DURATION_S, DEFAULT_TRIALS
+from orchestration.engines.registry import DEFAULT_ENGINE, find
+from orchestration.engines.spec import ClusterSpec
 from orchestration.load.contract.live import Offered
 from orchestration.text import count, exact
 
@@ -31,6 +34,37 @@ def as_typed(option: str, arguments: Sequence[str]) -> list[str]:
     return [] if value is None else [option, value]
 
 
+def sweep_options(spec: ClusterSpec, ack: str, password_file: Path | None) -> list[str]:
+    """Return the options that describe a cluster, except those that clicks can change.
+
+    Args:
+        ack: the level that the running nodes have.
+    """
+    engine, attached = find(spec.engine), spec.attached
+    options: dict[str, Sequence[object]] = {
+        "--engine": [engine.name] * (engine.name != DEFAULT_ENGINE.name),
+        "--set": spec.assignments,
+        "--leader-zone": [link.leader_zone for link in spec.links[:1] if link.leader_zone],
+    }
+    if attached is not None:
+        options |= {
+            "--attach": [attached.url],
+            "--follower": attached.follower_urls,
+            "--replica": attached.replica_names,
+            "--password-file": [password_file] if password_file else [],
+        }
+    else:
+        is_sized, is_local = engine.axis == "size", spec.place == "local"
+        options |= {
+            "--in": [spec.place] * (spec.place != engine.place),
+            "--size" if is_sized else "--followers": [spec.followers + is_sized],
+            "--ack": [ack] * (is_local and ack in [*engine.acks][1:]),
+        }
+    return [
+        word for name, values in options.items() for value in values for word in (name, str(value))
+    ]
+
+
 @dataclass(frozen=True, slots=True)
 class Sweep:
     """The options for a sweep of the page's cluster.
@@ -39,11 +73,13 @@ class Sweep:
         options: those that no click changes.
         delay_option: ``--delay`` as it was typed, if it was.
         first_delays: `View.delays` when the page started, which ``delay_option`` stands for.
+        default_delay_model: the engine's, which needs no option.
     """
 
     options: Sequence[str] = ()
     delay_option: Sequence[str] = ()
     first_delays: str = ""
+    default_delay_model: str = "independent"
 
     def suggest(self, view: View, tried_ks: Collection[int], load: Offered) -> Suggestion:
         ks = sorted({view.k, *tried_ks}) if "k" in view.choices else []
@@ -63,7 +99,8 @@ class Sweep:
 
     def _delay_words(self, view: View) -> list[str]:
         is_attached = "--attach" in self.options
-        model = ["--delay-model", "fifo"] if view.delay_model == "fifo" and not is_attached else []
+        is_default = is_attached or not view.delays or view.delay_model == self.default_delay_model
+        model = [] if is_default else ["--delay-model", view.delay_model]
         if self.delay_option and view.delays == self.first_delays:
             return [*self.delay_option, *model]
         if is_attached or not view.delays:

@@ -1,19 +1,9 @@
 """What the live page knows about a cluster: its state at one moment, and its failovers."""
 
 from dataclasses import dataclass, field
-from enum import StrEnum
 
 from orchestration.analysis.links import Link
-
-
-class State(StrEnum):
-    UP = "up"
-    FROZEN = "frozen"
-    KILLED = "killed"
-    PARTITIONED = "partitioned"
-    UNREACHABLE = "unreachable"
-    # The follower is running, but its acknowledgments do not count toward the quorum yet.
-    JOINING = "joining"
+from orchestration.engines.status import NodeState
 
 
 @dataclass(slots=True)
@@ -27,7 +17,7 @@ class Card:
     """
 
     name: str
-    state: State
+    state: NodeState
     leads: bool = False
     zone: str = ""
     lag: int | None = None
@@ -66,9 +56,9 @@ class View:
     @property
     def reachable(self) -> list[Card]:
         """The followers whose acknowledgments reach the leader."""
-        if self.leader is None or self.leader.state != State.UP:
+        if self.leader is None or self.leader.state != NodeState.UP:
             return []
-        return [card for card in self.cards if card.state == State.UP and not card.leads]
+        return [card for card in self.cards if card.state == NodeState.UP and not card.leads]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

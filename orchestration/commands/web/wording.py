@@ -4,24 +4,12 @@ import re
 from typing import Literal, NamedTuple
 
 from orchestration.analysis.guarantees import Layout, guarantees
-from orchestration.commands.web.view import Card, Failover, State, View
+from orchestration.commands.web.view import Card, Failover, View
 from orchestration.engines.engine import OWN_RULE, Engine
-from orchestration.engines.kv.refusals import Risk
+from orchestration.engines.status import NodeState
 from orchestration.text import count, plural
 
 Tone = Literal["safe", "lost", "at-risk", "unchecked"]
-LAG_UNITS = {"postgres": "byte", "valkey": "byte", "redis": "byte", "mariadb": "transaction"}
-RISKS = {
-    Risk.ONLY_ON_LEADER: (
-        "The leader is unreachable, and with k=0 it may have acknowledged writes that no follower "
-        "received. Bring the leader back"
-    ),
-    Risk.TOO_FEW_FOLLOWERS: (
-        "Too few followers are reachable to guarantee that one of them has every acknowledged "
-        "write. Bring more nodes back"
-    ),
-    Risk.NO_MAJORITY: "A majority of the voting nodes is required. Bring more nodes back",
-}
 
 
 class Status(NamedTuple):
@@ -38,7 +26,7 @@ def status_of(view: View, engine: Engine) -> Status:
         return Status(
             f"There is no {leader}, so writes fail.", {"Next step": _how_to_fail_over(view, engine)}
         )
-    if view.leader.state == State.PARTITIONED:
+    if view.leader.state == NodeState.PARTITIONED:
         effect = "so writes fail" if k else "but still accepts writes"
         risk = f"The writes that it acknowledges now will be lost if a {follower} is promoted."
         notes = {} if k else {"Durability": risk}
@@ -48,14 +36,12 @@ def status_of(view: View, engine: Engine) -> Status:
         )
     restore = f"Bring {plural(follower)} back."
     if reachable < k:
-        effect = "no write is acknowledged" if engine.is_own else engine.manual.too_few
-        # The built-in store can lower k only if at least half of the followers are reachable.
-        if "k" in view.choices and (not engine.is_own or 2 * reachable >= followers):
+        if "k" in view.choices and engine.can_lower_quorum(followers, reachable):
             restore = f"Lower k to {reachable}, or bring {plural(follower)} back."
         verb = "is" if reachable <= 1 else "are"
         return Status(
             f"Writes need {count(k, follower)}, but {reachable or 'none'} {verb} reachable.",
-            {"Availability": f"Without a quorum, {effect}.", "Next step": restore},
+            {"Availability": f"Without a quorum, {engine.manual.too_few}.", "Next step": restore},
         )
     zones = [card.zone for card in view.cards if not card.leads]
     guaranteed = guarantees(
@@ -107,14 +93,28 @@ def _how_to_fail_over(view: View, engine: Engine) -> str:
     if "lead" in actions:
         return "Click Promote on a follower, or bring the leader back."
     if "replace" in actions:
-        return f"Click Fail over on the killed {engine.leader_noun}."
+        return f"Click Fail over on the {engine.leader_noun}."
     return engine.manual.next_leader
 
 
-def refusal_text(name: str, risk: Risk) -> str:
+def promotion_refusal(name: str, reason: str) -> str:
     return (
-        f"Cannot promote {name} safely. {RISKS[risk]}, or click Force promotion and accept the "
-        "risk of data loss."
+        f"Cannot promote {name} safely. {reason.removesuffix('.')}, or click Force promotion and "
+        "accept the risk of data loss."
+    )
+
+
+def failover_refusal(reachable: int, engine: Engine) -> str:
+    follower = engine.follower_noun
+    if not reachable:
+        return (
+            f"Cannot fail over, because no {follower} is reachable. Resume a frozen {follower}, or "
+            "start a new cluster."
+        )
+    return (
+        f"Cannot fail over safely. Too few {plural(follower)} are reachable to guarantee that one "
+        "of them has every acknowledged write. Click Force failover to accept the risk of data "
+        "loss."
     )
 
 
@@ -132,7 +132,7 @@ def title_of(card: Card, leader_name: str, engine: Engine) -> str:
 
 
 def lag_text(lag: int, engine: Engine) -> str:
-    return f"lag: {count(lag, LAG_UNITS.get(engine.agent_of or engine.name, 'entry'))}"
+    return f"lag: {count(lag, engine.lag_unit)}"
 
 
 def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, str]:
@@ -155,13 +155,13 @@ def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, 
     return tone, f"{event} {effect}"
 
 
-def template_values(engine: Engine) -> dict[str, object]:
+def template_values(engine: Engine, *, promotes_by_name: bool) -> dict[str, object]:
     """Return what ``cluster.html.j2`` needs for its fixed text."""
     return {
-        "name": "the built-in store" if engine.is_own else engine.title,
+        "name": engine.title,
         "leader": engine.leader_noun,
         "follower": engine.follower_noun,
         "followers": plural(engine.follower_noun),
-        "is_built_in": engine.is_own,
+        "promotes_by_name": promotes_by_name,
         "is_elected": OWN_RULE in engine.promotes,
     }

@@ -3,30 +3,33 @@
 import shlex
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest.mock import Mock
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
-from orchestration.commands.web.clusters import OtherStore
+from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, Board, Rank, predicted_ms
-from orchestration.commands.web.suggestion import Sweep, as_typed
-from orchestration.commands.web.view import Card, Failover, State, View
+from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
+from orchestration.commands.web.target import differing_option
+from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.wording import status_of
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.links import parse_links, with_leader_zone
 from orchestration.engines.kv import KV
 from orchestration.engines.registry import find
-from orchestration.engines.status import ClusterInfo, Quorum
+from orchestration.engines.status import NodeState, Quorum
 from orchestration.load.contract.live import Click, Offered, Second
 
 STATES = {
-    "u": State.UP,
-    "f": State.FROZEN,
-    "c": State.PARTITIONED,
-    "k": State.KILLED,
-    "j": State.JOINING,
-    "s": State.UNREACHABLE,
+    "u": NodeState.UP,
+    "f": NodeState.FROZEN,
+    "c": NodeState.PARTITIONED,
+    "k": NodeState.KILLED,
+    "j": NodeState.JOINING,
+    "s": NodeState.UNREACHABLE,
 }
 
 
@@ -85,12 +88,12 @@ def forced(kept, epoch=2):
         (
             view(3, "Uuuk"),
             "kv",
-            "2 are reachable. Without a quorum, no write is acknowledged. Lower",
+            "2 are reachable. Without a quorum, the leader rejects writes. Lower",
         ),
         (
             view(3, "Uuck"),
             "kv",
-            "1 is reachable. Without a quorum, no write is acknowledged. Bring",
+            "1 is reachable. Without a quorum, the leader rejects writes. Bring",
         ),
         (view(1, "Cuuu"), "kv", "partitioned, so writes fail"),
         (view(0, "Cuuu"), "kv", "will be lost if a follower is promoted"),
@@ -284,15 +287,69 @@ def test_mongodb_needs_a_majority_whatever_k_is():
 
 def test_poll_does_not_wait_for_a_slow_click():
     has_begun, may_end = threading.Event(), threading.Event()
-    cluster = Mock(leader_url="a", nodes=(), **{"positions.return_value": None})
-    cluster.facts.return_value, cluster.quorum.return_value = ClusterInfo("fsync"), Quorum(1, 2)
-    cluster.restart.side_effect = lambda _: (has_begun.set(), may_end.wait())
-    store = OtherStore(cluster, find("postgres"), ())
-    store.look()
+    cluster = SimpleNamespace(
+        leader_url="a",
+        follower_urls={},
+        nodes=(),
+        check=lambda: None,
+        quorum=lambda: Quorum(1, 2),
+        set_quorum=lambda _: (has_begun.set(), may_end.wait()),
+    )
+    controller = Controller(cluster, find("postgres"), ())
+    assert controller.poll().choices == {"k": ["0", "1", "2"]}
     with ThreadPoolExecutor() as threads:
         try:
-            threads.submit(store.act, Click("start", "follower1"))
+            threads.submit(controller.act, Click("k", "2"))
             assert has_begun.wait(10)
-            assert threads.submit(store.look).result(10).k == 1
+            assert threads.submit(controller.poll).result(10).k == 1
         finally:
             may_end.set()
+
+
+def links(text, leader_zone=None):
+    return with_leader_zone(parse_links(text, "--delay"), leader_zone)
+
+
+POSTGRES = {"engine": "postgres", "followers": 2, "links": links("1:3")}
+
+
+@pytest.mark.parametrize(
+    ("running", "options", "differing"),
+    [
+        (POSTGRES, {}, ""),
+        (POSTGRES, POSTGRES | {"acks": ("memory",), "settings": ("synchronous_standbys=ANY",)}, ""),
+        (POSTGRES, {"engine": "kv"}, "--engine"),
+        (POSTGRES, {"followers": 3}, "--followers"),
+        (POSTGRES, {"links": links("5")}, "--delay"),
+        (POSTGRES, {"acks": ("fsync",)}, "--ack"),
+        (POSTGRES, {"settings": ("synchronous_standbys=FIRST",)}, "--set"),
+        ({"followers": 2}, {"links": links("5")}, ""),
+        ({"followers": 2}, {"links": links("1,2,3")}, "--delay"),
+        ({"followers": 2}, {"delay_model": "fifo"}, "--delay-model"),
+        ({"followers": 2}, {"engine": "compose"}, "--in"),
+        ({"place": "compose"}, {}, ""),
+        ({"engine": "etcd", "sizes": "3"}, {"engine": "etcd"}, ""),
+        ({"engine": "etcd", "sizes": "3"}, {"sizes": "5"}, "--size"),
+    ],
+)
+def test_background_cluster_is_used_unless_an_option_differs(running, options, differing):
+    spec = ClusterRequest(**running).to_spec()
+    assert differing_option(ClusterRequest(**options), spec) == differing
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"followers": 2}, "--followers 2"),
+        ({"place": "compose"}, "--in compose --followers 5"),
+        ({"links": links("b=1,b=2", "a")}, "--leader-zone a --followers 2"),
+        ({"engine": "etcd", "sizes": "3"}, "--engine etcd --size 3"),
+        (
+            POSTGRES | {"acks": ("apply",), "settings": ("synchronous_standbys=FIRST",)},
+            "--engine postgres --set synchronous_standbys=FIRST --followers 2 --ack apply",
+        ),
+    ],
+)
+def test_suggested_sweep_describes_the_same_cluster(options, expected):
+    spec = ClusterRequest(**options).to_spec()
+    assert sweep_options(spec, spec.ack, None) == expected.split()

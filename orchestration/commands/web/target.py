@@ -1,0 +1,131 @@
+"""Chooses the page's cluster: an existing one, that of ``quorumeter up``, or a new one."""
+
+import secrets
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from typing import NamedTuple
+
+from orchestration.commands.web.controller import Controller
+from orchestration.config.cluster import ClusterRequest
+from orchestration.engines.background import lookup
+from orchestration.engines.base.programs import availability
+from orchestration.engines.capabilities import SetsLinks
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.lifecycle import open_cluster
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.registry import find
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import ClusterError, UsageError
+from orchestration.runner.clusters import ask_consent, password_of, resolve_cluster
+from orchestration.system import processes
+
+
+class Target(NamedTuple):
+    """A running cluster.
+
+    Attributes:
+        secret: its password; empty if it has none.
+        keeps_running: whether it outlives the command.
+    """
+
+    spec: ClusterSpec
+    cluster: Cluster
+    controller: Controller
+    secret: str
+    keeps_running: bool
+
+
+@contextmanager
+def open_target(
+    request: ClusterRequest, context: ClusterContext, *, may_borrow: bool
+) -> Iterator[Target]:
+    """On exit, stop a new cluster, or restore any other."""
+    with ExitStack() as stack:
+        borrowed = _borrow_background(request, context, stack) if may_borrow else None
+        yield borrowed or _open(request, context, stack)
+
+
+def _open(request: ClusterRequest, context: ClusterContext, stack: ExitStack) -> Target:
+    spec, _ = resolve_cluster(request)
+    engine, is_attached = find(spec.engine), spec.attached is not None
+    if not is_attached and (why_not := availability(engine).why_not):
+        raise ClusterError(why_not)
+    ask_consent(spec, request)
+    context = replace(
+        context,
+        data_dir=context.data_dir if engine.uses_disk(spec.ack) else None,
+        secret=password_of(spec, request.password_file),
+        delay_seed=secrets.randbits(32),
+    )
+    # Not for a background cluster: it would stop the nodes that a click has started again.
+    stack.enter_context(processes.no_child_left())
+    cluster = stack.enter_context(
+        (open_cluster if is_attached else lookup.open_shared)(spec, context)
+    )
+    controller = Controller(cluster, engine, spec.link_per_follower, may_inject=not is_attached)
+    return Target(spec, cluster, controller, context.secret, keeps_running=is_attached)
+
+
+def _borrow_background(
+    request: ClusterRequest, context: ClusterContext, stack: ExitStack
+) -> Target | None:
+    """Return None if there is none, the options describe another cluster, or it cannot be used."""
+    if request.attach_url is not None:
+        return None
+    try:
+        background = lookup.running()
+        if background is None:
+            return None
+        if option := differing_option(request, background.spec):
+            context.say(
+                f"A new cluster is started, because {option} does not match the background cluster."
+            )
+            return None
+        spec = replace(background.spec, links=request.links or background.spec.links)
+        with ExitStack() as borrowed:
+            lent = replace(context, secret=background.secret, data_dir=None)
+            cluster = borrowed.enter_context(background.borrow(lent))
+            if request.links and isinstance(cluster, SetsLinks):
+                cluster.set_links(request.links)
+            controller = Controller(cluster, find(spec.engine), spec.link_per_follower)
+            stack.push(borrowed.pop_all())
+    except ClusterError as problem:
+        context.say(
+            "Cannot use the background cluster of `quorumeter up`, so a new cluster is started. "
+            f"{problem}"
+        )
+        return None
+
+    def undo_faults() -> None:
+        with context.held():
+            controller.undo_faults()
+
+    stack.callback(undo_faults)
+    return Target(spec, cluster, controller, background.secret, keeps_running=True)
+
+
+def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
+    """Return an option that contradicts a running cluster; "" if none does."""
+    request = replace(request, engine=request.engine or running.engine)
+    engine, links = request.selected_engine, request.links or ()
+    if engine.name != running.engine:
+        return "--engine"
+    is_placed = request.place is not None or request.engine != engine.name  # by an alias
+    try:
+        wanted = (request if is_placed else replace(request, place=running.place)).to_spec()
+    except UsageError:
+        return "one of the options"
+    defaults = {name: next(iter(values)) for name, values in engine.settings.items()}
+    has_other_links = replace(running, links=links).link_per_follower != running.link_per_follower
+    differences = {
+        "--in": wanted.place != running.place,
+        "--size": request.sizes is not None and wanted.followers != running.followers,
+        "--followers": request.followers not in {None, running.followers},
+        "--delay": len(links) not in {0, 1, running.followers}
+        or (bool(links) and has_other_links and not engine.delays_own_links),
+        "--delay-model": request.delay_model not in {None, running.delay_model},
+        "--ack": request.acks is not None and wanted.ack != running.ack,
+        "--set": not wanted.settings.items() <= {**defaults, **running.settings}.items(),
+    }
+    return next((option for option, differs in differences.items() if differs), "")
