@@ -177,7 +177,8 @@ def chaos(
     there were too few faults to tell.
     """
     from orchestration.commands.chaos import command as chaos_command
-    from orchestration.commands.chaos.plan import ChaosRequest
+    from orchestration.commands.chaos.plan import ChaosRequest, notes_on_defaults
+    from orchestration.system.terminal import print_note
 
     if folder is not None:
         is_changed = cluster != ClusterRequest(is_confirmed=cluster.is_confirmed)
@@ -201,6 +202,8 @@ def chaos(
     cluster = one_cluster(_with_promoter(cluster, chosen.pop("promoter")))
     request = ChaosRequest(cluster=cluster, kills=kills, **chosen)
     plan = chaos_command.plan_of(request, fresh_seed=fresh_seed)
+    if not is_quiet and (notes := notes_on_defaults(cluster, plan)):
+        print_note(" ".join(notes))
     if is_dry_run:
         return chaos_command.dry_run(plan, is_json=is_json)
     return chaos_command.chaos(
@@ -233,7 +236,7 @@ _ACTIONS = {
     "start": "Start a killed node again.",
     "isolate": "Partition the node from the other nodes. Clients can still reach it.",
     "reconnect": "End the network partition.",
-    "slow-disk": "Add 100 ms to each disk sync. Requires a cluster with --data-dir.",
+    "slow-disk": "Add 100 ms to each disk sync. Requires kv with --ack fsync or --data-dir.",
     "restore-disk": "Return the disk to its normal speed.",
 }
 
@@ -253,11 +256,9 @@ def node(action: str, name: str) -> int:
     The command acts on the background cluster that `quorumeter up` started. NAME is the name of a
     node, as `quorumeter status` shows it.
     """
-    from orchestration.engines.kv import kept
-    from orchestration.system.terminal import make_console
+    from orchestration.commands.cluster import up as up_command
 
-    make_console().print(kept.act(action, name), soft_wrap=True)
-    return 0
+    return up_command.node(action, name)
 
 
 @command(

@@ -35,11 +35,11 @@ def report(run_dir: Path, *, is_json: bool) -> int:
 
     The command reads the data in RUN_DIR. It measures nothing.
     """
-    from orchestration.runner.measuring import Ending
-    from orchestration.runner.session import OutputOptions, report_run
+    from orchestration.runner.outcome import RunOutcome
+    from orchestration.runner.output import OutputOptions, report_run
 
     output = OutputOptions(is_quiet=is_json, is_json=is_json)
-    return report_run(run_dir, Ending("complete"), output)
+    return report_run(run_dir, RunOutcome("complete"), output)
 
 
 @command(

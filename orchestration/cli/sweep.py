@@ -148,7 +148,7 @@ def sweep(
     database instead, or --attach to measure an existing cluster.
     """
     from orchestration.commands.sweep import command as sweep_command
-    from orchestration.runner.session import OutputOptions
+    from orchestration.runner.output import OutputOptions
 
     output = OutputOptions(
         is_quiet=is_quiet,
@@ -276,7 +276,7 @@ def saturate(
     SLO, and then confirms that rate with further trials.
     """
     from orchestration.commands.saturate import command as saturate_command
-    from orchestration.runner.session import OutputOptions
+    from orchestration.runner.output import OutputOptions
 
     warn_of_old_words(old_words())
     shared = SweepRequest(

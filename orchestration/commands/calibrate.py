@@ -32,9 +32,10 @@ from orchestration.config.request import DEFAULT_OUT, SweepRequest
 from orchestration.config.scenario import expected_duration_s
 from orchestration.errors import ExitCode
 from orchestration.findings.threshold_results import foreseen
+from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import write_index
+from orchestration.runner.output import print_plan
 from orchestration.runner.progress import announcement
-from orchestration.runner.session import print_plan, resolve
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, read_run
 from orchestration.system.files import replace_file

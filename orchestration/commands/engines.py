@@ -31,9 +31,11 @@ from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, INK, PALE
 from orchestration.report.document import Chart, Column, Document, Table, Terms, words
 from orchestration.report.markup import literal
+from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import INDEX
+from orchestration.runner.outcome import worst
+from orchestration.runner.output import OutputOptions, print_plan, report_page
 from orchestration.runner.progress import announcement
-from orchestration.runner.session import OutputOptions, print_plan, report_page, resolve, worst
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note, tell
@@ -198,7 +200,7 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
         taken = {result.engine for result in measured}
         measured += [_named_apart(result, taken) for result in _measured(run)]
     ks = sorted({result.cell.k for result in measured})
-    engines = {run.manifest.engine: known(run.manifest.engine) for run in runs}
+    engines = {run.manifest.engine: known(run.manifest.cluster.engine) for run in runs}
     return EngineComparison(
         runs=[run.manifest.run for run in runs],
         loads=list(dict.fromkeys(load(run.rows[0]) for run in runs if run.rows)),
@@ -218,10 +220,10 @@ def _named_apart(result: Measured, taken: Collection[str]) -> Measured:
 
 def _measured(run: Run) -> list[Measured]:
     manifest = run.manifest
-    engine = known(manifest.engine)
+    name = manifest.cluster.engine
+    engine = known(name)
     cells = cells_of(run.rows, manifest.ack)
     has_several = len({cell.ack for cell in cells}) > 1
-    name = engine.name if engine else manifest.engine  # "local" is the built-in store
     found = []
     for cell in cells:
         rows = [row for row in run.rows if cell.has(row)]
@@ -232,7 +234,7 @@ def _measured(run: Run) -> list[Measured]:
                 engine=f"{name}, {cell.ack}" if has_several else name,
                 version=manifest.engine_version or str(manifest.versions.get("quorumeter", "")),
                 followers=rows[0].followers,
-                meaning=ack_meaning(cell.ack, manifest.engine),
+                meaning=ack_meaning(cell.ack, name),
                 waits_for=engine.who_counts(cell.k, rows[0].engine_settings)
                 if engine
                 else "not known",

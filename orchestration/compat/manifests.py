@@ -6,6 +6,7 @@ contain nothing else, so their spec is derived from them.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, get_args
 
 import msgspec
@@ -23,6 +24,7 @@ from orchestration.engines.spec import (
     Local,
     Location,
 )
+from orchestration.errors import UsageError
 
 _CLUSTER_FIELDS_OF_PLAN = frozenset(
     {"engine", "ack", "followers", "delay_ms", "links", "attached", "settings"}
@@ -42,17 +44,28 @@ def scenario_fields(spec: ClusterSpec) -> dict[str, Any]:
     }
 
 
-def attach_field(spec: ClusterSpec) -> dict[str, Any]:
-    """Return the manifest's field ``attach`` for an existing cluster, and otherwise nothing."""
+def cluster_fields(spec: ClusterSpec) -> dict[str, Any]:
+    """Return the top-level fields that describe the cluster of a sweep or a search."""
+    fields = {"engine": renamed.engine_field(spec.engine, spec.place), "followers": spec.followers}
     if spec.attached is None:
-        return {}
+        return fields
     attach = {
         "leader_url": spec.attached.url,
         "reached_urls": list(spec.attached.follower_urls),
         "replica_names": list(spec.attached.replica_names),
         "delay_ms": spec.delay_ms,
     }
-    return {"attach": attach}
+    return {**fields, "attach": attach}
+
+
+def check_resumable(path: Path, machine: Mapping[str, Any]) -> None:
+    """Refuse to resume a sweep of the first version, the only one without a machine id."""
+    if "machine_id" not in machine:
+        raise UsageError(
+            f"{path} cannot be resumed. It was measured by the first version of quorumeter, whose "
+            "load generator added more latency, so old and new trials cannot be combined. Use "
+            "quorumeter report to see its trials, or begin a new sweep."
+        )
 
 
 def clusters_of_sweep(
@@ -131,6 +144,14 @@ def plan_of_chaos(manifest: Mapping[str, Any]) -> dict[str, Any]:
         cluster = msgspec.to_builtins(spec)
     others = {name: plan[name] for name in plan.keys() - _CLUSTER_FIELDS_OF_PLAN}
     return {**others, "cluster": cluster, "membership": attached}
+
+
+def lowered_k(spec: ClusterSpec) -> bool:
+    """Whether a promotion lowered k to the number of remaining followers, up to version 0.2.0.
+
+    Only the built-in store did that, and the runs did not record it.
+    """
+    return spec.engine == renamed.engine_name("local")
 
 
 def _settings(fields: Mapping[str, Any]) -> dict[str, str]:

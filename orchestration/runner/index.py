@@ -17,7 +17,7 @@ from rich.text import Text
 
 from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
-from orchestration.runs.folder import LATEST_NAME, SATURATE, kind_of, to_json
+from orchestration.runs.folder import LATEST_NAME, SATURATE, run_type_name, to_json
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
 from orchestration.text import decimals_for, fixed
@@ -131,7 +131,9 @@ def url_of_index(run_dir: Path, name: str) -> str:
 
 def find_runs(root: Path) -> list[ListedRun]:
     """Return the runs below a folder, the newest first."""
-    sources = {path: kind_of(path.parent) for pattern in MANIFESTS for path in root.glob(pattern)}
+    sources = {
+        path: run_type_name(path.parent) for pattern in MANIFESTS for path in root.glob(pattern)
+    }
     for kind, name in JOINED.items():
         sources |= dict.fromkeys([root / name, *root.glob(f"*/{name}")], kind)
     runs = []

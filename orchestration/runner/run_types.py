@@ -1,7 +1,8 @@
-"""The kinds of runs, and how every run gets its report.
+"""The types of runs, and how each gets its report.
 
-To add a kind, add its folder beside ``sweep``, with a `Kind` named ``KIND`` in its ``report.py``,
-and the folder's name to `KINDS`. Its runs name it as ``kind`` in their ``manifest.json``.
+To add a type, add its folder to ``commands``, with a `RunType` named ``RUN_TYPE`` in its
+``report.py``, and add the folder's name to `RUN_TYPES`. Its runs have that name as ``kind`` in
+their ``manifest.json``.
 """
 
 from __future__ import annotations
@@ -25,8 +26,8 @@ if TYPE_CHECKING:
     from orchestration.errors import ExitCode
     from orchestration.report.document import Document
 
-KINDS = [folder.SWEEP, folder.SATURATE, folder.CHAOS]
-Found = TypeVar("Found")
+RUN_TYPES = [folder.SWEEP, folder.SATURATE, folder.CHAOS]
+Records = TypeVar("Records")
 Summary = TypeVar("Summary")
 
 
@@ -39,11 +40,11 @@ class Report(Generic[Summary]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Kind(Generic[Found, Summary]):
-    """A kind of run.
+class RunType(Generic[Records, Summary]):
+    """A type of run.
 
     Attributes:
-        read: Reads the run in a folder; UnreadableRunError if it has no run of this kind.
+        read: Reads the run in a folder; UnreadableRunError if it has no run of this type.
         summarise: Computes the results of the run.
         document: Makes the report of the results.
         files: The content of the files beside the document's pages, by name.
@@ -56,10 +57,10 @@ class Kind(Generic[Found, Summary]):
         why_unresumable: Completes "RUN is ..." if `quorumeter sweep --resume` refuses such runs.
     """
 
-    read: Callable[[Path], Found]
-    summarise: Callable[[Found], Summary]
-    document: Callable[[Found, Summary], Document]
-    files: Callable[[Found, Summary], dict[str, bytes]]
+    read: Callable[[Path], Records]
+    summarise: Callable[[Records], Summary]
+    document: Callable[[Records, Summary], Document]
+    files: Callable[[Records, Summary], dict[str, bytes]]
     may_be_stale: str = ""
     conclude: Callable[..., tuple[ExitCode, str]]
     to_finish: str = ""
@@ -71,16 +72,16 @@ class Kind(Generic[Found, Summary]):
 
         Every file is replaced atomically, so an interrupted report leaves no half file.
         """
-        found = self.read(run_dir)
-        summary = self.summarise(found)
-        document = self.document(found, summary)
+        records = self.read(run_dir)
+        summary = self.summarise(records)
+        document = self.document(records, summary)
         document = replace(
             document,
             label=str(read_manifest(run_dir).get("label") or ""),
             index_url=url_of_index(run_dir, document.name),
         )
         report = Report(summary, document)
-        files = self.files(found, summary) | pages(report.document)
+        files = self.files(records, summary) | pages(report.document)
         for name, content in files.items():
             replace_file(run_dir / name, content)
         for stale in run_dir.glob(self.may_be_stale) if self.may_be_stale else ():
@@ -89,13 +90,13 @@ class Kind(Generic[Found, Summary]):
         return report
 
 
-def kind_of(run_dir: Path) -> Kind[Any, Any]:
-    """Return the kind of the run in a folder; a sweep if there is no run."""
-    name = folder.kind_of(run_dir)
-    if name not in KINDS:
+def run_type_of(run_dir: Path) -> RunType[Any, Any]:
+    """Return the type of the run in a folder; a sweep if there is no run."""
+    name = folder.run_type_name(run_dir)
+    if name not in RUN_TYPES:
         raise UsageError(
             f"Cannot open {run_dir}: it is a run of kind {name!r}, and this version of Quorumeter "
-            f"supports only {series(KINDS)}. Open it with the version that measured it."
+            f"supports only {series(RUN_TYPES)}. Open it with the version that measured it."
         )
-    found: Kind[Any, Any] = import_module(f"orchestration.commands.{name}.report").KIND
-    return found
+    run_type: RunType[Any, Any] = import_module(f"orchestration.commands.{name}.report").RUN_TYPE
+    return run_type

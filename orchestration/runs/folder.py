@@ -1,27 +1,25 @@
 """The folder of a run: its manifest and timeline, and the link to the latest run."""
 
 import csv
-import json
 import os
 import re
 import secrets
 import shutil
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 
-from orchestration.compat import manifests, renamed
-from orchestration.config.scenario import PlannedTrial, Scenario
+from orchestration.compat import renamed
+from orchestration.config.scenario import PlannedTrial
 from orchestration.load.contract.results import TimelineRow, TimelineTail, merged_row
 from orchestration.system.files import may_replace, replace_file
-from orchestration.system.machine import machine, versions
 
 # --------------------------------------------------------------------------------------------------
 # The folder, and ``manifest.json``: what is needed to read a run, and to repeat it.
@@ -64,7 +62,7 @@ class RunFolder:
 
     @property
     def set_aside(self) -> Path:
-        """Rows of trials that do not count: burn-ins and spoilt attempts."""
+        """Rows of trials that do not count: burn-ins and distorted attempts."""
         return self.path / SET_ASIDE_FILE
 
     @property
@@ -131,52 +129,13 @@ def create_run_folder(root: Path, scenario_name: str, now: datetime) -> RunFolde
             return RunFolder(path=path, root=root)
 
 
-def start_manifest(
-    run: RunFolder,
-    scenario: Scenario,
-    *,
-    command: Sequence[str],
-    planned_trials: int | None,
-    now: datetime,
-) -> dict[str, Any]:
-    """The manifest of a run at its start; facts about the cluster are added later."""
-    return {
-        "schema": SCHEMA,
-        "run": run.name,
-        "command": [_valid_text(word) for word in command],
-        "scenario": scenario.as_dict(),
-        "clusters": msgspec.to_builtins(list(scenario.clusters())),
-        **manifests.attach_field(scenario.cluster),
-        "seed": scenario.seed,
-        "engine": renamed.engine_field(scenario.cluster.engine, scenario.cluster.place),
-        "followers": scenario.cluster.followers,
-        "ack": "unknown",
-        "leader_url": "",
-        "versions": versions(),
-        "machine": machine(),
-        "started_at": timestamp(now),
-        "finished_at": None,
-        "status": "running",
-        "planned_trials": planned_trials,
-    }
-
-
-def _valid_text(word: str) -> str:
-    """Replace bytes that are not valid text, such as in a path: JSON cannot have them."""
-    return word.encode(errors="surrogateescape").decode(errors="replace")
-
-
-def write_manifest(run: RunFolder, manifest: dict[str, Any]) -> None:
-    replace_file(run.path / "manifest.json", f"{json.dumps(manifest, indent=2)}\n".encode())
-
-
 def timestamp(now: datetime) -> str:
     """UTC, ISO 8601, to the millisecond."""
     return now.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def kind_of(run_dir: Path) -> str:
-    """The kind of run in a folder: "sweep" if its manifest names none.
+def run_type_name(run_dir: Path) -> str:
+    """Return the type of the run in a folder; "sweep" if its manifest names none.
 
     In the first version, a search for the highest rate had an objective instead.
     """

@@ -20,7 +20,7 @@ from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import decode_histogram
-from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE
+from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
 
@@ -194,6 +194,20 @@ class Settings(msgspec.Struct, frozen=True):
     acks: list[str] = []
     quorums: list[int] = []
     settings: list[str] = []
+
+
+class RunHeader(msgspec.Struct, kw_only=True):
+    """The fields of ``manifest.json`` that every type of run has, beside its clusters."""
+
+    run: str
+    label: str = ""
+    command: list[str] = []
+    versions: dict[str, Any] = {}
+    machine: dict[str, Any] = {}
+    started_at: str = ""
+    finished_at: str | None = None
+    status: RunStatus = "running"
+    message: str = ""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from orchestration.commands.sweep.report import KIND as SWEEP
+from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from tests.orchestration.report import simulated
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")

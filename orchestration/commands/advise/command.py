@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import sys
-from contextlib import suppress
 from pathlib import Path
 from shlex import join, quote
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
 from orchestration.commands.advise import report
+from orchestration.commands.advise.joining import (
+    RunClusters,
+    clusters_of_benchmark,
+    clusters_of_chaos,
+    mismatches,
+)
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.results import (
     Advice,
     Conditions,
-    acks_of,
     advise,
     name_of,
     special_of,
@@ -25,13 +29,14 @@ from orchestration.commands.chaos.results import summarise
 from orchestration.commands.saturate.report import read as read_search
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.runner.session import OutputOptions, report_page
+from orchestration.runner.output import OutputOptions, report_page
 from orchestration.runs import folder
 from orchestration.runs.records import UnreadableRunError, read_run
 from orchestration.system.terminal import print_note, tell
+from orchestration.text import count
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from orchestration.commands.chaos.results import ChaosSummary
     from orchestration.commands.saturate.results import SearchRun
@@ -40,6 +45,11 @@ if TYPE_CHECKING:
 FOLDER = "advice"
 # Runs of the first version have no workload, and only wrote.
 WRITES_ONLY = {"", "writes"}
+SUPERSEDED = "newer runs take precedence"
+MOST_SKIPPED_SHOWN = 10
+
+Key = TypeVar("Key")
+Value = TypeVar("Value")
 
 
 class Runs(NamedTuple):
@@ -47,6 +57,15 @@ class Runs(NamedTuple):
     losses: Sequence[ChaosSummary]
     searches: Sequence[SearchRun]
     folders: Mapping[str, str]
+
+
+class StoredRuns(NamedTuple):
+    """All runs below a root by their folders, newest first, and why each cannot be read, if so."""
+
+    sweeps: dict[Path, Run]
+    searches: dict[Path, SearchRun]
+    losses: dict[Path, ChaosSummary]
+    obstacles: dict[Path, str]
 
 
 def run(
@@ -59,7 +78,9 @@ def run(
             engine below the root.
         root: Folder of all runs; receives the page.
     """
-    sweeps, losses, searches, folders = _read(runs) if runs else _newest(root)
+    (sweeps, losses, searches, folders), skipped = (_read(runs), {}) if runs else _newest(root)
+    if not is_quiet:
+        _print_skipped(skipped)
     if not sweeps or not losses:
         lacking = " and ".join(
             ["`quorumeter sweep`"] * (not sweeps) + ["`quorumeter chaos`"] * (not losses)
@@ -104,56 +125,114 @@ def _code(advice: Advice) -> ExitCode:
     return ExitCode.UNKNOWN if advice.is_open else ExitCode.BREACHED
 
 
-def _newest(root: Path) -> Runs:
-    """The newest complete runs of each engine, with its latest losses at each k."""
-    sweeps: dict[str, Run] = {}
-    searches: list[SearchRun] = []
-    losses: list[ChaosSummary] = []
-    folders: dict[str, str] = {}
-    for manifest in sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name):
-        run_dir = manifest.parent
-        if (run_dir.parent / manifest.name).exists():
-            continue  # a part of the shipped example, measured elsewhere
-        if run_dir.parent.name == folder.CHAOS:
-            losses.append(summarise(chaos_results.read(run_dir)))
-            folders[losses[-1].run] = _typed(run_dir)
-            continue
-        with suppress(UnreadableRunError):
-            kind = folder.kind_of(run_dir)
-            if kind == folder.SWEEP and _is_whole(sweep := read_run(run_dir)):
-                sweeps[name_of(sweep)] = sweep
-            elif kind == folder.SATURATE:
-                search = read_search(run_dir)
-                if _is_whole(search.run) and _is_of_writes(search):
-                    searches.append(search)
+def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
+    """Return the newest usable runs of each engine, and by folder why each other one is skipped.
 
-    fitting: dict[str, SearchRun] = {}
-    for search in searches:
-        name = name_of(search.run)
-        # The newest search may have had another number of followers than the sweep.
-        if name not in sweeps or search.run.manifest.followers == sweeps[name].manifest.followers:
-            fitting[name] = search
-    known = _joinable(losses, sweeps) or losses[-1:]
-    return Runs([*sweeps.values()], known, [*fitting.values()], folders)
+    Of chaos runs, the newest result at each k is used.
+    """
+    sweeps, searches, losses, obstacles = _read_all(root)
 
+    used_sweeps: dict[str, Run] = {}
+    for path, sweep in sweeps.items():
+        obstacles[path] = _why_incomplete(sweep) or _keep_newest(used_sweeps, name_of(sweep), sweep)
+    references = {name: clusters_of_benchmark(sweep) for name, sweep in used_sweeps.items()}
 
-def _joinable(losses: Sequence[ChaosSummary], sweeps: Mapping[str, Run]) -> list[ChaosSummary]:
-    """The latest losses at each k, from runs with the followers and the ack of the sweep."""
-    setups: dict[str, tuple[int, str]] = {}
-    latest: dict[tuple[str, int], ChaosSummary] = {}
-    for summary in reversed(losses):
-        sweep, setup = sweeps.get(summary.engine), (summary.followers, summary.ack)
-        fits = sweep is None or (
-            summary.followers == sweep.manifest.followers and summary.ack in acks_of(sweep)
+    used_searches: dict[str, SearchRun] = {}
+    for path, search in searches.items():
+        obstacles[path] = (
+            _why_incomplete(search.run)
+            or "its workload has reads" * (not _is_of_writes(search))
+            or _why_unfit(clusters_of_benchmark(search.run), references, ("--followers",))
+            or _keep_newest(used_searches, name_of(search.run), search)
         )
-        if fits and not special_of(summary) and setups.setdefault(summary.engine, setup) == setup:
-            for outcome in summary.goods:
-                latest.setdefault((summary.engine, outcome.k), replace(summary, goods=[outcome]))
-    return list(latest.values())
+
+    used_losses: dict[tuple[str, int], ChaosSummary] = {}
+    for path, summary in losses.items():
+        clusters, special = clusters_of_chaos(summary), special_of(summary)
+        obstacles[path] = _why_unfit(clusters, references, ("--followers", "--ack")) or (
+            special and f"it used unusual faults ({special})"
+        )
+        if not obstacles[path]:
+            references[summary.engine] = clusters  # older chaos runs must match this one
+            reasons = [
+                _keep_newest(
+                    used_losses, (summary.engine, outcome.k), replace(summary, goods=[outcome])
+                )
+                for outcome in summary.goods
+            ]
+            obstacles[path] = min(reasons, default="no fault was completed")
+    chosen_losses = [*used_losses.values()]
+    if losses and not chosen_losses:
+        # Joining it explains best why no chaos run fits.
+        path, newest = next(iter(losses.items()))
+        chosen_losses, obstacles[path] = [newest], ""
+
+    folders = {summary.run: _typed(path) for path, summary in losses.items()}
+    runs = Runs(
+        [*used_sweeps.values()][::-1], chosen_losses, [*used_searches.values()][::-1], folders
+    )
+    return runs, {_typed(path): why for path, why in obstacles.items() if why}
 
 
-def _is_whole(run: Run) -> bool:
-    return bool(run.rows) and run.manifest.status == "complete"
+def _read_all(root: Path) -> StoredRuns:
+    sweeps: dict[Path, Run] = {}
+    searches: dict[Path, SearchRun] = {}
+    losses: dict[Path, ChaosSummary] = {}
+    manifests = sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name)
+    # A folder beside a manifest is part of the shipped example, which was measured elsewhere.
+    paths = [
+        path.parent for path in reversed(manifests) if not (path.parents[1] / path.name).exists()
+    ]
+    obstacles = dict.fromkeys(paths, "")
+    for path in paths:
+        run_type = folder.run_type_name(path)
+        try:
+            if path.parent.name == folder.CHAOS:
+                losses[path] = summarise(chaos_results.read(path))
+            elif run_type == folder.SWEEP:
+                sweeps[path] = read_run(path)
+            elif run_type == folder.SATURATE:
+                searches[path] = read_search(path)
+        except UnreadableRunError as problem:
+            obstacles[path] = f"it cannot be read ({str(problem).removesuffix('.')})"
+    return StoredRuns(sweeps, searches, losses, obstacles)
+
+
+def _keep_newest(kept: dict[Key, Value], key: Key, value: Value) -> str:
+    """Keep a value unless a newer one is there already; return why it was not kept."""
+    return "" if kept.setdefault(key, value) is value else SUPERSEDED
+
+
+def _why_unfit(
+    run: RunClusters, references: Mapping[str, RunClusters], options: Collection[str]
+) -> str:
+    """Return how a run differs from its engine's reference in one of these options; else ""."""
+    differing = mismatches(run, references.get(run.engine, run))
+    clauses = (
+        f"{mismatch.describe()} ({mismatch.difference.option})"
+        for mismatch in differing
+        if mismatch.difference.option in options
+    )
+    return next(clauses, "")
+
+
+def _why_incomplete(run: Run) -> str:
+    if run.manifest.status != "complete":
+        return f"it is not complete (its status is {run.manifest.status})"
+    return "" if run.rows else "it has no trials"
+
+
+def _print_skipped(reasons: Mapping[str, str]) -> None:
+    unusable = [f"Skipped {path}: {why}." for path, why in reasons.items() if why != SUPERSEDED]
+    for line in unusable[:MOST_SKIPPED_SHOWN]:
+        print_note(line)
+    if hidden := unusable[MOST_SKIPPED_SHOWN:]:
+        print_note(f"Skipped {count(len(hidden), 'more unusable run')}.")
+    if older := [path for path, why in reasons.items() if why == SUPERSEDED]:
+        runs = (
+            older[0] if len(older) == 1 else f"{older[0]} and {count(len(older) - 1, 'older run')}"
+        )
+        print_note(f"Skipped {runs}: {SUPERSEDED}.")
 
 
 def _is_of_writes(search: SearchRun) -> bool:
@@ -166,19 +245,19 @@ def _read(runs: Sequence[Path]) -> Runs:
     searches: dict[str, SearchRun] = {}
     folders: dict[str, str] = {}
     for path in runs:
-        kind = folder.kind_of(path)
-        if kind == folder.CHAOS:
+        run_type = folder.run_type_name(path)
+        if run_type == folder.CHAOS:
             summary = summarise(chaos_results.read(path))
             _check_other(summary, losses, path)
             losses.append(summary)
             folders[summary.run] = _typed(path)
-        elif kind == folder.SWEEP:
+        elif run_type == folder.SWEEP:
             sweep = read_run(path)
             if sweeps.setdefault(name_of(sweep), sweep) is not sweep:
                 raise UsageError(
                     f"{path} is a second sweep of {name_of(sweep)}. Pass only one per engine."
                 )
-        elif kind == folder.SATURATE:
+        elif run_type == folder.SATURATE:
             search = read_search(path)
             if not _is_of_writes(search):
                 raise UsageError(
@@ -192,7 +271,7 @@ def _read(runs: Sequence[Path]) -> Runs:
                 )
         else:
             raise UsageError(
-                f"{path} is a {kind} run. Pass only runs of sweep, chaos and saturate."
+                f"{path} is a {run_type} run. Pass only runs of sweep, chaos and saturate."
             )
     return Runs([*sweeps.values()], losses, [*searches.values()], folders)
 

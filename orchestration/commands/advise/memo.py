@@ -11,10 +11,10 @@ from orchestration.commands.advise.results import leaving_zone, recommended_ack,
 from orchestration.commands.chaos.results import loss_bound, share
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.registry import find
 from orchestration.engines.runbook import Policy, runbook_of
 from orchestration.report.document import Passage, Section
 from orchestration.report.markup import code, literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, fixed, latency_decimals, plural, series
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ FAULT_NAMES = {
 
 def policy_of(option: Option, advice: Advice) -> Policy:
     """Return the policy of the runs, raised to the engine's default if that is stronger."""
-    engine = find(option.engine)
+    engine = recorded_engine(option.engine)
     nouns = {"leader": engine.leader_noun, "follower": engine.follower_noun}
 
     def in_own_words(name: str) -> str:
@@ -369,7 +369,7 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
     untested_ks = [other.k for other in same_engine if not other.goods]
     faults = option.goods.outages if option.goods else {}
     tested = advice.fault_settings.get(option.engine, ())
-    follower = find(option.engine).follower_noun
+    follower = recorded_engine(option.engine).follower_noun
     others = {
         "zone": "zone failures",
         "long-isolate": "long network partitions",

@@ -23,7 +23,6 @@ from orchestration.commands.chaos.results import (
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.registry import find
 from orchestration.findings.wording import with_ends
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, VERMILLION
@@ -39,6 +38,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import ABSENT, count, estimated, exact, fixed, latency_decimals, ms, series
 
 if TYPE_CHECKING:
@@ -200,7 +200,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         Column(
             "max followers down",
             [
-                str(find(option.engine).tolerated_failures(option.followers, option.k))
+                str(recorded_engine(option.engine).tolerated_failures(option.followers, option.k))
                 for option in options
             ],
         ),
@@ -247,7 +247,7 @@ def _details_caption(options: Sequence[Option]) -> str:
 def _forced(option: Option) -> str:
     if option.goods is None:
         return NOT_TESTED
-    is_elected = OWN_RULE in find(option.engine).promotes
+    is_elected = OWN_RULE in recorded_engine(option.engine).promotes
     return ABSENT if is_elected else f"{option.goods.forced} of {option.goods.faults}"
 
 
@@ -311,7 +311,7 @@ def _writes_lost(option: Option) -> str:
         return f"median {median:,.0f}, max {most:,.0f}{scaled}"
     scale = option.writes_lost[1] / max(map(max, by_fault.values()))
     texts = (
-        f"{fault_name(fault, find(option.engine))}: "
+        f"{fault_name(fault, recorded_engine(option.engine))}: "
         f"median {scale * statistics.median(lost):,.0f}, max {scale * lost[-1]:,.0f}"
         for fault, lost in by_fault.items()
     )
@@ -319,7 +319,11 @@ def _writes_lost(option: Option) -> str:
 
 
 def _outage(option: Option) -> str:
-    return downtimes_in_words(option.goods, find(option.engine)) if option.goods else NOT_TESTED
+    return (
+        downtimes_in_words(option.goods, recorded_engine(option.engine))
+        if option.goods
+        else NOT_TESTED
+    )
 
 
 def _reasons(advice: Advice) -> list[Column]:
@@ -350,7 +354,7 @@ def _instead(option: Option) -> str:
     if option.added_ms is not None:
         text += f", and adds {ms(option.added_ms)}"
     if option.goods is not None:
-        engine = find(option.engine)
+        engine = recorded_engine(option.engine)
         lost, spare = (
             count(number, engine.follower_noun)
             for number in (option.goods.further_losses, option.goods.followers_may_fail)

@@ -18,17 +18,22 @@ from msgspec.structs import replace
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import CONFIDENCE, least_share
+from orchestration.commands.advise.joining import (
+    acks_of,
+    clusters_of_benchmark,
+    clusters_of_chaos,
+    join,
+)
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.results import Found, summarise, why_no_more
 from orchestration.config.thresholds import COMPARISONS, TIME, Kind, Reader
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
-from orchestration.engines.registry import find, known
-from orchestration.errors import UsageError
 from orchestration.findings.cells import Cell, cells_of
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import code, literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, estimated, exact, fixed, latency_decimals, ms
 
 if TYPE_CHECKING:
@@ -205,8 +210,10 @@ def advise(
         UsageError: Runs of one engine differ in followers or acknowledgments.
     """
     timed = [*sweeps, *(search.run for search in searches)]
-    followers = _followers(timed, losses)
-    acks = _acks(timed, losses)
+    clusters, mismatches = join(
+        [*map(clusters_of_benchmark, timed), *map(clusters_of_chaos, losses)]
+    )
+    acks = {engine: str(spec.ack) for engine, spec in clusters.items()}
     prices = _prices(sweeps, acks)
     tried = {
         (summary.engine, outcome.k): (outcome, folders.get(summary.run, "FOLDER"))
@@ -218,13 +225,13 @@ def advise(
     zones = {summary.engine: summary.zones for summary in losses if summary.zones} | {
         name_of(run): zones
         for run in timed
-        if run.rows and (zones := zones_of_nodes(run.rows[0].links))
+        if (zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower))
     }
     options = [
         judged(
             _option(
                 at,
-                followers[at[0]],
+                clusters[at[0]].followers,
                 prices.get(at, (None, None)),
                 tried.get(at, (None, "")),
                 sustained.get(at),
@@ -245,12 +252,12 @@ def advise(
         runs=list(
             dict.fromkeys([run.manifest.run for run in timed] + [summary.run for summary in losses])
         ),
-        warnings=_warnings(timed, losses, acks),
+        warnings=list(dict.fromkeys([*_fault_warnings(losses), *mismatches])),
         conditions=conditions,
         options=options,
         chosen=chosen,
         zones=zones,
-        settings={name_of(run): run.manifest.scenario.get("settings", []) for run in sweeps},
+        settings={name_of(run): [*run.manifest.cluster.assignments] for run in sweeps},
         fault_settings={summary.engine: summary.settings for summary in losses},
         commands=list(dict.fromkeys(shlex.join(command) for command in commands if command)),
         follower_names={
@@ -290,7 +297,7 @@ def _repeat_commands(
                     _with_ack(command, ack) for of, command in runs if of == name and command
                 )
             )
-            for ack in find(name).acks
+            for ack in recorded_engine(name).acks
             if ack != measured
         }
         for name, measured in acks.items()
@@ -309,46 +316,8 @@ def _with_ack(command: Sequence[str], ack: str) -> str:
     return shlex.join([*kept, "--ack", ack])
 
 
-def _followers(timed: Sequence[Run], losses: Sequence[ChaosSummary]) -> dict[str, int]:
-    """The number of followers of each engine, which all its runs must share."""
-    counts: dict[str, int] = {}
-    runs = [(name_of(run), run.manifest.followers, run.manifest.run) for run in timed]
-    for engine, followers, name in runs + [
-        (summary.engine, summary.followers, summary.run) for summary in losses
-    ]:
-        if counts.setdefault(engine, followers) != followers:
-            raise UsageError(
-                f"The runs of {engine} cannot be combined: {name} has "
-                f"{count(followers, 'follower')}, but another has {counts[engine]}. Repeat one "
-                "with the same --followers."
-            )
-    return counts
-
-
 def name_of(run: Run) -> str:
-    engine = known(run.manifest.engine)
-    return engine.name if engine else run.manifest.engine
-
-
-def _acks(timed: Sequence[Run], losses: Sequence[ChaosSummary]) -> dict[str, str]:
-    """The ack of each engine: that of its runs with faults, else of its first other run."""
-    acks: dict[str, str] = {}
-    for summary in losses:
-        if acks.setdefault(summary.engine, summary.ack) != summary.ack:
-            raise UsageError(
-                f"The chaos runs of {summary.engine} cannot be combined: {summary.run} used --ack "
-                f"{summary.ack}, but another used {acks[summary.engine]}. Repeat one with the same "
-                "--ack."
-            )
-    for run in timed:
-        acks.setdefault(name_of(run), acks_of(run)[0])
-    return acks
-
-
-def acks_of(run: Run) -> list[str]:
-    """The acks of a run, memory first."""
-    acks = {row.ack or run.manifest.ack for row in run.rows} or {run.manifest.ack}
-    return sorted(acks, key=lambda ack: (ack != "memory", ack))
+    return run.manifest.cluster.engine
 
 
 def special_of(losses: ChaosSummary) -> str:
@@ -400,9 +369,7 @@ def _sustained(objective: str, result: QuorumResult) -> Sustained:
     )
 
 
-def _warnings(
-    timed: Sequence[Run], losses: Sequence[ChaosSummary], acks: Mapping[str, str]
-) -> list[str]:
+def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
     warnings = [
         f"{summary.engine}: {literal(summary.run)} used unusual faults ({special}), so its data "
         "loss may not be typical."
@@ -415,27 +382,7 @@ def _warnings(
         for goods in summary.goods
         if _has_only_old_reads(goods)
     ]
-    for run in timed:
-        name, wanted, measured = name_of(run), acks[name_of(run)], acks_of(run)
-        if wanted not in measured:
-            warnings.append(
-                f"{name}: {literal(run.manifest.run)} is ignored, because it used --ack "
-                f"{measured[0]} and the other runs used {wanted}."
-            )
-            continue
-        delays = run.rows[0].delay_ms if run.rows else None
-        for summary in losses:
-            if (
-                summary.engine == name
-                and delays is not None
-                and tuple(delays) != tuple(summary.delay_ms)
-            ):
-                low, high = summary.delay_ms
-                warnings.append(
-                    f"{name}: latency was measured with link delays of {exact(delays[0])} to "
-                    f"{exact(delays[1])} ms, but data loss with {exact(low)} to {exact(high)} ms."
-                )
-    return list(dict.fromkeys(warnings))
+    return warnings
 
 
 def _option(
@@ -510,7 +457,7 @@ def judged(
         answers.append(
             _judge_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} writes/s"), option)
         )
-    engine = find(option.engine)
+    engine = recorded_engine(option.engine)
     if engine.needs_majority and option.k < _majority(option.followers):
         answers.append((MISSED, BELOW_MAJORITY))
     if all(answer == MET for answer, _ in answers):
@@ -535,7 +482,10 @@ def leaving_zone(engine: str, zones: Mapping[str, str], ack: str) -> int:
     Args:
         zones: of each node, by its name.
     """
-    store, others = find(engine), [zone for name, zone in zones.items() if name != "leader"]
+    store, others = (
+        recorded_engine(engine),
+        [zone for name, zone in zones.items() if name != "leader"],
+    )
     layout = Layout(others, zones.get("leader", ""))
     failures = ((k, guarantees(layout, k).leader_zone) for k in range(1, len(others) + 1))
     k = next((k for k, failure in failures if failure and failure.keeps_writes), 0)

@@ -24,10 +24,10 @@ from orchestration.commands.chaos.results import (
     Part,
     Round,
 )
-from orchestration.engines import faults
+from orchestration.engines import faults, journal
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.lifecycle import create_cluster, for_failovers
+from orchestration.engines.lifecycle import for_failovers, open_cluster
 from orchestration.engines.polling import wait_until
 from orchestration.errors import ClusterError
 from orchestration.histories.files import read_history, write_history
@@ -42,8 +42,9 @@ from orchestration.system.terminal import tell
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from orchestration.commands.chaos.plan import ChaosPlan, Strike
+    from orchestration.commands.chaos.plan import ChaosPlan, PlannedFault
     from orchestration.engines.faults import Fault
+    from orchestration.engines.protocol import FailoverCluster
     from orchestration.engines.status import Node
     from orchestration.histories.judgment import Judgment
     from orchestration.runs.folder import RunFolder
@@ -66,7 +67,7 @@ KEYS = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Stage:
+class ClusterRun:
     """One cluster of a run: its number ``part``, its write quorum ``k``, and where it runs."""
 
     plan: ChaosPlan
@@ -97,27 +98,28 @@ class Campaign:
             it is complete, because it can lose writes from the moment it is injected.
     """
 
-    def __init__(self, stage: Stage) -> None:
-        self._stage = stage
+    _cluster: FailoverCluster
+
+    def __init__(self, cluster_run: ClusterRun) -> None:
+        self._cluster_run = cluster_run
         self.rounds: list[Round] = []
-        plan, engine = stage.plan, stage.plan.engine
+        plan, engine = cluster_run.plan, cluster_run.plan.engine
         secret = password_of(plan.cluster)
-        self._logs = stage.run.node_logs / stage.name
+        self._logs = cluster_run.run.node_logs / cluster_run.name
         self._logs.mkdir(parents=True)
         # Part of our keys on an existing cluster, which may hold those of an earlier run.
         self._tag = f"{secrets.token_hex(4)}-" if plan.cluster.attached else ""
         has_disk = plan.cluster.attached is None and engine.uses_disk(plan.cluster.ack)
         self._context = ClusterContext(
             log_dir=self._logs,
-            data_dir=stage.run.make_node_data() / stage.name if has_disk else None,
+            data_dir=cluster_run.run.make_node_data() / cluster_run.name if has_disk else None,
             secret=secret,
-            delay_seed=plan.seed + stage.part,
+            delay_seed=plan.seed + cluster_run.part,
             may_fail=True,
             key_tag=self._tag,
-            held=stage.guard.held,
+            held=cluster_run.guard.held,
             say=tell,
         )
-        self._cluster = for_failovers(create_cluster(plan.cluster_to_open, self._context))
         self._secret = secret
         self._stack = ExitStack()
         self._current_fault: tuple[Fault, Node] | None = None
@@ -128,16 +130,17 @@ class Campaign:
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
-            stack.callback(self._stop)
-            self._cluster.start()
+            stack.push(_forget_stopped_nodes)
+            spec = self._cluster_run.plan.cluster_to_open
+            self._cluster = for_failovers(stack.enter_context(open_cluster(spec, self._context)))
             self._wait_whole()
-            self._cluster.set_quorum(self._stage.k)
+            self._cluster.set_quorum(self._cluster_run.k)
             self._clients = tuple(self._start_clients(group, stack) for group in "ab")
             self._stack = stack.pop_all()
         return self
 
     def _start_clients(self, group: str, stack: ExitStack) -> Clients:
-        with self._stage.guard.held():
+        with self._cluster_run.guard.held():
             clients = Clients(
                 self._plan_of(group), self._logs / f"clients-{group}.log", self._secret
             )
@@ -152,49 +155,49 @@ class Campaign:
     def histories(self) -> list[str]:
         return [str(clients.history) for clients in self._clients]
 
-    def strike(self, strike: Strike) -> None:
+    def inject(self, planned: PlannedFault) -> None:
         """Make the leader fail, promote another node, and read the acknowledged writes again.
 
         Raises:
             ClusterError: No node could be promoted, or not all nodes follow it in the end.
         """
-        time.sleep(strike.after_s)  # under load
+        time.sleep(planned.after_s)  # under load
         self._wait_whole()  # nodes may have chosen another leader meanwhile
         old, cluster = self._leader(), self._cluster
         others = [node for node in cluster.nodes if node.node_id != old.node_id]
-        if strike.fault == faults.SILENT_FOLLOWER:
+        if planned.fault == faults.SILENT_FOLLOWER:
             self.rounds.append(self._silence(others[0]))
             return
-        further = [others[number] for number in strike.followers]
-        self._cut_off([others[number] for number in strike.lagging])
-        began_ns, aim_ms = self._inject(strike.fault, old, further)
+        further = [others[number] for number in planned.followers]
+        self._cut_off([others[number] for number in planned.lagging])
+        began_ns, aim_ms = self._begin_fault(planned.fault, old, further)
         self._reconnect()
-        if strike.fault not in faults.PARTITIONS:
+        if planned.fault not in faults.PARTITIONS:
             # An operator promotes after all that was sent has arrived.
-            _sleep_until(began_ns, self._stage.plan.delay_ms[1] / 1_000)
+            _sleep_until(began_ns, self._cluster_run.plan.delay_ms[1] / 1_000)
         is_refused = self._promote()
         led_ns = self._record_promotion(is_forced=is_refused)
         new = self._leader()
         movers, stayers = self._clients
         movers.move(new)
         # The failed nodes stay down meanwhile: restoring them at once would hide blocked writes.
-        is_blocked = not self._do_writes_resume(strike.fault)
-        if strike.fault == "long-isolate":
+        is_blocked = not self._do_writes_resume(planned.fault)
+        if planned.fault == "long-isolate":
             _sleep_until(began_ns, faults.LONG_ISOLATE_S)
-        if strike.fault not in faults.DEADLY:
+        if planned.fault not in faults.DEADLY:
             # The stayers still write to the old leader; what it acknowledges now may be lost.
-            faults.end(strike.fault, cluster, old)
+            faults.end(planned.fault, cluster, old)
             time.sleep(LINGER_S)
-        with self._stage.guard.held():
+        with self._cluster_run.guard.held():
             for node in (old, *further):
                 cluster.restart(node.node_id)
-            faults.note_fault(cluster.nodes)
+            journal.record_nodes(self._cluster_run.plan.engine.name, cluster.nodes)
         stayers.move(new)
         self._wait_whole()
         if self._leader() != new:
             self._move_all()
         self._current_fault = None
-        measured = self._round(strike.fault, old, began_ns, led_ns, is_blocked=is_blocked)
+        measured = self._round(planned.fault, old, began_ns, led_ns, is_blocked=is_blocked)
         self.rounds[-1] = replace(measured, aim_ms=aim_ms, is_refused=is_refused)
 
     def _record_promotion(self, *, is_forced: bool) -> int:
@@ -211,7 +214,7 @@ class Campaign:
         began_ns = time.perf_counter_ns()
         faults.begin(faults.SILENT_FOLLOWER, self._cluster, follower)
         # Acknowledgments that it sent before must not pass for resumed writes.
-        time.sleep(self._stage.plan.delay_ms[1] / 1_000 + LINGER_S)
+        time.sleep(self._cluster_run.plan.delay_ms[1] / 1_000 + LINGER_S)
         is_blocked = not self._do_writes_resume(faults.SILENT_FOLLOWER)
         resumed_ns = time.perf_counter_ns()
         self._reconnect()
@@ -222,9 +225,9 @@ class Campaign:
         )
 
     def _do_writes_resume(self, fault: Fault) -> bool:
-        plan = self._stage.plan
+        plan = self._cluster_run.plan
         limit_s = RESUME_LIMIT_S
-        if plan.followers_left(fault) < self._stage.k:
+        if plan.followers_left(fault) < self._cluster_run.k:
             engine = plan.engine
             # At a low rate, the next write is not due at once.
             limit_s = BLOCKED_AFTER_S + CLIENTS / plan.rate_per_s
@@ -238,8 +241,8 @@ class Campaign:
         """Read the acknowledged writes again, and return the record of a fault."""
         checks = [clients.check_writes() for clients in self._clients]
         return Round(
-            k=self._stage.k,
-            part=self._stage.part,
+            k=self._cluster_run.k,
+            part=self._cluster_run.part,
             fault=fault,
             node=node.node_id,
             began_ns=began_ns,
@@ -252,7 +255,7 @@ class Campaign:
             is_blocked=is_blocked,
         )
 
-    def _inject(
+    def _begin_fault(
         self, fault: Fault, leader: Node, followers: Sequence[Node]
     ) -> tuple[int, float | None]:
         """Inject a fault into the leader, and crash these followers with it.
@@ -265,13 +268,15 @@ class Campaign:
             *(faults.prepare("crash", self._cluster, node) for node in followers),
         ]
         aimed_ns = (
-            self._clients[0].await_write(RESUME_LIMIT_S) if self._stage.plan.is_aimed else None
+            self._clients[0].await_write(RESUME_LIMIT_S)
+            if self._cluster_run.plan.is_aimed
+            else None
         )
         began_ns = time.perf_counter_ns()
         self.rounds.append(
             Round(
-                k=self._stage.k,
-                part=self._stage.part,
+                k=self._cluster_run.k,
+                part=self._cluster_run.part,
                 fault=fault,
                 node=leader.node_id,
                 began_ns=began_ns,
@@ -307,7 +312,7 @@ class Campaign:
             self._lagging.pop()
 
     def heal(self) -> None:
-        """Repair the cluster after an interrupted `strike`, so that its writes can be judged."""
+        """Repair the cluster after an interrupted `inject`, so that its writes can be judged."""
         self._reconnect()
         if self._current_fault is None:
             self._wait_whole()
@@ -317,7 +322,7 @@ class Campaign:
             faults.end(fault, cluster, old)
         # A second promotion completes an interrupted one. Members that elect their leader
         # need none: they may keep the old one, now that its fault has ended.
-        if self._leader().node_id == old.node_id and self._stage.plan.rule != OWN_RULE:
+        if self._leader().node_id == old.node_id and self._cluster_run.plan.rule != OWN_RULE:
             self._record_promotion(is_forced=self._promote())
         for node in cluster.nodes:
             if node.process is None or processes.find(node.process) is None or node == old:
@@ -347,18 +352,18 @@ class Campaign:
             Whether it took force, since too few nodes were left to surely have each write.
         """
         deadline_s = time.monotonic() + PROMOTE_LIMIT_S
-        old, plan = self._cluster.leader_url, self._stage.plan
+        old, plan = self._cluster.leader_url, self._cluster_run.plan
         if plan.rule == OWN_RULE:  # only a wait, which Ctrl-C may end
             self._cluster.promote(OWN_RULE)
             return False
         rule, engine = plan.rule, plan.engine
         may_refuse = plan.most_taken > engine.failures_without_force(
-            plan.cluster.followers, self._stage.k
+            plan.cluster.followers, self._cluster_run.k
         )
         while True:
             try:
                 # After an interrupt here, we would not know which node leads.
-                with self._stage.guard.held():
+                with self._cluster_run.guard.held():
                     promotion = self._cluster.promote(rule)
             except ClusterError:
                 if self._cluster.leader_url != old or time.monotonic() > deadline_s:
@@ -375,35 +380,40 @@ class Campaign:
 
     def _wait_whole(self) -> None:
         hint = f"their logs are in {self._logs}"
-        if self._stage.plan.cluster.attached:
+        if self._cluster_run.plan.cluster.attached:
             hint = f"check them with `quorumeter status --attach {self._cluster.leader_url}`"
-        leader = self._stage.plan.engine.leader_noun
+        leader = self._cluster_run.plan.engine.leader_noun
         problem = f"some nodes are not replicating from the {leader} ({hint})"
         wait_until(self._cluster.is_whole, problem, WHOLE_LIMIT_S)
-        faults.note_fault(self._cluster.nodes)
+        journal.record_nodes(self._cluster_run.plan.engine.name, self._cluster.nodes)
 
     def _plan_of(self, group: str) -> ClientsPlan:
-        stage, plan, engine = self._stage, self._stage.plan, self._stage.plan.engine
-        folder = stage.run.path / HISTORIES
+        cluster_run, plan, engine = (
+            self._cluster_run,
+            self._cluster_run.plan,
+            self._cluster_run.plan.engine,
+        )
+        folder = cluster_run.run.path / HISTORIES
         folder.mkdir(exist_ok=True)
         return ClientsPlan(
             engine=engine.driver,
-            write_quorum=stage.k if engine.quorum_is_of == "client" else None,
+            write_quorum=cluster_run.k if engine.quorum_is_of == "client" else None,
             group=group,
             clients=CLIENTS // 2,
             rate_per_s=plan.rate_per_s / 2,
             keys=KEYS,
-            seed=plan.seed + stage.part,
-            is_linearizable=promises_linearizability(plan, stage.k),
+            seed=plan.seed + cluster_run.part,
+            is_linearizable=promises_linearizability(plan, cluster_run.k),
             is_idempotent=engine.is_idempotent,
-            history=str(folder / f"{stage.name}-{group}.jsonl"),
+            history=str(folder / f"{cluster_run.name}-{group}.jsonl"),
             tag=self._tag,
         )
 
-    def _stop(self) -> None:
-        with self._stage.guard.held():
-            self._cluster.stop()
-            faults.forget_fault()
+
+def _forget_stopped_nodes(_type: object, error: BaseException | None, _traceback: object) -> None:
+    """Clear the journal, unless the cleanup failed and the next command has to finish it."""
+    if not isinstance(error, ClusterError):
+        journal.forget_nodes()
 
 
 def _sleep_until(began_ns: int, after_s: float) -> None:
@@ -505,7 +515,10 @@ class Writes:
 
 
 def judge_part(
-    stage: Stage, rounds: Sequence[Round], histories: Sequence[str], state: FinalState | None
+    cluster_run: ClusterRun,
+    rounds: Sequence[Round],
+    histories: Sequence[str],
+    state: FinalState | None,
 ) -> tuple[list[Round], Part]:
     """Judge one cluster, and merge its history into one file.
 
@@ -516,13 +529,13 @@ def judge_part(
     operations = [one for path in histories for one in read_history(Path(path))]
     operations.sort(key=lambda one: one.start_ns)
     final = [] if state is None else _final_reads(operations, state.contents)
-    is_linearizable = promises_linearizability(stage.plan, stage.k)
+    is_linearizable = promises_linearizability(cluster_run.plan, cluster_run.k)
     found = judge([*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION)
     writes = Writes(operations)
     rounds = _with_final_losses(rounds, found.endings.lost)
     rounds = [*map(writes.measure, rounds, [0, *(round_.whole_ns for round_ in rounds)])]
-    name = f"{HISTORIES}/{stage.name}.jsonl.gz"
-    write_history(stage.run.path / name, [*operations, *final])
+    name = f"{HISTORIES}/{cluster_run.name}.jsonl.gz"
+    write_history(cluster_run.run.path / name, [*operations, *final])
     for path in histories:
         Path(path).unlink()
     known = {key for round_ in rounds for key in round_.lost}
@@ -535,9 +548,9 @@ def judge_part(
         verdict, reason, witness = Verdict.UNKNOWN, "the history is incomplete", None
     kinds = dict.fromkeys(round_.fault for round_ in rounds if not round_.is_interrupted)
     part = Part(
-        part=stage.part,
-        k=stage.k,
-        seed=stage.plan.seed,
+        part=cluster_run.part,
+        k=cluster_run.k,
+        seed=cluster_run.plan.seed,
         history=name,
         operations=len(operations),
         acknowledged=sum(one.is_ok and one.is_write and _is_once(one) for one in operations),

@@ -13,12 +13,14 @@ from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.compat import manifests
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE, Engine
-from orchestration.engines.faults import SILENT_FOLLOWER, Fault, injectable
+from orchestration.engines.faults import FAULTS, SILENT_FOLLOWER, Fault, injectable
 from orchestration.engines.registry import all_engines, find
-from orchestration.engines.spec import NO_DELAY_MS, Ack, ClusterSpec
+from orchestration.engines.spec import DELAY_MODELS, NO_DELAY_MS, ClusterSpec
 from orchestration.errors import UsageError
-from orchestration.text import count, plural, series
+from orchestration.runs.engines import recorded_engine
+from orchestration.text import count, exact, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,7 +58,7 @@ START_S = 5.0
 MOST_KILLS = 24
 
 
-class Strike(NamedTuple):
+class PlannedFault(NamedTuple):
     """A fault of the leader, ``after_s`` after the cluster has recovered from the last one.
 
     Attributes:
@@ -106,7 +108,7 @@ class ChaosPlan:
 
     @property
     def engine(self) -> Engine:
-        return find(self.cluster.engine)
+        return recorded_engine(self.cluster.engine)
 
     @property
     def cluster_to_open(self) -> ClusterSpec:
@@ -194,19 +196,21 @@ class ChaosPlan:
         full, rest = divmod(self.kills, most)
         return [(k, kills) for k in self.quorums for kills in [most] * full + [rest] * (rest > 0)]
 
-    def strikes(self, k: int, part: int, kills: int) -> list[Strike]:
+    def planned_faults(self, k: int, part: int, kills: int) -> list[PlannedFault]:
         """The faults of one cluster, the ``part``-th of the run."""
         source = random.Random(f"{self.seed}/{part}/{k}")  # noqa: S311 - moments, no secrets
 
-        def struck(fault: Fault) -> Strike:
+        def planned(fault: Fault) -> PlannedFault:
             after_s = source.uniform(*QUIET_S)
             zone = self.neighbours if fault == "zone" else ()
             others = [one for one in range(self.cluster.followers) if one not in zone]
             chosen = tuple(source.sample(others, self.further + self.lagging))
-            return Strike(fault, after_s, zone + chosen[: self.further], chosen[self.further :])
+            return PlannedFault(
+                fault, after_s, zone + chosen[: self.further], chosen[self.further :]
+            )
 
         first = part % self.kills if self.most_kills == 1 else 0
-        return [struck(self.faults[(first + n) % len(self.faults)]) for n in range(kills)]
+        return [planned(self.faults[(first + n) % len(self.faults)]) for n in range(kills)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -226,6 +230,7 @@ class ChaosRequest:
 
 
 def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
+    """Return the plan for clusters that the run starts."""
     engine = request.cluster.selected_engine
     if not engine.promotes:
         names = (name for name, other in all_engines().items() if other.promotes)
@@ -240,20 +245,25 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
             "chaos cannot inject faults into containers. Omit --in to run the nodes as local "
             "processes."
         )
+    return _plan_for(spec, cluster.select_quorums(spec, default=slice(4)), request, fresh_seed)
+
+
+def _plan_for(
+    spec: ClusterSpec, quorums: tuple[int, ...], request: ChaosRequest, fresh_seed: int
+) -> ChaosPlan:
+    engine = find(spec.engine)
     if not spec.followers:
         raise UsageError(
             f"A failover requires a {engine.follower_noun} to promote. Set --followers to 1 or "
             "more."
         )
-    ack, followers, delay_ms = spec.ack, spec.followers, spec.delay_ms or NO_DELAY_MS
-    quorums = cluster.select_quorums(spec, default=slice(4))
     plan = ChaosPlan(
         cluster=spec,
         quorums=quorums,
         kills=request.kills or DEFAULT_KILLS,
-        faults=_faults(request.faults, engine, ack, delay_ms),
+        faults=_faults(request.faults, spec),
         further=request.further or 0,
-        lagging=_lagging(request, engine, followers, quorums, delay_ms),
+        lagging=_lagging(request, spec, quorums),
         is_aimed=bool(request.is_aimed),
         rule=_rule(request.rule, engine),
         rate_per_s=request.rate_per_s or RATE_PER_S,
@@ -261,6 +271,27 @@ def make_plan(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     )
     _check_survivors(plan, engine)
     return plan
+
+
+def notes_on_defaults(request: ClusterRequest, plan: ChaosPlan) -> list[str]:
+    """Return a sentence on each default in effect that differs from that of `sweep`."""
+    if plan.cluster.attached:
+        return []
+    notes, usual = [], request.to_spec()
+    if usual.links != plan.cluster.links:
+        low, high = map(exact, plan.delay_ms)
+        notes.append(
+            f"By default, chaos adds link delays of {low} to {high} ms, and sweep and saturate add "
+            f"none. To make the runs match, pass --delay {low}:{high} to those commands."
+        )
+    usual_quorums = request.select_quorums(usual)
+    if plan.engine.axis == "k" and usual_quorums != plan.quorums:
+        notes.append(
+            f"By default, chaos tests k={format_quorums(plan.quorums)}, and sweep measures "
+            f"k={format_quorums(usual_quorums)}. To test all of them, pass "
+            f"--k {format_quorums(usual_quorums)}."
+        )
+    return notes
 
 
 def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
@@ -290,48 +321,52 @@ def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
         )
 
 
-def _lagging(
-    request: ChaosRequest,
-    engine: Engine,
-    followers: int,
-    quorums: Sequence[int],
-    delay_ms: tuple[float, float],
-) -> int:
-    wanted, most = request.lagging or 0, followers - quorums[-1] - (request.further or 0)
+def _available_faults(spec: ClusterSpec) -> list[Fault]:
+    engine = find(spec.engine)
+    if spec.attached:
+        return [fault for fault in FAULTS if fault in engine.attached_faults]
+    return injectable(engine, spec.ack, has_relays=spec.has_delays)
+
+
+def _lagging(request: ChaosRequest, spec: ClusterSpec, quorums: Sequence[int]) -> int:
+    engine, wanted = find(spec.engine), request.lagging or 0
+    most = spec.followers - quorums[-1] - (request.further or 0)
     if wanted and wanted > most:
         raise UsageError(
             f"--lagging {wanted} is too high. At k={quorums[-1]}, at most "
             f"{count(max(most, 0), engine.follower_noun)} can lag, because writes wait for the "
             "others. Lower --lagging or --k."
         )
-    if wanted and engine.delay_ms is None:
+    if not wanted or "isolate" in _available_faults(spec):
+        return wanted
+    if engine.delay_ms is None or spec.attached:
         raise UsageError(
             f"--lagging requires network partitions, which are not supported for {engine.name}. "
             "Remove the option."
         )
-    if wanted and "isolate" not in injectable(engine, "", has_relays=bool(max(delay_ms))):
-        raise UsageError(f"--lagging requires network partitions. {_NEEDS_DELAY}")
-    return wanted
+    raise UsageError(f"--lagging requires network partitions. {_NEEDS_DELAY}")
 
 
-def _faults(
-    text: str | None, engine: Engine, ack: Ack, delay_ms: tuple[float, float]
-) -> tuple[Fault, ...]:
-    available = injectable(engine, ack, has_relays=bool(max(delay_ms)))
+def _faults(text: str | None, spec: ClusterSpec) -> tuple[Fault, ...]:
+    engine, available = find(spec.engine), _available_faults(spec)
     if text is None:
-        return tuple(fault for fault in DEFAULT_FAULTS if fault in available)
-    names = text.replace(" ", "").split(",")
+        return tuple([fault for fault in DEFAULT_FAULTS if fault in available] or available)
+    names = _names(text)
     if unavailable := [name for name in names if name not in available]:
         name, remedy = unavailable[0], ""
-        if name in injectable(engine, "fsync", has_relays=bool(max(delay_ms))):
+        if name in _available_faults(replace(spec, ack="fsync")):
             remedy = " It requires --ack fsync."
-        elif engine.delay_ms is not None and name in injectable(engine, ack, has_relays=True):
+        elif engine.delay_ms is not None and name in injectable(engine, spec.ack, has_relays=True):
             remedy = f" {_NEEDS_DELAY}"
         raise UsageError(
             f"The fault {name!r} is not available.{remedy} With the current options, --faults "
             f"accepts {series(available)}."
         )
     return tuple(fault for name in names for fault in available if fault == name)
+
+
+def _names(faults: str) -> list[str]:
+    return faults.replace(" ", "").split(",")
 
 
 def _rule(name: str | None, engine: Engine) -> str:
@@ -354,23 +389,28 @@ def check_place(request: ChaosRequest) -> None:
         return
     engine = cluster.selected_engine
     if not engine.attached_faults:
+        able = [other.display_name for other in all_engines().values() if other.attached_faults]
         raise UsageError(
             f"chaos cannot inject faults into an existing {engine.name} cluster. --attach works "
-            "only with the built-in store. To test a local cluster instead, replace --attach with "
+            f"only with {series(able)}. To test a local cluster instead, replace --attach with "
             f"--engine {engine.name}."
         )
-    had = {"--ack": cluster.acks, "--delay": cluster.links}
-    if given := [name for name, value in had.items() if value is not None]:
+    if cluster.to_spec().links:
         raise UsageError(
-            f"{given[0]} cannot be used with --attach, because an existing cluster keeps its own "
-            f"settings. Remove {given[0]}."
+            "--delay cannot be used with --attach, because an existing cluster keeps its own "
+            "settings. Remove --delay."
         )
-    if request.faults not in {None, "isolate"} or request.further:
-        option = "--follower-failures" if request.further else f"--faults {request.faults}"
+    possible = {*engine.attached_faults}
+    option = ""
+    if request.further and "crash" not in possible:
+        option = "--follower-failures"
+    elif request.faults is not None and not {*_names(request.faults)} <= possible:
+        option = f"--faults {request.faults}"
+    if option:
+        lagging = " It can also partition followers (--lagging)." * ("isolate" in possible)
         raise UsageError(
-            f"{option} cannot be used with --attach, because chaos cannot kill or freeze the "
-            "processes of an existing cluster. It can only partition the leader (--faults isolate) "
-            "and followers (--lagging)."
+            f"{option} cannot be used with --attach. In an existing cluster, chaos can inject only "
+            f"--faults {','.join(engine.attached_faults)}.{lagging}"
         )
 
 
@@ -378,24 +418,27 @@ def make_attached_plan(
     request: ChaosRequest,
     membership: Membership,
     quorum: Quorum,
-    facts: ClusterInfo,
+    info: ClusterInfo,
     *,
     fresh_seed: int,
 ) -> ChaosPlan:
-    """The plan for an existing cluster; its k is kept unless others are given."""
+    """Return the plan for an existing cluster, which keeps its k unless others are given."""
     _check_allowed(request.allowed, membership.nodes)
-    described = ClusterRequest(
-        engine=request.cluster.selected_engine.name,
+    acks = [*request.cluster.selected_engine.acks]
+    spec = replace(
+        request.cluster.to_spec(),
         followers=quorum.followers,
-        quorums=request.cluster.quorums or str(quorum.k),
-        links=facts.links or (facts.delay_ms and same_links(1, facts.delay_ms)),
+        # If the nodes differ, an acknowledgment may be of the weakest level.
+        ack=next((ack for ack in acks if ack == info.ack), acks[0]),
+        links=info.links or same_links(1, info.delay_ms or NO_DELAY_MS),
+        delay_model=next((model for model in DELAY_MODELS if model == info.delay_model), None),
     )
-    known = replace(request, cluster=described, faults="isolate")
-    # If only some nodes have a disk, an acknowledgment may come from memory.
-    ack: Ack = "fsync" if facts.ack == "fsync" else "memory"
-    plan = make_plan(known, fresh_seed=fresh_seed)
-    spec = replace(plan.cluster, ack=ack, location=request.cluster.to_spec().location)
-    return replace(plan, cluster=spec, membership=membership)
+    quorums = request.cluster.select_quorums(
+        spec,
+        fixed_quorum=quorum.k if quorum.is_fixed else None,
+        default=slice(quorum.k, quorum.k + 1),
+    )
+    return replace(_plan_for(spec, quorums, request, fresh_seed), membership=membership)
 
 
 def _check_allowed(allowed: str | None, nodes: Sequence[str]) -> None:

@@ -20,20 +20,20 @@ from orchestration.compat import manifests
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation, unwritten
 from orchestration.histories.register import check_register
 from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
-from orchestration.runs.folder import CHAOS, RunStatus
-from orchestration.runs.records import read_manifest
+from orchestration.runs.folder import CHAOS
+from orchestration.runs.records import RunHeader, read_manifest
 from orchestration.text import ABSENT, count, exact, fixed, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from orchestration.engines.engine import Engine
-    from orchestration.engines.spec import ClusterSpec
 
 
 # --------------------------------------------------------------------------------------------------
@@ -126,22 +126,13 @@ class Part(msgspec.Struct, kw_only=True):
     response_ms: dict[str, dict[str, list[float | None]]] = {}
 
 
-class ChaosManifest(msgspec.Struct, kw_only=True):
-    """The parts of ``manifest.json`` that the report uses."""
+class ChaosManifest(RunHeader, kw_only=True):
+    """``manifest.json`` of a chaos run."""
 
-    run: str
     plan: ChaosPlan
     ack: str = ""
     engine_version: str = ""
-    command: list[str] = []
-    versions: dict[str, str] = {}
-    machine: dict[str, Any] = {}
-    started_at: str = ""
-    finished_at: str | None = None
-    status: RunStatus = "running"
-    message: str = ""
-    forecast_ms: dict[int, float] = {}
-    label: str = ""
+    forecast_ms: dict[int, float] = msgspec.field(default_factory=dict)
 
     @property
     def cluster(self) -> ClusterSpec:
@@ -153,7 +144,7 @@ class ChaosManifest(msgspec.Struct, kw_only=True):
 
     def as_dict(self) -> dict[str, Any]:
         """Return the content of ``manifest.json``."""
-        values: dict[str, Any] = msgspec.to_builtins(self)
+        values: dict[str, Any] = msgspec.to_builtins(self, str_keys=True)
         clusters = msgspec.to_builtins(self.clusters)
         return values | {"kind": CHAOS, "clusters": clusters, "plan": self.plan.as_dict()}
 
@@ -196,8 +187,7 @@ def _completed(one: Round, plan: ChaosPlan) -> Round:
     """
     if one.is_blocked is not None:
         return one
-    # The built-in store lowers k in a promotion, to the number of followers that remain.
-    is_short = plan.followers_left(one.fault) < one.k and not plan.engine.is_own
+    is_short = plan.followers_left(one.fault) < one.k and not manifests.lowered_k(plan.cluster)
     return replace(
         one,
         is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
@@ -330,6 +320,7 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     is_loss_expected: bool = False
     settings: tuple[str, ...] = ()
     zones: dict[str, str] = {}
+    cluster: ClusterSpec
     goods: list[QuorumOutcome]
     command: list[str] = []
 
@@ -371,6 +362,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         is_loss_expected=_is_loss_expected(goods, plan),
         settings=plan.cluster.assignments,
         zones=zones_of_nodes(plan.cluster.link_per_follower),
+        cluster=plan.cluster,
         goods=goods,
         command=manifest.command,
     )

@@ -17,8 +17,10 @@ from orchestration.config.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTri
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
 from orchestration.findings.validity import judge_answers
+from orchestration.runner.benchmark import begin, resolve, run_benchmark
+from orchestration.runner.output import print_plan
 from orchestration.runner.progress import announcement
-from orchestration.runner.session import begin, print_plan, resolve, run_session
+from orchestration.runs.folder import SATURATE
 from orchestration.runs.records import TrialRow
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import tell
@@ -30,8 +32,8 @@ if TYPE_CHECKING:
     from orchestration.analysis.search import Answer
     from orchestration.config.goal import Goal
     from orchestration.config.request import SweepRequest
-    from orchestration.runner.measuring import Measurement
-    from orchestration.runner.session import OutputOptions
+    from orchestration.runner.measurement import Measurement
+    from orchestration.runner.output import OutputOptions
 
 
 # A search tells how long it takes to find this rate, as an example.
@@ -74,14 +76,18 @@ def plan_run(request: SaturateRequest, *, fresh_seed: int) -> tuple[Scenario, Go
 def saturate(request: SaturateRequest, output: OutputOptions, *, fresh_seed: int) -> int:
     with SignalGuard(watch_parent=True) as guard:
         scenario, goal = plan_run(request, fresh_seed=fresh_seed)
-        session = begin(
-            request.sweep, scenario, planned_trials=None, saturation=msgspec.to_builtins(goal)
+        benchmark = begin(
+            request.sweep,
+            scenario,
+            planned_trials=None,
+            run_type=SATURATE,
+            saturation=msgspec.to_builtins(goal),
         )
         longest_s = _duration_s(scenario, goal, confirming=goal.search.most_trials)
         subject = f"the maximum throughput at {count(len(goal.quorums), 'write quorum')}"
         duration = f"{announcement(subject, longest_s, at_most=True)} {_example(scenario, goal)}"
-        session = replace(session, announcement=duration)
-        return run_session(session, partial(search, goal), guard, output)
+        benchmark = replace(benchmark, announcement=duration)
+        return run_benchmark(benchmark, partial(search, goal), guard, output)
 
 
 def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:

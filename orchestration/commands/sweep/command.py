@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 from rich import box
 from rich.table import Table
 
-from orchestration.compat import renamed
+from orchestration.commands.sweep.schedule import expected_measuring_s, in_plan_order
+from orchestration.compat import manifests, renamed
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_duration
 from orchestration.config.request import SweepRequest
@@ -29,20 +29,20 @@ from orchestration.config.workers import Address
 from orchestration.errors import UsageError
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
-from orchestration.runner.measuring import Session, expected_measuring_s, in_plan_order
-from orchestration.runner.progress import announcement
-from orchestration.runner.run_types import kind_of
-from orchestration.runner.session import (
-    OutputOptions,
+from orchestration.runner.benchmark import (
+    Benchmark,
     begin,
     check_machine,
-    check_same_environment,
     in_gib,
     resolve,
-    run_session,
-    worst,
+    run_benchmark,
 )
-from orchestration.runs.folder import SCHEMA, RunFolder, timestamp
+from orchestration.runner.lifecycle import ActiveRun
+from orchestration.runner.outcome import worst
+from orchestration.runner.output import OutputOptions
+from orchestration.runner.progress import announcement
+from orchestration.runner.run_types import run_type_of
+from orchestration.runs.folder import SCHEMA
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
@@ -64,11 +64,11 @@ LONG_S = 3_600.0
 def sweep(request: SweepRequest, output: OutputOptions, *, fresh_seed: int) -> int:
     """Run a sweep; the exit code is its verdict's, unless it was stopped."""
     with SignalGuard(watch_parent=True) as guard:
-        session = start(request, fresh_seed=fresh_seed)
-        return run_session(session, in_plan_order, guard, output)
+        benchmark = start(request, fresh_seed=fresh_seed)
+        return run_benchmark(benchmark, in_plan_order, guard, output)
 
 
-def start(request: SweepRequest, *, fresh_seed: int) -> Session:
+def start(request: SweepRequest, *, fresh_seed: int) -> Benchmark:
     scenario = resolve(request, fresh_seed=fresh_seed)
     for sentence in foreseen(scenario):
         tell(sentence)
@@ -80,12 +80,12 @@ def start(request: SweepRequest, *, fresh_seed: int) -> Session:
     return _announced(begin(request, scenario, planned_trials=len(plan(scenario))))
 
 
-def _announced(session: Session) -> Session:
-    """Return the session with the sentence that says how long its missing trials will take."""
-    scenario = session.scenario
-    trials = count(len(plan(scenario)) - len(session.done), "trial")
-    expected_s = scenario.start_s + expected_measuring_s(scenario, session.done) + REPORT_S
-    return replace(session, announcement=announcement(trials, expected_s))
+def _announced(benchmark: Benchmark) -> Benchmark:
+    """Return the benchmark with the sentence that says how long its missing trials will take."""
+    scenario = benchmark.scenario
+    trials = count(len(plan(scenario)) - len(benchmark.done), "trial")
+    expected_s = scenario.start_s + expected_measuring_s(scenario, benchmark.done) + REPORT_S
+    return replace(benchmark, announcement=announcement(trials, expected_s))
 
 
 def sweep_all(
@@ -108,9 +108,9 @@ def sweep_all(
         for line, request in requests.items():
             if not is_quiet:
                 print_note(line)
-            session = start(request, fresh_seed=0)
-            folders.append(session.run.path)
-            codes.append(run_session(session, in_plan_order, guard, output))
+            benchmark = start(request, fresh_seed=0)
+            folders.append(benchmark.run.folder.path)
+            codes.append(run_benchmark(benchmark, in_plan_order, guard, output))
             if read_run(folders[-1]).manifest.status in ends_at:
                 break
     except Interrupted as stop:
@@ -123,7 +123,7 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
     scenario = resolve(request, fresh_seed=fresh_seed)
     check_machine(scenario)
     if is_json:
-        found = {
+        values = {
             "scenario": scenario.as_dict(),
             "clusters": msgspec.to_builtins(scenario.clusters()),
             "records_bytes": records_bytes(scenario),
@@ -134,8 +134,8 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
             "expected_duration_s": round(expected_duration_s(scenario), 1),
             "undecidable": foreseen(scenario),
         }
-        found = renamed.with_old_names(found, renamed.PLAN_SINCE)
-        print_json(f"{json.dumps(found, indent=2)}\n")
+        values = renamed.with_old_names(values, renamed.PLAN_SINCE)
+        print_json(f"{json.dumps(values, indent=2)}\n")
     else:
         _print_plan(scenario)
     return 0
@@ -182,39 +182,34 @@ def _print_plan(scenario: Scenario) -> None:
 
 def resume(run_dir: Path, output: OutputOptions) -> int:
     """Measure the missing trials of a run; the exit code is that of `sweep`."""
-    session = _announced(open_run(run_dir))
+    benchmark = _announced(open_run(run_dir))
     with SignalGuard(watch_parent=True) as guard:
-        return run_session(session, in_plan_order, guard, output)
+        return run_benchmark(benchmark, in_plan_order, guard, output)
 
 
-def open_run(path: Path) -> Session:
-    """Return a session for the missing trials of the run in a folder.
+def open_run(path: Path) -> Benchmark:
+    """Return a benchmark for the missing trials of the run in a folder.
 
-    Removes the last line of ``trials.jsonl`` if it was cut off, or if its trial was spoilt by what
-    ended the run. That trial is measured again.
+    Removes the last line of ``trials.jsonl`` if it was cut off, or if its trial was distorted by
+    what ended the run. That trial is measured again.
     """
     folder = path.resolve()
-    if obstacle := kind_of(folder).why_unresumable:
+    if obstacle := run_type_of(folder).why_unresumable:
         raise UsageError(f"{path} is {obstacle}.")
     try:
-        found = read_run(folder)
-        manifest = read_manifest(folder)
-        scenario = Scenario.from_dict(manifest["scenario"], found.manifest.cluster)
-        request = request_of(manifest)
-        _check_same(path, manifest)
+        stored = read_run(folder)
+        values = read_manifest(folder)
+        scenario = Scenario.from_dict(values["scenario"], stored.manifest.cluster)
+        request = worker_request(values.get("workers"), scenario)
+        manifests.check_resumable(path, values["machine"])
     except (UnreadableRunError, msgspec.ValidationError, LookupError, TypeError, ValueError) as why:
         raise UsageError(f"{path} cannot be resumed: {why}") from why
-    run = RunFolder(path=folder, root=folder.parents[1])
-    if run.node_data.exists() and not run.owns_node_data:
-        raise UsageError(
-            f"The run cannot be resumed because it needs {run.node_data} for the nodes' data, and "
-            "quorumeter did not create that folder. Move the folder elsewhere."
-        )
+    run = ActiveRun.reopen(path)
     cores = check_machine(scenario, forks=request.worker_options is None)
-    rows = found.rows[:-1] if _is_last_spoilt(found) else found.rows
-    _keep_lines(run.rows, len(rows))
-    _keep_lines(run.set_aside, len(found.set_aside))
-    # If a run has one kind of cluster, its rows may not name the kind.
+    rows = stored.rows[:-1] if _is_last_distorted(stored) else stored.rows
+    _keep_lines(run.folder.rows, len(rows))
+    _keep_lines(run.folder.set_aside, len(stored.set_aside))
+    # If a run has one acknowledgment level, its rows may not name it.
     only = scenario.acks[0]
     planned: dict[tuple[int, int, str], PlannedTrial]
     planned = {(trial.block, trial.k, trial.ack): trial for trial in plan(scenario)}
@@ -222,17 +217,15 @@ def open_run(path: Path) -> Session:
     done = tuple(trial for place, trial in planned.items() if place in measured)
     repeated = tuple(
         planned[row.block, row.k, row.kind]
-        for row in found.set_aside
+        for row in stored.set_aside
         if row.attempt != BURN_IN and (row.block, row.k, row.kind) in planned
     )
-    resumed = [*manifest.get("resumed_at", []), timestamp(datetime.now(UTC))]
-    manifest |= {"schema": SCHEMA, "resumed_at": resumed}
-    manifest |= {"status": "running", "finished_at": None, "message": ""}
-    return Session(request, scenario, run, manifest, cores, done, repeated)
+    run.manifest |= {"schema": SCHEMA, "clusters": msgspec.to_builtins(stored.manifest.clusters)}
+    return Benchmark(request, scenario, run, cores, done, repeated)
 
 
-def _is_last_spoilt(run: Run) -> bool:
-    """Whether the last trial was spoilt by what ended the run.
+def _is_last_distorted(run: Run) -> bool:
+    """Whether the last trial was distorted by what ended the run.
 
     Not if replicas differed after it: that is a result.
     """
@@ -256,26 +249,15 @@ def _keep_lines(path: Path, count: int) -> None:
         replace_file(path, content)
 
 
-def _check_same(path: Path, manifest: dict[str, Any]) -> None:
-    """Refuse a run of another machine, or of other versions of the software."""
-    if "machine_id" not in manifest["machine"]:  # which all but the first version have noted
-        raise UsageError(
-            f"{path} cannot be resumed. It was measured by the first version of quorumeter, whose "
-            "load generator added more latency, so old and new trials cannot be combined. Use "
-            "quorumeter report to see its trials, or begin a new sweep."
-        )
-    check_same_environment(path, {**manifest["machine"], **manifest["versions"]})
-
-
-def request_of(manifest: dict[str, Any]) -> SweepRequest:
-    """Return the options that say which processes generate the load."""
-    if not (workers := manifest.get("workers")):
+def worker_request(workers: Mapping[str, Any] | None, scenario: Scenario) -> SweepRequest:
+    """Return the options that say which processes generate the load, from a run's manifest."""
+    if not workers:
         return SweepRequest()
-    count, address = manifest["scenario"]["processes"], workers["address"]
-    if address is None:
-        return SweepRequest(workers=count)
+    if workers["address"] is None:
+        return SweepRequest(workers=scenario.processes)
+    attached = scenario.cluster.attached
     return SweepRequest(
-        cluster=ClusterRequest(attach_url=manifest.get("attach", {}).get("leader_url")),
-        expected_workers=count,
-        master_bind=Address(*address),
+        cluster=ClusterRequest(attach_url=attached.url if attached else None),
+        expected_workers=scenario.processes,
+        master_bind=Address(*workers["address"]),
     )

@@ -21,6 +21,7 @@ from matplotlib.text import Text
 from msgspec import structs
 from rich.console import Console
 
+from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise import report as advise_report
 from orchestration.commands.advise.command import run
@@ -29,16 +30,17 @@ from orchestration.commands.advise.results import Conditions, advise, parse
 from orchestration.commands.chaos import report as chaos_report
 from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
 from orchestration.commands.saturate.report import read as read_search
-from orchestration.config.links import parse_links
+from orchestration.config.links import parse_links, with_leader_zone
 from orchestration.engines.engine import Manual
 from orchestration.engines.registry import find
 from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.engines.spec import Attached
 from orchestration.errors import UsageError
 from orchestration.findings.cells import cells_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
-from tests.orchestration.commands.test_chaos import cluster, lost_leader, run_of
+from tests.orchestration.commands.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.report.simulated import sweep, write_run
 from tests.orchestration.report.simulated_search import goal, limited, queue, rows
@@ -65,7 +67,7 @@ def run_with_losses(faults, *, losing_at_0=True, **plan):
         rounds += [lost_leader(number, k=k, part=k, lost=lost) for number in range(faults)]
         parts.append(cluster(k=k, part=k))
     run = run_of(rounds, *parts)
-    run.manifest.plan = replace(run.manifest.plan, quorums=(0, 1, 2, 3), **plan)
+    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(0, 1, 2, 3), **plan)
     return run
 
 
@@ -225,8 +227,10 @@ def test_old_read_is_a_warning_where_the_store_does_not_rule_it_out(model, chose
 def test_clusters_of_another_size_are_told_apart():
     """K of three is more than k of five."""
     run = run_of([lost_leader()])
-    run.manifest.plan = replace(run.manifest.plan, followers=3)
-    with pytest.raises(UsageError, match="has 3 followers, but another has 5"):
+    run.manifest.plan = changed_plan(run.manifest.plan, followers=3)
+    with pytest.raises(
+        UsageError, match=r"followers is 5 in writes/.*, but 3 in chaos/.*--followers"
+    ):
         advise([measured()], [summarise(run)], Conditions(**KNOWN))
 
 
@@ -356,12 +360,13 @@ def with_rows(**changes):
 def test_search_that_does_not_fit_is_treated_like_other_runs():
     """Other followers are refused, another acknowledgment is left out, other delays are told."""
     known = [measured()], [losses(60)], Conditions(**KNOWN)
-    with pytest.raises(UsageError, match="has 3 followers, but another has 5"):
+    with pytest.raises(UsageError, match=r"followers is 3 in .*, but 5 in chaos/"):
         advise(*known, [searched(followers=3)])
     found = advise(*known, [with_rows(ack="fsync")])
     assert [one.sustained for one in found.options] == [None] * 4
-    assert "is ignored, because it used --ack fsync" in found.warnings[0]
-    assert "0 to 7 ms" in advise(*known, [with_rows(delay_ms=(0.0, 7.0))]).warnings[0]
+    assert "is ignored, because the acknowledgment level is fsync" in found.warnings[0]
+    delayed = searched(delay_ms=(0.0, 7.0))
+    assert "0 to 7 ms" in advise(*known, [delayed]).warnings[0]
 
 
 def test_second_search_of_an_engine_is_refused(tmp_path):
@@ -384,8 +389,8 @@ def write_losses(folder, count=1, **plan):
     folder.mkdir(parents=True)
     faults = run_of([lost_leader(number) for number in range(count)])
     faults.manifest.run = folder.name
-    faults.manifest.plan = replace(faults.manifest.plan, **plan)
-    manifest = msgspec.to_builtins(faults.manifest) | {"kind": "chaos"}
+    faults.manifest.plan = changed_plan(faults.manifest.plan, **plan)
+    manifest = faults.manifest.as_dict()
     (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest))
     for one in faults.rounds:
         append(folder / ROUNDS_FILE, one)
@@ -440,7 +445,7 @@ def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, ca
     run([path, tmp_path / "aimed"], tmp_path, known, is_quiet=True, is_json=True)
     (warning,) = json.loads(capsys.readouterr().out)["warnings"]
     assert "(--after-ack --rule most-received)" in warning
-    other = structs.replace(losses(3), ack="fsync", goods=losses(3).goods[:1])
+    other = structs.replace(losses(3, ack="fsync"), goods=losses(3).goods[:1])
     with pytest.raises(UsageError, match="with the same --ack"):
         advise([], [structs.replace(losses(3), goods=losses(3).goods[1:]), other], known)
 
@@ -472,7 +477,7 @@ def test_a_loss_is_told_for_each_kind_of_fault():
         lost_leader(number, k=0, fault="isolate", lost=["once-a"] * 2_000) for number in (3, 4)
     ]
     run = run_of(rounds, cluster(k=0))
-    run.manifest.plan = replace(run.manifest.plan, quorums=(0,))
+    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(0,))
     summary = summarise(run)
     shown = {
         column.heading: column.texts[0]
@@ -646,7 +651,7 @@ def test_derived_engine_keeps_its_own_manual_or_inherits_the_runbook():
 def test_zones_that_only_chaos_names_count():
     run = run_of([lost_leader(number, fault="zone") for number in range(60)], cluster(k=1))
     links = parse_links("a=1,b=2,b=2,c=3,c=3", "--delay")
-    run.manifest.plan = replace(run.manifest.plan, quorums=(1,), links=links)
+    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(1,), links=links)
     found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
     assert found.options[1].why == [
         "all copies of a write can be in zone a, so a failure of that zone can lose it"
@@ -670,7 +675,7 @@ def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
 
 def with_rounds(rounds, k, require=""):
     run = run_of(rounds, cluster(k=k))
-    run.manifest.plan = replace(run.manifest.plan, quorums=(k,))
+    run.manifest.plan = changed_plan(run.manifest.plan, quorums=(k,))
     requirements = parse(require, "--require") if require else ()
     conditions = Conditions(**KNOWN | {"requirements": requirements})
     return advise([measured()], [summarise(run)], conditions)
@@ -703,3 +708,78 @@ def test_added_p99_is_not_reported_without_a_valid_p99_of_the_baseline():
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
     assert "no valid p99 at k=0" in memo_of(advised)["Added latency"]
     assert not any("p99" in column.heading for column in columns(advised))
+
+
+ZONED = parse_links("a=1:2,b=3:4", "--delay")
+POSTGRES = {"engine": "postgres", "followers": 2, "links": ZONED, "delay_model": "fifo"}
+
+
+def warnings_of(tmp_path, of_sweep, of_chaos):
+    """The warnings for a sweep and a chaos run whose clusters are POSTGRES with these changes."""
+    spec = replace(losses(1, **POSTGRES).cluster, **of_sweep)
+    manifest = {"run": "first", "clusters": msgspec.to_builtins([spec])}
+    latencies = read_run(write_run(tmp_path, sweep(range(2), n=2), **manifest))
+    faults = run_of([lost_leader()])
+    faults.manifest.run = "second"
+    faults.manifest.plan = changed_plan(faults.manifest.plan, **POSTGRES | of_chaos)
+    return advise([latencies], [summarise(faults)], Conditions(**KNOWN)).warnings
+
+
+@pytest.mark.parametrize(
+    ("changes", "field", "values", "option"),
+    [
+        (
+            {"links": parse_links("a=1:2,b=2:4", "--delay")},
+            "link delay of follower 2",
+            ("2 to 4 ms", "3 to 4 ms"),
+            "--delay",
+        ),
+        ({"links": parse_links("a=1:2,a=3:4", "--delay")}, "zone of follower 2", "ab", "--delay"),
+        ({"links": with_leader_zone(ZONED, "b")}, "leader's zone", "ba", "--leader-zone"),
+        ({"delay_model": "independent"}, "delay model", ("independent", "fifo"), "--delay-model"),
+        (
+            {"settings": {"synchronous_standbys": "FIRST"}},
+            "setting synchronous_standbys",
+            ("FIRST", "ANY"),
+            "--set",
+        ),
+    ],
+)
+def test_warning_names_the_field_that_differs(tmp_path, changes, field, values, option):
+    (warning,) = warnings_of(tmp_path, changes, {})
+    assert warning == (
+        f"postgres: the {field} is {values[0]} in first, but {values[1]} in second. Repeat one of "
+        f"them with the same {option}."
+    )
+
+
+@pytest.mark.parametrize(
+    ("of_sweep", "of_chaos"),
+    [
+        ({"settings": {"synchronous_standbys": "ANY"}}, {}),
+        ({"links": same_links(1, (1.0, 2.0))}, {"links": same_links(2, (1.0, 2.0))}),
+        (
+            {"location": Attached("postgresql://127.0.0.1/db"), "links": (), "ack": ""},
+            {"settings": {"synchronous_standbys": "FIRST"}},
+        ),
+    ],
+)
+def test_another_spelling_or_an_unknown_value_is_no_difference(tmp_path, of_sweep, of_chaos):
+    assert warnings_of(tmp_path, of_sweep, of_chaos) == []
+
+
+def test_runs_that_are_skipped_are_named_with_the_reason(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_run(tmp_path / "writes" / "1", sweep(range(4)))
+    write_run(tmp_path / "writes" / "2", sweep(range(4)), status="interrupted")
+    for number, plan in enumerate(({}, {}, {"followers": 3}, {"is_aimed": True}), 3):
+        write_losses(tmp_path / "chaos" / str(number), **plan)
+    run([], tmp_path, Conditions(**KNOWN), is_quiet=False, is_json=True)
+    skipped = re.findall(r"Skipped \w+.(\d): (.*)", capsys.readouterr().err)
+    sweep_name = measured().manifest.run
+    assert dict(skipped) == {
+        "6": "it used unusual faults (--after-ack).",
+        "5": f"the number of followers is 3 in 5, but 5 in {sweep_name} (--followers).",
+        "2": "it is not complete (its status is interrupted).",
+        "3": "newer runs take precedence.",
+    }

@@ -17,7 +17,7 @@ from orchestration.config.scenario import BURN_IN
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.status import ClusterInfo, Quorum
-from orchestration.runner import session
+from orchestration.runner import benchmark
 from orchestration.runs.records import read_run
 from orchestration.system.machine import machine, versions
 from tests.orchestration.commands.test_sweep import good_result
@@ -82,10 +82,10 @@ def measure_nothing(monkeypatch):
         return measure
 
     def clusters(job, *_):
-        return group_of({kind: Standing(job.scenario) for kind in job.scenario.clusters()})
+        return group_of({spec: Standing(job.scenario) for spec in job.scenario.clusters()})
 
-    monkeypatch.setattr(session, "make_runner", runner)
-    monkeypatch.setattr(session, "make_clusters", clusters)
+    monkeypatch.setattr(benchmark, "make_runner", runner)
+    monkeypatch.setattr(benchmark, "make_clusters", clusters)
     return measured
 
 

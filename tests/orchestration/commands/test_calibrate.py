@@ -13,7 +13,8 @@ from orchestration.cli.main import run
 from orchestration.commands import calibrate
 from orchestration.commands.compare.results import read_noise_floor
 from orchestration.commands.sweep import command
-from orchestration.runner.session import Session, resolve
+from orchestration.runner.benchmark import Benchmark, resolve
+from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.machine import machine
@@ -48,13 +49,13 @@ class Sweeps:
         scenario = resolve(request, fresh_seed=fresh_seed)
         assert request.out is not None
         folder = request.out / "writes" / str(len(self.scenarios))
-        return Session(request, scenario, RunFolder(path=folder, root=request.out), {})
+        return Benchmark(request, scenario, ActiveRun(RunFolder(folder, request.out), {}))
 
-    def run_session(self, job, course, guard, output):
+    def run_benchmark(self, job, schedule, guard, output):
         """Writes a run as a sweep does, whose report is not to be printed."""
-        del course, guard
+        del schedule, guard
         assert not output.prints_report
-        scenario, folder = job.scenario, job.run.path
+        scenario, folder = job.scenario, job.run.folder.path
         index = len(self.scenarios)
         self.scenarios.append(scenario)
         status = self.statuses[min(index, len(self.statuses) - 1)]
@@ -84,7 +85,7 @@ def sweeps(monkeypatch):
     """The sweeps that the command believes to run."""
     stand_in = Sweeps()
     monkeypatch.setattr(command, "start", stand_in.start)
-    monkeypatch.setattr(command, "run_session", stand_in.run_session)
+    monkeypatch.setattr(command, "run_benchmark", stand_in.run_benchmark)
     return stand_in
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import re
 import threading
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,16 +15,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
+from orchestration.cli.main import run as run_command
 from orchestration.commands.chaos import results as chaos_results
-from orchestration.commands.chaos.campaign import Campaign, Clients, Stage, Writes
+from orchestration.commands.chaos.campaign import Campaign, Clients, ClusterRun, Writes
+from orchestration.commands.chaos.command import create_run
 from orchestration.commands.chaos.plan import (
     MOST_KILLS,
     ROUND_S,
-    Attached,
-    ChaosPlan,
+    Membership,
     check_place,
     make_attached_plan,
     make_plan,
+    notes_on_defaults,
 )
 from orchestration.commands.chaos.report import conclude, document, files
 from orchestration.commands.chaos.results import ChaosManifest, ChaosRun, Part, Round, summarise
@@ -30,6 +34,7 @@ from orchestration.config.links import parse_links
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.faults import FAULTS, MEANINGS
 from orchestration.engines.registry import ENGINES, find
+from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import ClusterInfo, Node, Quorum
 from orchestration.errors import ExitCode, UsageError
 from orchestration.histories.operation import Kind, Operation, Outcome
@@ -92,6 +97,12 @@ def run_of(rounds, *parts):
     return ChaosRun(manifest=manifest, rounds=rounds, parts=list(parts or (cluster(),)))
 
 
+def changed_plan(plan, **changes):
+    """Return the plan with other values for its own fields, or for those of its cluster."""
+    of_spec = {name: changes.pop(name) for name in {*changes} & {*ClusterSpec.__slots__}}
+    return replace(plan, cluster=replace(plan.cluster, **of_spec), **changes)
+
+
 def table_of(run, heading):
     (table,) = (table for table in document(run, summarise(run)).tables if table.heading == heading)
     return table
@@ -109,7 +120,7 @@ def test_junit_tells_runs_apart_by_their_settings():
 
     assert settings_of() == settings_of(kills=3, seed=5) == ""
     assert settings_of(engine="valkey") == "engine=valkey"
-    several = [{}, {"rule": "most-received"}, {"followers": 3}, {"ack": "fsync"}]
+    several = [{}, {"rule": "most-received"}, {"followers": 3}, {"acks": ("fsync",)}]
     assert len({settings_of(**options) for options in several}) == len(several)
 
 
@@ -117,9 +128,9 @@ def test_seed_gives_the_same_faults_again():
     """And those of a run that is resumed are others."""
     plan = make_plan(chaos_request(kills=20), fresh_seed=7)
     assert plan == make_plan(chaos_request(kills=20, seed=7), fresh_seed=8)
-    assert plan.strikes(1, 0, 6) == plan.strikes(1, 0, 6)
-    assert plan.strikes(1, 0, 6) != plan.strikes(1, 4, 6)
-    assert [one.fault for one in plan.strikes(1, 0, 6)][:4] == ["crash", "isolate"] * 2
+    assert plan.planned_faults(1, 0, 6) == plan.planned_faults(1, 0, 6)
+    assert plan.planned_faults(1, 0, 6) != plan.planned_faults(1, 4, 6)
+    assert [one.fault for one in plan.planned_faults(1, 0, 6)][:4] == ["crash", "isolate"] * 2
 
 
 @given(kills=st.integers(1, 200))
@@ -137,7 +148,6 @@ def test_many_faults_are_spread_over_several_clusters(kills):
             chaos_request(engine="fixed"),
             "Use --engine with kv, valkey, redis, postgres, etcd, nats",
         ),
-        (chaos_request(engine="mysql", promoter="patroni"), "patroni works only with postgres"),
         (
             chaos_request(engine="patroni", settings=("synchronous_mode=no",)),
             "quorum, quorum-strict, on or strict",
@@ -148,10 +158,13 @@ def test_many_faults_are_spread_over_several_clusters(kills):
         ),
         (chaos_request(engine="mongodb", followers=1), "Set --followers to 2 or more"),
         (chaos_request(engine="mongodb", followers=2, further=1), "at most 0"),
-        (chaos_request(engine="mongodb", ack="majority", quorums="1"), "--k must be 3"),
-        (chaos_request(engine="etcd", quorums="1"), "always a majority of the members"),
+        (chaos_request(engine="mongodb", acks=("majority",), quorums="1"), "--k must be 3"),
+        (chaos_request(engine="etcd", quorums="1"), "always waits for a majority"),
         (chaos_request(engine="etcd", followers=3), "an even number of followers"),
-        (chaos_request(engine="plain", links=same_links(1, (0.0, 5.0))), "not supported for plain"),
+        (
+            chaos_request(engine="plain", links=same_links(1, (0.0, 5.0))),
+            "plain does not support link delays",
+        ),
         (
             chaos_request(engine="plain", faults="isolate"),
             "accepts crash, pause and silent-follower.$",
@@ -169,7 +182,7 @@ def test_many_faults_are_spread_over_several_clusters(kills):
             chaos_request(engine="valkey", links=same_links(1, (0.0, 0.0)), faults="isolate"),
             "--delay",
         ),
-        (chaos_request(ack="apply"), "Use memory or fsync"),
+        (chaos_request(acks=("apply",)), "--ack must be memory or fsync"),
         (chaos_request(rule="luck"), "--rule luck. Use quorum.* most-received"),
         (chaos_request(followers=3, quorums="4"), "0-3"),
         (
@@ -191,18 +204,18 @@ def test_what_is_not_possible_is_refused_before_anything_starts(request_, hint, 
         make_plan(request_, fresh_seed=1)
 
 
-ATTACHED = Attached(url="http://a", follower_urls=(), nodes=("f1", "f2", "l"), leader="l")
+MEMBERSHIP = Membership(nodes=("f1", "f2", "l"), leader="l")
 
 
 @pytest.mark.parametrize(
     ("options", "hint"),
     [
         ({"attach_url": None, "allowed": "l"}, "with --attach"),
-        ({"attach_url": None, "reached_urls": ("http://b",)}, "with --attach"),
+        ({"attach_url": None, "follower_urls": ("http://b",)}, "with --attach"),
         ({"attach_url": "postgresql://u@a/b"}, "an existing postgres cluster"),
-        ({"engine": "valkey"}, "an existing valkey cluster"),
+        ({"attach_url": "valkey://a"}, "an existing valkey cluster"),
         ({"followers": 3}, "--followers cannot be used with --attach"),
-        ({"ack": "fsync"}, "--ack cannot be used with --attach"),
+        ({"acks": ("fsync",)}, "--ack cannot be used with --attach"),
         ({"links": same_links(1, (0.0, 0.0))}, "--delay cannot be used with --attach"),
         ({"faults": "crash"}, "--faults crash cannot .*--lagging"),
         ({"further": 1}, "--follower-failures cannot .*--lagging"),
@@ -230,19 +243,28 @@ def test_faults_have_to_be_allowed_on_all_nodes(allowed, hint):
     """The message has what to type."""
     request = chaos_request(attach_url="http://a", allowed=allowed)
     with pytest.raises(UsageError, match=hint):
-        make_attached_plan(request, ATTACHED, Quorum(1, 2), ClusterInfo("memory"), fresh_seed=1)
+        make_attached_plan(request, MEMBERSHIP, Quorum(1, 2), ClusterInfo("memory"), fresh_seed=1)
 
 
 def test_running_cluster_is_tried_as_it_is():
     """With its own k, followers, acknowledgments and delays."""
     request = chaos_request(attach_url="http://a", allowed="l,f1,f2", lagging=1)
     facts = ClusterInfo("fsync", (3.0, 4.0))
-    plan = make_attached_plan(request, ATTACHED, Quorum(1, 2), facts, fresh_seed=1)
-    assert (plan.quorums, plan.followers, plan.ack, plan.delay_ms) == ((1,), 2, "fsync", (3.0, 4.0))
+    plan = make_attached_plan(request, MEMBERSHIP, Quorum(1, 2), facts, fresh_seed=1)
+    assert (plan.quorums, plan.cluster.followers, plan.cluster.ack, plan.delay_ms) == (
+        (1,),
+        2,
+        "fsync",
+        (3.0, 4.0),
+    )
     assert plan.faults == ("isolate",)
     with pytest.raises(UsageError, match="0-2"):
         make_attached_plan(
-            replace(request, quorums="3"), ATTACHED, Quorum(1, 2), facts, fresh_seed=1
+            replace(request, cluster=replace(request.cluster, quorums="3")),
+            MEMBERSHIP,
+            Quorum(1, 2),
+            facts,
+            fresh_seed=1,
         )
 
 
@@ -252,9 +274,11 @@ def test_lost_zone_takes_the_followers_in_it():
     request = chaos_request(links=links, quorums="0-3", kills=3, faults="crash,zone", further=1)
     plan = make_plan(request, fresh_seed=3)
     assert plan.clusters() == [(k, 1) for k in range(4) for _ in range(3)]
-    strikes = [plan.strikes(k, part, 1)[0] for part, (k, _) in enumerate(plan.clusters())]
-    assert [one.fault for one in strikes] == ["crash", "zone", "crash"] * 4
-    zones = [one.followers for one in strikes if one.fault == "zone"]
+    planned_faults = [
+        plan.planned_faults(k, part, 1)[0] for part, (k, _) in enumerate(plan.clusters())
+    ]
+    assert [one.fault for one in planned_faults] == ["crash", "zone", "crash"] * 4
+    zones = [one.followers for one in planned_faults if one.fault == "zone"]
     assert all(one[:2] == (0, 2) and {*one[2:]} < {1, 3} and len(one) == 3 for one in zones)
     assert plan.most_taken == 3
 
@@ -277,8 +301,8 @@ def test_followers_that_lag_are_others_than_those_that_crash():
     """Else fewer nodes would lack writes than was asked for."""
     request = chaos_request(followers=5, quorums="2", further=1, lagging=2, kills=24)
     plan = make_plan(request, fresh_seed=3)
-    strikes = plan.strikes(2, 0, 24)
-    chosen = {(*strike.followers, *strike.lagging) for strike in strikes}
+    planned_faults = plan.planned_faults(2, 0, 24)
+    chosen = {(*planned.followers, *planned.lagging) for planned in planned_faults}
     assert all(len({*numbers}) == 3 for numbers in chosen)
     assert {number for numbers in chosen for number in numbers} == {*range(5)}
 
@@ -425,17 +449,43 @@ def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms,
     assert (found.lost_late, "the old leader acknowledged 1 of" in notes) == (late, bool(late))
 
 
-def test_promoter_is_the_engine_that_has_it():
-    plan = make_plan(chaos_request(engine="postgres", promoter="patroni"), fresh_seed=1)
-    assert (plan.engine, plan.rule) == ("patroni", "own")
+def test_promoter_is_the_engine_that_has_it(capsys):
+    dry_run = ["chaos", "--promoter", "patroni", "--dry-run", "--json", "--engine"]
+    assert run_command([*dry_run, "postgres"]) == 0
+    plan = json.loads(capsys.readouterr().out)["plan"]
+    assert (plan["engine"], plan["rule"]) == ("patroni", "own")
+    assert run_command([*dry_run, "mysql"]) == 64
+    assert "patroni works only with postgres" in capsys.readouterr().err
+
+
+def test_options_in_the_notes_on_defaults_make_the_runs_match(capsys):
+    def dry_run(command, *options):
+        assert run_command([command, "--engine", "postgres", "--dry-run", "--json", *options]) == 0
+        printed = capsys.readouterr()
+        return json.loads(printed.out), printed.err
+
+    (chaos, note), (sweep, _) = dry_run("chaos"), dry_run("sweep")
+    assert chaos["clusters"] != sweep["clusters"]
+    delay, quorums = (match.split() for match in re.findall(r"pass (--\w+ [\d:-]+)", note))
+    (chaos, note), (sweep, _) = dry_run("chaos", *quorums), dry_run("sweep", *delay)
+    assert chaos["clusters"] == sweep["clusters"]
+    assert chaos["plan"]["quorums"] == sweep["scenario"]["quorums"]
+    assert "--k" not in note
+    assert dry_run("chaos", *delay, *quorums)[1] == dry_run("chaos", "--quiet")[1] == ""
+
+
+@pytest.mark.parametrize("options", [{"followers": 3}, {"quorums": "1"}])
+def test_defaults_that_equal_those_of_a_sweep_get_no_note(options):
+    request = chaos_request(**options)
+    assert notes_on_defaults(request.cluster, make_plan(request, fresh_seed=1)) == []
 
 
 def test_settings_of_an_engine_reach_its_clusters(tmp_path):
     request = chaos_request(engine="patroni", settings=("synchronous_mode=on",))
-    stage = Stage(
+    cluster_run = ClusterRun(
         make_plan(request, fresh_seed=1), RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard()
     )
-    assert stage.plan.cluster.settings == {"synchronous_mode": "on"}
+    assert cluster_run.plan.cluster.settings == {"synchronous_mode": "on"}
 
 
 def test_each_fault_has_its_words_and_its_time():
@@ -468,12 +518,22 @@ def test_chart_of_faults_ends_with_its_data():
     assert axes.get_xlim() == pytest.approx((-1, 1))
 
 
-def test_plan_of_a_run_survives_its_manifest():
-    """`--resume` goes on with it."""
-    import msgspec  # noqa: PLC0415 - for this test alone
-
-    plan = make_plan(chaos_request(engine="valkey", kills=3), fresh_seed=5)
-    assert msgspec.json.decode(msgspec.json.encode(plan), type=ChaosPlan) == plan
+@pytest.mark.parametrize("is_released", [False, True])
+def test_plan_of_a_run_survives_its_manifest(tmp_path, is_released):
+    """`--resume` continues with it. Released versions did not store ``clusters``."""
+    links = parse_links("a=1:2,b=3:4", "--delay")
+    local = chaos_request(engine="postgres", links=links, settings=("synchronous_standbys=FIRST",))
+    attached = chaos_request(attach_url="http://a", allowed="l,f1,f2")
+    info = ClusterInfo("fsync", (3.0, 4.0), delay_model="")
+    for plan in (
+        make_plan(local, fresh_seed=5),
+        make_attached_plan(attached, MEMBERSHIP, Quorum(1, 2), info, fresh_seed=5),
+    ):
+        run = create_run(tmp_path, plan)
+        if is_released:
+            del run.manifest["clusters"]
+        run.record()
+        assert chaos_results.read(run.folder.path).manifest.plan == plan
 
 
 @pytest.mark.parametrize(
@@ -525,7 +585,7 @@ def test_clients_whose_order_was_interrupted_keep_nobody_waiting(tmp_path, monke
     try:
         monkeypatch.setattr(threading.Timer, "start", start)
         with pytest.raises(KeyboardInterrupt):
-            clients.look()
+            clients.check_writes()
         monkeypatch.undo()
         timers = [one for one in threading.enumerate() if isinstance(one, threading.Timer)]
         assert all(one.finished.is_set() for one in timers)
@@ -537,14 +597,14 @@ def test_followers_that_lag_when_a_run_is_stopped_are_reached_again(tmp_path, mo
     """No leader is lost yet at that moment, and the replicas are still to be compared."""
     run = RunFolder(tmp_path, tmp_path.parent)
     plan = make_plan(chaos_request(quorums="1", lagging=1), fresh_seed=1)
-    campaign = Campaign(Stage(plan, run, 0, 1, SignalGuard()))
+    campaign = Campaign(ClusterRun(plan, run, 0, 1, SignalGuard()))
     calls: list[tuple[str, bool]] = []
 
     def isolate(node_id, *, is_on):
         calls.append((node_id, is_on))
 
-    monkeypatch.setattr(campaign._cluster, "isolate", isolate)
-    monkeypatch.setattr(campaign._cluster, "is_whole", lambda: calls[-1][1] is False)
+    cluster = SimpleNamespace(isolate=isolate, is_whole=lambda: calls[-1][1] is False, nodes=[])
+    monkeypatch.setattr(campaign, "_cluster", cluster, raising=False)
     campaign._cut_off([Node("follower1", "http://f1", None)])
     campaign.heal()
     assert calls == [("follower1", True), ("follower1", False)]

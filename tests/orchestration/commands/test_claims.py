@@ -18,6 +18,7 @@ from orchestration.commands.web.view import Card, State, View
 from orchestration.commands.web.wording import status_of
 from orchestration.engines.registry import find
 from orchestration.engines.runbook import runbook_of
+from orchestration.engines.spec import ClusterSpec
 from tests.orchestration.analysis import enumeration
 
 LAYOUTS = 1_000
@@ -72,9 +73,8 @@ def test_predict(cases, monkeypatch):
     monkeypatch.setattr(predict, "shares_of_last_answer", lambda links, *_: [1.0] * len(links))
     for case in cases:
         layout, k = Layout(case.layout.zones, case.layout.leader_zone), case.k
-        assumed = predict.Assumptions(
-            links=case.links, delay_model="independent", writes_per_s=100, outages=1, outage_s=60
-        )
+        spec = ClusterSpec(engine="kv", followers=len(case.links), links=case.links)
+        assumed = predict.Assumptions(cluster=spec, writes_per_s=100, outages=1, outage_s=60)
         page = predict.document([predict.predict(assumed, k)], assumed)
         cells = {column.heading: column.texts[0] for t in page.tables for column in t.columns}
         survived = enumeration.failures_without_loss(layout, k)

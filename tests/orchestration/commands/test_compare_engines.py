@@ -143,7 +143,7 @@ def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
         seed=1,
         out=tmp_path,
     )
-    every = {name: order.sweep_of(name) for name in registry.ENGINES}
+    every = {name: order.sweep_of(name).cluster for name in registry.ENGINES}
     assert {name: one.sizes for name, one in every.items() if one.sizes} == {
         "etcd": "1,3",
         "nats": "1,3",
@@ -152,7 +152,7 @@ def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
     assert every["postgres"].quorums == "0-2"
     assert every["postgres"].links == same_links(1, (0.0, 5.0))
     assert every["etcd"].links == every["postgres"].links
-    assert replace(every["kv"], engine=None).seed == 1
+    assert order.sweep_of("kv").seed == 1
 
 
 def test_engine_that_cannot_start_here_is_refused_if_it_was_named(tmp_path, monkeypatch):

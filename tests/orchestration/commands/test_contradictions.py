@@ -7,7 +7,7 @@ from matplotlib.text import Text
 
 from kv_app.failover.promotion import SEAL_TIMEOUT_S
 from kv_app.failover.survey import PROBE_TIMEOUT_S
-from orchestration.commands.chaos.campaign import FinalState, Stage, judge_part
+from orchestration.commands.chaos.campaign import ClusterRun, FinalState, judge_part
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.commands.chaos.report import document
 from orchestration.commands.chaos.results import HISTORIES, Contradiction, Part, summarise
@@ -88,9 +88,9 @@ def test_failed_write_that_is_there_at_the_end_is_a_violation(tmp_path):
     failed = did("write", "a", 0, 20 * MS, key="once-a", outcome="failed")
     write_history(tmp_path / "clients.jsonl", [failed])
     plan = make_plan(chaos_request(quorums="1"), fresh_seed=1)
-    stage = Stage(plan, RunFolder(path=tmp_path, root=tmp_path), 0, 1, SignalGuard())
+    cluster_run = ClusterRun(plan, RunFolder(path=tmp_path, root=tmp_path), 0, 1, SignalGuard())
     left = FinalState(contents={"once-a": "a"}, replicas="match", version="")
-    _, part = judge_part(stage, [], [str(tmp_path / "clients.jsonl")], left)
+    _, part = judge_part(cluster_run, [], [str(tmp_path / "clients.jsonl")], left)
     assert part.verdict == "violated"
     assert part.reason.endswith('but no client had written "a"')
     assert part.contradiction is not None

@@ -14,16 +14,20 @@ from orchestration.analysis.search import trials_to_find
 from orchestration.cli import sweep
 from orchestration.cli.main import run as run_command
 from orchestration.commands.saturate.command import search as search_rates
-from orchestration.commands.saturate.report import KIND as SATURATE
+from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.config.goal import make_goal
-from orchestration.config.request import SweepRequest
 from orchestration.errors import UsageError
-from orchestration.runner import session
-from orchestration.runner.measuring import Measurement, Session
+from orchestration.runner import benchmark
+from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
-from orchestration.runs.folder import create_run_folder, start_manifest
 from orchestration.system.interrupt import Interrupted
-from tests.orchestration.commands.test_sweep import NOW, SCENARIO, FakeCluster, good_result, rows
+from tests.orchestration.commands.test_sweep import (
+    SCENARIO,
+    FakeCluster,
+    good_result,
+    new_run,
+    rows,
+)
 from tests.orchestration.stand_ins import group_of
 
 if TYPE_CHECKING:
@@ -55,22 +59,21 @@ def overloaded(result):
 
 def search(tmp_path, cluster, trial):
     """A search whose trials give what ``trial`` says; what was said comes with it."""
-    run = create_run_folder(tmp_path, "saturate", NOW)
-    manifest = start_manifest(run, SCENARIO, command=["quorumeter"], planned_trials=0, now=NOW)
-    manifest |= {"planned_trials": None, "saturation": msgspec.to_builtins(GOAL)}
+    details = {"planned_trials": None, "saturation": msgspec.to_builtins(GOAL)}
+    run = new_run(tmp_path, replace(SCENARIO, name="saturate"), run_type="saturate", **details)
     heard = Heard()
 
     def run_trial(cell, *_):
         return trial(cell)
 
     ending = Measurement(
-        Session(SweepRequest(), SCENARIO, run, manifest),
+        SCENARIO,
+        run,
         group_of({SCENARIO.clusters()[0]: cluster}),
         run_trial=run_trial,
         progress=heard,
-        now=lambda: NOW,
     ).execute(partial(search_rates, GOAL))
-    return ending, run, heard.said
+    return ending, run.folder, heard.said
 
 
 def sustaining(rates):
@@ -247,7 +250,7 @@ def test_dry_run_states_the_bound_and_starts_nothing(command, capsys):
 def test_search_announces_its_duration(command, monkeypatch, tmp_path):
     sessions = []
     monkeypatch.setattr(
-        "orchestration.commands.saturate.command.run_session",
+        "orchestration.commands.saturate.command.run_benchmark",
         lambda session, *_: sessions.append(session) or 0,
     )
     assert command("--k", "0,2", "--out", str(tmp_path / "reports")) == 0
@@ -332,6 +335,6 @@ def test_cores_that_cannot_be_divided_leave_no_folder_behind(command, monkeypatc
     def refuse(_):
         raise UsageError("--pin takes two cores at least")
 
-    monkeypatch.setattr(session, "divide_cores", refuse)
+    monkeypatch.setattr(benchmark, "divide_cores", refuse)
     assert command("--pin", "--out", str(tmp_path / "reports")) == 64
     assert not (tmp_path / "reports").exists()

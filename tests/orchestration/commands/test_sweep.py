@@ -3,20 +3,24 @@
 import json
 import os
 import signal
+import sys
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
+from unittest.mock import patch
 
 import httpx
 import pytest
 
 from orchestration.analysis.links import same_links
 from orchestration.commands.sweep.command import open_run
+from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.config.request import SweepRequest
 from orchestration.config.scenario import BURN_IN, Scenario, plan
+from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.cluster import KvCluster
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.results import (
     QUANTITIES,
@@ -24,9 +28,11 @@ from orchestration.load.contract.results import (
     TrialResult,
     new_histogram,
 )
-from orchestration.runner.measuring import Ending, Measurement, Session, in_plan_order
+from orchestration.runner import benchmark, lifecycle
+from orchestration.runner.measurement import Measurement
+from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.progress import Progress
-from orchestration.runs.folder import create_run_folder, start_manifest, write_manifest
+from orchestration.runs.folder import create_run_folder
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import Interrupted
 from orchestration.trials.locust import LoadgenError
@@ -46,7 +52,13 @@ LINK = {
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 SCENARIO = Scenario(
     workload="writes",
-    cluster=ClusterSpec(engine="kv", followers=1, ack="memory", links=same_links(1, (0.0, 10.0))),
+    cluster=ClusterSpec(
+        engine="kv",
+        followers=1,
+        ack="memory",
+        links=same_links(1, (0.0, 10.0)),
+        delay_model="independent",
+    ),
     quorums=(0, 1),
     trials=2,
     warmup_s=1.0,
@@ -56,6 +68,7 @@ SCENARIO = Scenario(
     total_requests=None,
     record_count=None,
     seed=1,
+    name="writes",
 )
 
 
@@ -63,7 +76,8 @@ class FakeCluster(KvCluster):
     """A leader and a follower behind a transport, which notes what is done to it."""
 
     def __init__(self):
-        super().__init__(NodeClient(transport=httpx.MockTransport(self.answer)))
+        control = NodeClient(transport=httpx.MockTransport(self.answer))
+        super().__init__(SCENARIO.cluster, ClusterContext(), control)
         self.calls: list[str] = []
         self.quorums: list[int] = []
         self.is_leader_alive = True
@@ -124,14 +138,20 @@ def good_result():
     )
 
 
+def new_run(tmp_path, scenario=SCENARIO, **more):
+    """A run as `begin` creates it, without asking an existing cluster for consent."""
+    with patch.object(benchmark, "ask_consent"):
+        request = SweepRequest(out=tmp_path)
+        return benchmark.begin(request, scenario, **{"planned_trials": 4, **more}).run
+
+
 def run_sweep(tmp_path, cluster, trial):
     """A sweep whose i-th trial gives ``trial(i)``."""
-    run = create_run_folder(tmp_path, "writes", NOW)
-    manifest = start_manifest(run, SCENARIO, command=["quorumeter"], planned_trials=4, now=NOW)
-    return carry_on(run, manifest, cluster, trial), run
+    run = new_run(tmp_path)
+    return carry_on(run, cluster, trial), run.folder
 
 
-def carry_on(run, manifest, cluster, trial, done=(), repeated=()):
+def carry_on(run, cluster, trial, done=(), repeated=()):
     """A sweep that leaves out what is done; its i-th trial after the burn-in gives ``trial(i)``."""
     count = iter(range(100))
 
@@ -139,11 +159,13 @@ def carry_on(run, manifest, cluster, trial, done=(), repeated=()):
         return good_result() if cell.attempt == BURN_IN else trial(next(count))
 
     return Measurement(
-        Session(SweepRequest(), SCENARIO, run, manifest, done=done, repeated=repeated),
+        SCENARIO,
+        run,
         group_of({SCENARIO.clusters()[0]: cluster}),
         run_trial=run_trial,
         progress=Progress(),
-        now=lambda: NOW,
+        done=done,
+        repeated=repeated,
     ).execute(in_plan_order)
 
 
@@ -159,9 +181,9 @@ def manifest(run):
 def test_a_sweep_measures_every_cell_in_the_order_of_its_plan(tmp_path):
     """One row a cell, with k set before it, and the cluster stopped at the end."""
     cluster = FakeCluster()
-    ending, run = run_sweep(tmp_path, cluster, lambda _: good_result())
+    outcome, run = run_sweep(tmp_path, cluster, lambda _: good_result())
     cells = plan(SCENARIO)
-    assert ending == Ending("complete")
+    assert outcome == RunOutcome("complete")
     assert [(row["block"], row["k"]) for row in rows(run)] == [(c.block, c.k) for c in cells]
     assert cluster.quorums == [1, *(cell.k for cell in cells)], "the burn-in is at the largest k"
     assert cluster.calls == ["start", "stop"]
@@ -184,8 +206,9 @@ def test_a_row_holds_what_was_measured(tmp_path):
     }
 
 
-def test_a_complete_manifest_says_what_the_run_was(tmp_path):
+def test_a_complete_manifest_says_what_the_run_was(tmp_path, monkeypatch):
     """Run, seed, leader, times, machine and versions."""
+    monkeypatch.setattr(lifecycle, "now", lambda: NOW)
     _, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
     found = manifest(run)
     assert found["run"] == "writes/20260102T030405Z"
@@ -221,8 +244,8 @@ def test_an_interrupted_sweep_keeps_its_rows_and_stops_its_cluster(tmp_path):
         return good_result()
 
     cluster = FakeCluster()
-    ending, run = run_sweep(tmp_path, cluster, trial)
-    assert (ending.status, ending.exit_code) == ("interrupted", 130)
+    outcome, run = run_sweep(tmp_path, cluster, trial)
+    assert (outcome.status, outcome.exit_code) == ("interrupted", 130)
     assert len(rows(run)) == 2
     assert manifest(run)["status"] == "interrupted"
     assert cluster.calls[-1] == "stop"
@@ -243,9 +266,9 @@ def test_a_resumed_sweep_is_the_one_that_was_never_stopped(tmp_path, cut):
     job = open_run(run.path)
     assert job.scenario == SCENARIO
     assert job.done == plan(SCENARIO)[:2]
-    assert (job.run.path, job.run.root) == (run.path, tmp_path)
-    ending = carry_on(job.run, job.manifest, FakeCluster(), lambda _: good_result(), job.done)
-    assert ending == Ending("complete")
+    assert (job.run.folder.path, job.run.folder.root) == (run.path, tmp_path)
+    outcome = carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
+    assert outcome == RunOutcome("complete")
     assert [(row["block"], row["k"], row["seed"]) for row in rows(run)] == [
         (cell.block, cell.k, cell.seed) for cell in plan(SCENARIO)
     ]
@@ -265,7 +288,7 @@ def test_a_last_line_without_its_end_is_kept_and_ended(tmp_path):
     path.write_bytes(path.read_bytes().rstrip(b"\n"))
     job = open_run(run.path)
     assert len(job.done) == 2
-    carry_on(job.run, job.manifest, FakeCluster(), lambda _: good_result(), job.done)
+    carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
     assert len(rows(run)) == 4
 
 
@@ -281,9 +304,9 @@ def test_a_cluster_that_has_changed_does_not_finish_a_run(tmp_path):
     _, run = run_sweep(tmp_path, cluster, trial)
     job = open_run(run.path)
     cluster.durable = {"leader": False, "follower": False}
-    ending = carry_on(job.run, job.manifest, cluster, lambda _: good_result(), job.done)
-    assert ending.status == "failed"
-    assert "link delays have changed" in ending.message
+    outcome = carry_on(job.run, cluster, lambda _: good_result(), job.done)
+    assert outcome.status == "failed"
+    assert "link delays have changed" in outcome.message
     assert manifest(run)["ack"] == "fsync"
     assert len(rows(run)) == 1
 
@@ -301,8 +324,8 @@ def test_what_a_run_did_not_note_of_its_cluster_has_not_changed(tmp_path):
     del found["delay_model"]
     (run.path / "manifest.json").write_text(json.dumps(found))
     job = open_run(run.path)
-    ending = carry_on(job.run, job.manifest, FakeCluster(), lambda _: good_result(), job.done)
-    assert ending.status == "complete"
+    outcome = carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
+    assert outcome.status == "complete"
 
 
 @pytest.mark.parametrize("part", ["locust", "python"])
@@ -343,9 +366,9 @@ def test_a_trial_that_the_generator_could_not_run_is_invalid(tmp_path):
             raise LoadgenError("Locust ended with exit code 1", tmp_path / "locust.log")
         return good_result()
 
-    ending, run = run_sweep(tmp_path, FakeCluster(), trial)
+    outcome, run = run_sweep(tmp_path, FakeCluster(), trial)
     good, bad, *_ = rows(run)
-    assert ending.status == "complete"
+    assert outcome.status == "complete"
     assert (bad["stamp"], bad["reason"]) == ("invalid", "Locust ended with exit code 1")
     assert bad["reason_code"] == "load_failed"
     assert bad["response_ms"]["p50"] is None
@@ -360,9 +383,9 @@ def test_a_leader_that_dies_ends_the_sweep_with_a_sentence(tmp_path):
         cluster.is_leader_alive = index < 1
         return good_result()
 
-    ending, run = run_sweep(tmp_path, cluster, trial)
-    assert (ending.status, ending.exit_code) == ("failed", 2)
-    assert "leader is unreachable" in ending.message
+    outcome, run = run_sweep(tmp_path, cluster, trial)
+    assert (outcome.status, outcome.exit_code) == ("failed", 2)
+    assert "leader is unreachable" in outcome.message
     assert [row["stamp"] for row in rows(run)] == ["ok", "invalid"]
     assert cluster.calls == ["start", "stop"]
 
@@ -378,8 +401,8 @@ def test_the_trial_in_which_the_leader_died_is_measured_again(tmp_path):
     _, run = run_sweep(tmp_path, cluster, trial)
     job = open_run(run.path)
     assert job.done == plan(SCENARIO)[:1]
-    ending = carry_on(job.run, job.manifest, FakeCluster(), lambda _: good_result(), job.done)
-    assert ending.status == "complete"
+    outcome = carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
+    assert outcome.status == "complete"
     assert [(row["block"], row["k"], row["stamp"]) for row in rows(run)] == [
         (cell.block, cell.k, "ok") for cell in plan(SCENARIO)
     ]
@@ -401,7 +424,7 @@ def test_a_violation_is_not_measured_away(tmp_path):
 
 
 def test_an_invalid_trial_of_a_run_that_ended_well_stays(tmp_path):
-    """Only what broke a run off spoilt its last trial."""
+    """Only what broke a run off distorted its last trial."""
 
     def trial(index):
         if index >= 3:
@@ -445,8 +468,8 @@ def test_a_cluster_that_does_not_start_is_stopped_all_the_same(tmp_path):
             raise ClusterError("no node came up")
 
     cluster = Failing()
-    ending, run = run_sweep(tmp_path, cluster, lambda _: good_result())
-    assert (ending.status, ending.message) == ("failed", "no node came up")
+    outcome, run = run_sweep(tmp_path, cluster, lambda _: good_result())
+    assert (outcome.status, outcome.message) == ("failed", "no node came up")
     assert manifest(run)["status"] == "failed"
     assert cluster.calls == ["start", "stop"]
 
@@ -459,16 +482,16 @@ def test_what_is_left_of_a_cluster_is_told_beside_how_the_sweep_ended(tmp_path):
             super().stop()
             raise ClusterError("Containers are left.")
 
-    ending, run = run_sweep(tmp_path, Stuck(), lambda _: good_result())
-    assert (ending.status, ending.exit_code) == ("complete", None)
-    assert ending.message == manifest(run)["message"] == "Containers are left."
+    outcome, run = run_sweep(tmp_path, Stuck(), lambda _: good_result())
+    assert (outcome.status, outcome.exit_code) == ("complete", None)
+    assert outcome.message == manifest(run)["message"] == "Containers are left."
 
     def interrupted(_):
         raise Interrupted(signal.SIGINT)
 
-    ending, _ = run_sweep(tmp_path, Stuck(), interrupted)
-    assert (ending.status, ending.exit_code) == ("interrupted", 130)
-    assert ending.message == ("The run was stopped by SIGINT after 0 trials. Containers are left.")
+    outcome, _ = run_sweep(tmp_path, Stuck(), interrupted)
+    assert (outcome.status, outcome.exit_code) == ("interrupted", 130)
+    assert outcome.message == ("The run was stopped by SIGINT after 0 trials. Containers are left.")
 
 
 def test_runs_of_the_same_second_get_folders_of_their_own(tmp_path):
@@ -477,13 +500,12 @@ def test_runs_of_the_same_second_get_folders_of_their_own(tmp_path):
     assert names == {f"writes/20260102T030405Z{suffix}" for suffix in ("", "-2", "-3")}
 
 
-def test_a_command_that_is_no_text_leaves_a_manifest_that_can_be_read(tmp_path):
+def test_a_command_that_is_no_text_leaves_a_manifest_that_can_be_read(tmp_path, monkeypatch):
     """A path of any bytes may be named; JSON holds text alone, and the run could not be drawn."""
-    run = create_run_folder(tmp_path, "writes", NOW)
-    command = ["quorumeter", "--out", os.fsdecode(b"r\xff")]
-    found = start_manifest(run, SCENARIO, command=command, planned_trials=4, now=NOW)
-    write_manifest(run, found)
-    assert read_run(run.path).manifest.command == [
+    monkeypatch.setattr(sys, "argv", ["quorumeter", "--out", os.fsdecode(b"r\xff")])
+    run = new_run(tmp_path)
+    run.record()
+    assert read_run(run.folder.path).manifest.command == [
         "quorumeter",
         "--out",
         "r\N{REPLACEMENT CHARACTER}",
@@ -493,6 +515,44 @@ def test_a_command_that_is_no_text_leaves_a_manifest_that_can_be_read(tmp_path):
 def test_a_closed_loop_has_users_and_no_rate(tmp_path):
     """The manifest repeats the kind of load."""
     scenario = replace(SCENARIO, rate_per_s=None, users=4)
-    run = create_run_folder(tmp_path, "writes", NOW)
-    found = start_manifest(run, scenario, command=[], planned_trials=4, now=NOW)
+    found = new_run(tmp_path, scenario).manifest
     assert (found["scenario"]["rate_per_s"], found["scenario"]["users"]) == (None, 4)
+
+
+def stored_run(tmp_path, scenario, *, is_released):
+    """The folder of a sweep without trials; released versions did not store ``clusters``."""
+    run = new_run(tmp_path, scenario)
+    if is_released:
+        del run.manifest["clusters"], run.manifest["kind"]
+    run.record(status="interrupted", from_a_newer_version=[1])
+    return run.folder
+
+
+ETCD = ClusterSpec(engine="etcd", followers=2, location=Attached("http://127.0.0.1:2379"))
+SIZES = replace(SCENARIO.cluster, engine="etcd", followers=4, ack="fsync", delay_model="fifo")
+POSTGRES = replace(SIZES, engine="postgres", settings={"synchronous_standbys": "FIRST"})
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"cluster": ETCD, "acks": ("",), "quorums": (1,)},
+        {"cluster": SIZES, "acks": ("fsync",), "quorums": (0, 1, 2)},
+        {"cluster": POSTGRES, "acks": ("fsync", "apply")},
+    ],
+)
+def test_a_run_is_resumed_on_the_clusters_that_it_began_on(tmp_path, changes, is_released):
+    """The URL of an existing etcd does not tell it from the built-in store."""
+    scenario = replace(SCENARIO, **changes)
+    folder = stored_run(tmp_path, scenario, is_released=is_released)
+    assert read_run(folder.path).manifest.clusters == scenario.clusters()
+    assert open_run(folder.path).scenario == scenario
+
+
+def test_a_resumed_run_keeps_all_fields_of_its_manifest(tmp_path):
+    folder = stored_run(tmp_path, SCENARIO, is_released=True)
+    before = manifest(folder)
+    carry_on(open_run(folder.path).run, FakeCluster(), lambda _: good_result())
+    assert manifest(folder)["from_a_newer_version"] == [1]
+    assert manifest(folder)["scenario"] == before["scenario"]

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
+from dataclasses import replace
 
 import pytest
 
-from orchestration.commands.sweep.command import request_of
+from orchestration.commands.sweep.command import worker_request
 from orchestration.config.request import to_scenario
 from orchestration.config.workers import Address, WorkerOptions, is_loopback, parse_address
+from orchestration.engines.spec import Attached
 from orchestration.errors import UsageError
 from tests.orchestration.requests import sweep_request
 
@@ -71,7 +72,7 @@ def test_workers_are_the_load_processes_of_a_sweep(options, order):
 @pytest.mark.parametrize("address", [None, ["10.0.0.5", 6000]])
 def test_a_run_is_resumed_with_its_workers(address):
     """From its manifest alone."""
-    attach: dict[str, Any] = {"leader_url": STORE, "reached_urls": [], "delay_ms": None}
-    manifest = {"scenario": {"processes": 3}, "workers": {"address": address}, "attach": attach}
+    scenario = to_scenario(sweep_request(processes=3), fresh_seed=1)
+    scenario = replace(scenario, cluster=replace(scenario.cluster, location=Attached(STORE)))
     expected = WorkerOptions(3, None if address is None else Address("10.0.0.5", 6000))
-    assert request_of(manifest).worker_options == expected
+    assert worker_request({"address": address}, scenario).worker_options == expected

@@ -23,7 +23,7 @@ from orchestration.commands.compare.report import document as document_of_compar
 from orchestration.commands.compare.results import FIGURES, NoiseFloor, compare
 from orchestration.report import charts
 from orchestration.report.media import print_document, render_markdown
-from orchestration.runner.run_types import kind_of
+from orchestration.runner.run_types import run_type_of
 from orchestration.runs.records import read_run
 from tests.orchestration.engines.runbooks.memos import advice_for
 from tests.orchestration.report import simulated, simulated_search
@@ -151,7 +151,7 @@ def _saturate(folder: Path) -> dict[str, str]:
 
 
 def _reported(folder: Path) -> dict[str, str]:
-    document = kind_of(folder).write(folder).document
+    document = run_type_of(folder).write(folder).document
     return {**_written(folder), **_printed(document)}
 
 

@@ -5,7 +5,7 @@ from itertools import combinations
 
 import pytest
 
-from orchestration.commands.sweep.report import KIND as SWEEP
+from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.report import charts, media, sections
 from orchestration.report.document import Chart, Document
 from orchestration.runner.index import write_index

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestration.commands.sweep.report import KIND as SWEEP
+from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.runs import folder
 from orchestration.runs.folder import COPIED, point_latest, publish
 from tests.orchestration.report import simulated

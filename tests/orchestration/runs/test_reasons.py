@@ -2,8 +2,8 @@
 
 import pytest
 
+from orchestration.commands.sweep.schedule import is_distorted
 from orchestration.findings.validity import has_failed
-from orchestration.runner.measuring import is_spoilt
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from tests.orchestration.report import simulated
 
@@ -88,13 +88,13 @@ def test_an_old_row_behaves_as_it_did(make_run):
         make_run, reason="the store counted 1 writes, but 2 were answered as done", **failing
     )
     errors = read(make_run, reason=f"{FAILED}flatter", **failing)
-    assert [is_spoilt(row) for row in (early, miscounted, errors)] == [True, False, False]
+    assert [is_distorted(row) for row in (early, miscounted, errors)] == [True, False, False]
     assert [has_failed(row) for row in (early, miscounted, errors)] == [False, False, True]
 
 
 def test_the_code_decides_and_not_the_sentence(make_run):
     row = read(make_run, reason="the load ended before its plan was done", reason_code="no_success")
-    assert (row.reason, is_spoilt(row)) == ("no request succeeded", False)
+    assert (row.reason, is_distorted(row)) == ("no request succeeded", False)
 
 
 @pytest.mark.parametrize("code", ["of_a_newer_version", "backlog"])

@@ -5,7 +5,7 @@ import re
 import pytest
 from msgspec.structs import asdict
 
-from orchestration.commands.sweep.report import KIND as SWEEP
+from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.runs.records import OperationRow, TrialLatency, UnreadableRunError, read_run
 from tests.orchestration.report import simulated
 

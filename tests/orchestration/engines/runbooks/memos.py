@@ -3,19 +3,18 @@
 import re
 import tempfile
 import textwrap
-from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from msgspec import structs
+import msgspec
 
 from orchestration.analysis.links import Link
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.results import Conditions, advise, parse
 from orchestration.commands.chaos.results import summarise
 from orchestration.report.media import render_markdown
-from orchestration.runs.records import Run, read_run
-from tests.orchestration.commands.test_chaos import cluster, lost_leader, run_of
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 
 _BLOCK = re.compile(r"([^\n]+)\n\n( *```\w*\n.*?\n *```)", re.DOTALL)
@@ -61,21 +60,22 @@ def advice_for(
             "followers": followers,
             "follower_names": list(names),
             "left_out_names": list(left_out),
-            "scenario": {"settings": list(settings)},
+            "scenario": {"settings": list(settings), "links": msgspec.to_builtins(links)},
             "command": ["quorumeter", "sweep", "--engine", engine, "--ack", ack],
         }
         rows = sweep(quorums, n=followers, writes=100)
         measured = read_run(write_run(Path(folder), rows, **manifest))
-    measured = Run(measured.manifest, [structs.replace(row, links=links) for row in measured.rows])
     rounds = [lost_leader(number, k=each, part=each) for each in quorums for number in range(60)]
     faults = run_of(rounds, *(cluster(k=each, part=each) for each in quorums))
-    faults.manifest.plan = replace(
+    faults.manifest.plan = changed_plan(
         faults.manifest.plan,
         engine=engine,
         ack=ack,
         followers=followers,
         quorums=quorums,
-        settings=tuple(settings),
+        settings=measured.manifest.cluster.settings,
+        links=links,
+        delay_model=None,
     )
     faults.manifest.command = ["quorumeter", "chaos", f"--engine={engine}", f"--ack={ack}"]
     requirements = parse(f"further_losses>={k - 1}", "--require") if k > 1 else ()

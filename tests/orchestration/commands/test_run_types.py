@@ -16,8 +16,8 @@ from orchestration.commands.sweep import report as sweep_report
 from orchestration.commands.sweep.command import open_run
 from orchestration.errors import ExitCode, UsageError
 from orchestration.report.document import Chart, Column, Document, Table
-from orchestration.runner import run_types as kind
-from orchestration.runner.run_types import Kind, kind_of
+from orchestration.runner import run_types
+from orchestration.runner.run_types import RunType, run_type_of
 from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import printed
@@ -37,7 +37,7 @@ def test_figure_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatc
 
     monkeypatch.setattr(sweep_report, "_blocks", with_stalls)
     folder = simulated.write_run(tmp_path, simulated.sweep([0, 3]))
-    document = kind_of(folder).write(folder).document
+    document = run_type_of(folder).write(folder).document
     shown = [(folder / name).read_text() for name in ("report.html", "report.md", "summary.md")]
     for text in (*shown, printed(document, 80)):
         assert "longest stall" in text
@@ -55,7 +55,7 @@ class Toss(NamedTuple):
     heads: int
 
 
-TOY = Kind(
+TOY = RunType(
     read=lambda folder: json.loads((folder / "tosses.json").read_text()),
     summarise=lambda tosses: Toss(tosses.count("heads")),
     document=lambda tosses, toss: Document(
@@ -73,8 +73,8 @@ TOY = Kind(
 @pytest.fixture
 def known(monkeypatch):
     """That kind, in a folder of its own."""
-    monkeypatch.setattr(kind, "KINDS", [*kind.KINDS, "toy"])
-    report = SimpleNamespace(KIND=TOY)
+    monkeypatch.setattr(run_types, "RUN_TYPES", [*run_types.RUN_TYPES, "toy"])
+    report = SimpleNamespace(RUN_TYPE=TOY)
     monkeypatch.setitem(sys.modules, "orchestration.commands.toy.report", report)
 
 
@@ -113,4 +113,4 @@ def test_kind_says_what_cannot_be_done_with_its_runs(toy):
 def test_kind_that_is_not_known_is_refused(toy):
     """A run of a newer version is not taken for a sweep."""
     with pytest.raises(UsageError, match=r"of kind 'toy', .* supports only sweep, saturate"):
-        kind_of(toy)
+        run_type_of(toy)

@@ -11,22 +11,19 @@ import pytest
 
 from orchestration.commands.sweep.command import start
 from orchestration.commands.sweep.results import exit_code
+from orchestration.commands.sweep.schedule import in_plan_order
 from orchestration.config import limits
 from orchestration.config.request import SweepRequest, to_scenario, with_environment
 from orchestration.config.scenario import WORKLOADS, PlannedTrial
 from orchestration.config.scenario import plan as plan_cells
 from orchestration.engines.kv.client import NodeClient
 from orchestration.errors import UsageError
-from orchestration.runner import session
-from orchestration.runner.measuring import Ending, Measurement, in_plan_order
-from orchestration.runner.session import (
-    OutputOptions,
-    Session,
-    context_of,
-    delay_seed_of,
-    report_run,
-    resolve,
-)
+from orchestration.runner import benchmark
+from orchestration.runner.benchmark import Benchmark, context_of, delay_seed_of, resolve
+from orchestration.runner.lifecycle import ActiveRun
+from orchestration.runner.measurement import Measurement
+from orchestration.runner.outcome import RunOutcome
+from orchestration.runner.output import OutputOptions, report_run
 from orchestration.runs.folder import RunFolder
 from orchestration.system import machine
 from orchestration.system.interrupt import Interrupted, SignalGuard
@@ -37,7 +34,7 @@ from tests.orchestration.requests import sweep_request
 pytestmark = pytest.mark.usefixtures("no_charts")
 
 CELL = PlannedTrial(block=1, k=3, seed=42)
-COMPLETE = Ending("complete")
+COMPLETE = RunOutcome("complete")
 
 
 def summary(verdict, *stamps):
@@ -99,7 +96,7 @@ def test_an_open_loop_keeps_its_rate_and_its_cells_seed():
 
 def test_every_trial_of_a_plan_has_a_name_of_its_own_for_its_values():
     """Trials of a block share their seed, so that by it alone values would repeat."""
-    scenario = to_scenario(sweep_request(acks=("memory", "fsync")), followers=2, fresh_seed=1)
+    scenario = to_scenario(sweep_request(acks=("memory", "fsync"), followers=2), fresh_seed=1)
     names = [load_plan(scenario, cell).trial for cell in plan_cells(scenario)]
     assert len(set(names)) == len(names) == 30
 
@@ -142,24 +139,27 @@ def test_a_run_is_repeated_by_its_seed_and_a_resumed_one_draws_other_link_delays
     scenario = to_scenario(request, fresh_seed=1)
     run = RunFolder(path=tmp_path, root=tmp_path)
     manifests: list[dict[str, Any]] = [{}, {"resumed_at": ["a"]}, {"resumed_at": ["a", "b"]}]
-    seeds = [delay_seed_of(Session(request, scenario, run, manifest)) for manifest in manifests]
+    seeds = [
+        delay_seed_of(Benchmark(request, scenario, ActiveRun(run, manifest)))
+        for manifest in manifests
+    ]
     assert seeds == [limits.SEED.high, 0, 1]
-    (kind,) = scenario.clusters()
-    job = Session(request, scenario, run, manifests[1])
-    assert context_of(job, kind, SignalGuard(), "").delay_seed == seeds[1]
+    (spec,) = scenario.clusters()
+    job = Benchmark(request, scenario, ActiveRun(run, manifests[1]))
+    assert context_of(job, spec, SignalGuard(), "").delay_seed == seeds[1]
 
 
-def finished(tmp_path, output, ending=COMPLETE, **changes):
+def finished(tmp_path, output, outcome=COMPLETE, **changes):
     """The end of a simulated run with thresholds, as `report_run` makes it."""
     scenario = {"thresholds": ["p99 < 5ms at k=3", "errors < 1%"]}
     path = simulated.write_run(
         tmp_path / "writes" / "now",
         simulated.sweep([0, 3], trials=2, **changes),
-        status=ending.status,
+        status=outcome.status,
         scenario=scenario,
     )
     run = RunFolder(path=path, root=tmp_path)
-    return report_run(path, ending, output, root=tmp_path), run
+    return report_run(path, outcome, output, root=tmp_path), run
 
 
 @pytest.mark.parametrize(
@@ -188,8 +188,8 @@ def test_what_keeps_a_run_from_0_is_told(tmp_path, changes, code, words, capsys)
 
 def test_a_run_that_was_stopped_says_how_to_go_on(tmp_path, capsys):
     """The command that measures the rest, and no plain "valid"."""
-    ending = Ending("interrupted", 130, "The run was stopped by SIGINT.")
-    code, run = finished(tmp_path, OutputOptions(is_quiet=True), ending)
+    outcome = RunOutcome("interrupted", 130, "The run was stopped by SIGINT.")
+    code, run = finished(tmp_path, OutputOptions(is_quiet=True), outcome)
     captured = capsys.readouterr()
     assert code == 130
     assert f"quorumeter sweep --resume {run.path}" in captured.err
@@ -198,7 +198,7 @@ def test_a_run_that_was_stopped_says_how_to_go_on(tmp_path, capsys):
 
 def test_what_a_cluster_left_is_told_beside_the_result(tmp_path, capsys):
     """A run that ended well has it alone, another one beside what decides its code."""
-    left = Ending("complete", None, "Containers are left.")
+    left = RunOutcome("complete", None, "Containers are left.")
     code, _ = finished(tmp_path, OutputOptions(is_json=True), left)
     told = capsys.readouterr().err
     assert code == 99
@@ -237,7 +237,7 @@ def test_what_this_machine_cannot_do_is_refused_before_there_is_a_folder(
     monkeypatch.setattr(os, "name", "nt")
     scenario = to_scenario(request, fresh_seed=1)
     with pytest.raises(UsageError, match="--processes"):
-        session.begin(request, scenario, planned_trials=18)
+        benchmark.begin(request, scenario, planned_trials=18)
     assert not (tmp_path / "reports").exists()
 
 
@@ -247,7 +247,7 @@ def test_records_that_a_container_cannot_hold_are_refused(tmp_path, monkeypatch)
     monkeypatch.setattr(machine, "control_files", lambda *_: [tmp_path / "memory.max"])
     request = sweep_request(workload="ycsb-c", load={"record_count": 500_000})
     with pytest.raises(UsageError, match=r"need about 4\.\d GiB .* 2\.0 GiB"):
-        session.check_machine(to_scenario(request, fresh_seed=1))
+        benchmark.check_machine(to_scenario(request, fresh_seed=1))
 
 
 @pytest.mark.parametrize(("duration_s", "told"), [(4.0, ""), (5_000.0, "take about 43.1 h")])
@@ -265,31 +265,28 @@ def test_cores_that_cannot_be_divided_leave_no_folder_behind(tmp_path, monkeypat
     def refuse(_):
         raise UsageError("--pin takes two cores at least")
 
-    monkeypatch.setattr(session, "divide_cores", refuse)
+    monkeypatch.setattr(benchmark, "divide_cores", refuse)
     request = sweep_request(out=tmp_path / "reports", is_pinned=True)
     with pytest.raises(UsageError, match="--pin"):
-        session.begin(request, to_scenario(request, fresh_seed=1), planned_trials=18)
+        benchmark.begin(request, to_scenario(request, fresh_seed=1), planned_trials=18)
     assert not (tmp_path / "reports").exists()
 
 
 def test_ctrl_c_while_data_are_removed_does_not_cost_the_report(tmp_path, monkeypatch):
     """Gigabytes take a while, and the sweep was complete."""
     scenario = to_scenario(sweep_request(out=tmp_path), fresh_seed=1)
-    job = session.begin(sweep_request(out=tmp_path), scenario, planned_trials=18)
+    job = benchmark.begin(sweep_request(out=tmp_path), scenario, planned_trials=18)
 
-    def execute(_, _course):
+    def execute(_, _schedule):
         rows = simulated.sweep([0, 3], trials=2)
-        simulated.write_run(job.run.path, rows)
+        simulated.write_run(job.run.folder.path, rows)
         return COMPLETE
 
-    removals = iter([False, True])
-
     def remove(_):
-        if next(removals):
-            signal.raise_signal(signal.SIGINT)
+        signal.raise_signal(signal.SIGINT)
 
     monkeypatch.setattr(Measurement, "execute", execute)
     monkeypatch.setattr(RunFolder, "remove_node_data", remove)
     with SignalGuard() as guard, pytest.raises(Interrupted):
-        session.run_session(job, in_plan_order, guard, OutputOptions(is_quiet=True))
-    assert (job.run.path / "report.html").is_file()
+        benchmark.run_benchmark(job, in_plan_order, guard, OutputOptions(is_quiet=True))
+    assert (job.run.folder.path / "report.html").is_file()

@@ -10,13 +10,13 @@ from unittest.mock import MagicMock
 import numpy as np
 import pytest
 
+from orchestration.commands.sweep import schedule
 from orchestration.commands.sweep.command import open_run
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
+from orchestration.commands.sweep.schedule import in_plan_order, is_distorted
 from orchestration.config.scenario import BURN_IN, PlannedTrial, burn_ins, plan
 from orchestration.engines.replica_check import Parity
-from orchestration.runner import measuring
-from orchestration.runner.measuring import in_plan_order, is_spoilt
 from orchestration.runs.records import TrialRow, read_run
 from orchestration.system.interrupt import Interrupted
 from orchestration.trials.locust import LoadgenError
@@ -34,7 +34,7 @@ LATE = {"stamp": "generator-bound", "reason": "late"}
 
 
 class Measured:
-    """As much of a measurement as a course needs; what a trial comes to is a function's answer."""
+    """As much of a measurement as a schedule needs; a function decides each trial's result."""
 
     def __init__(self, scenario, outcome):
         self.scenario = scenario
@@ -63,20 +63,25 @@ class Measured:
 
 
 def carried_out(scenario, outcome):
-    """The measurement after the course of a sweep."""
+    """The measurement after the schedule of a sweep."""
     measured = Measured(scenario, outcome)
     in_plan_order(measured)
     return measured
 
 
 @pytest.mark.parametrize("trials", [3, 5, 10, 20])
-def test_a_few_spoilt_trials_do_not_cost_a_k_its_latencies(trials):
-    """With 3 of 100 trials spoilt by chance, 99% of sweeps have all six k ok, however long.
+def test_a_few_distorted_trials_do_not_cost_a_k_its_latencies(trials):
+    """With 3 of 100 trials distorted by chance, 99% of sweeps have all six k ok, however long.
 
     If nothing were measured again, it would be 58%, 40%, 16% and 3%: 0.97 ** (6 * trials).
     """
     rng = np.random.default_rng(14)
-    scenario = replace(SCENARIO, followers=5, quorums=tuple(range(6)), trials=trials)
+    scenario = replace(
+        SCENARIO,
+        cluster=replace(SCENARIO.cluster, followers=5),
+        quorums=tuple(range(6)),
+        trials=trials,
+    )
 
     def all_are_ok():
         measured = carried_out(scenario, lambda _: LATE if rng.random() < 0.03 else {})
@@ -86,9 +91,11 @@ def test_a_few_spoilt_trials_do_not_cost_a_k_its_latencies(trials):
     assert sum(all_are_ok() for _ in range(runs)) >= 0.99 * runs
 
 
-def test_a_spoilt_trial_is_measured_again_at_the_end_of_its_block():
+def test_a_distorted_trial_is_measured_again_at_the_end_of_its_block():
     """What disturbed it may be over then, and it is still near to the trials it is paired with."""
-    scenario = replace(SCENARIO, followers=5, quorums=(0, 1, 2), trials=2)
+    scenario = replace(
+        SCENARIO, cluster=replace(SCENARIO.cluster, followers=5), quorums=(0, 1, 2), trials=2
+    )
     first, second, third, *others = plan(scenario)
     measured = carried_out(scenario, lambda trial: LATE if trial == first else {})
     again = replace(first, attempt=2)
@@ -96,9 +103,11 @@ def test_a_spoilt_trial_is_measured_again_at_the_end_of_its_block():
     assert again.folder != first.folder, "or its values would be those that the replicas have"
 
 
-def test_a_trial_that_is_spoilt_each_time_stays_spoilt():
+def test_a_trial_that_is_distorted_each_time_stays_distorted():
     """The last attempt counts, whatever it is; after two repeats there is no further one."""
-    scenario = replace(SCENARIO, followers=5, quorums=tuple(range(6)), trials=5)
+    scenario = replace(
+        SCENARIO, cluster=replace(SCENARIO.cluster, followers=5), quorums=tuple(range(6)), trials=5
+    )
     bad = plan(scenario)[7]
     measured = carried_out(
         scenario, lambda trial: LATE if (trial.block, trial.k) == (bad.block, bad.k) else {}
@@ -112,10 +121,12 @@ def test_a_trial_that_is_spoilt_each_time_stays_spoilt():
 
 def test_a_machine_that_spoils_all_trials_costs_a_fifth_more_time_at_most():
     """It is not fit for the measurement: the report should say so, and soon."""
-    scenario = replace(SCENARIO, followers=5, quorums=tuple(range(6)), trials=5)
+    scenario = replace(
+        SCENARIO, cluster=replace(SCENARIO.cluster, followers=5), quorums=tuple(range(6)), trials=5
+    )
     measured = carried_out(scenario, lambda _: LATE)
     assert len(measured.kept) == 30
-    assert measured.repeats.total() == 30 * measuring.REPEATED_SHARE
+    assert measured.repeats.total() == 30 * schedule.REPEATED_SHARE
 
 
 @pytest.mark.parametrize(
@@ -133,14 +144,14 @@ def test_a_machine_that_spoils_all_trials_costs_a_fifth_more_time_at_most():
         ({"stamp": "generator-bound", "parity": Parity("mismatch")}, False),
     ],
 )
-def test_only_what_the_instrument_spoilt_is_measured_again(
+def test_only_what_the_instrument_distorted_is_measured_again(
     changes,
     again,
 ):
     """A slow, failing or lost store is a result: to repeat it until it is good would flatter."""
     values = {"scenario": "writes", "k": 1, "block": 0, "followers": 5, "offered": 1_000}
     row = TrialRow(**values | {"parity": Parity("match")} | changes)
-    assert is_spoilt(row) is again
+    assert is_distorted(row) is again
 
 
 def test_each_kind_of_cluster_has_a_burn_in_before_the_first_trial():
@@ -154,13 +165,13 @@ def test_each_kind_of_cluster_has_a_burn_in_before_the_first_trial():
     assert not burn_ins(replace(scenario, warmup_s=0.0)), "who wants no warm-up gets none"
 
 
-def flaky(*spoilt, stop=None):
+def flaky(*distorted, stop=None):
     """A load generator that fails in some of its runs, counted from 0, and is stopped in one."""
 
     def trial(index):
         if index == stop:
             raise Interrupted(2)
-        if index in spoilt:
+        if index in distorted:
             raise LoadgenError("Locust was killed")
         return good_result()
 
@@ -189,7 +200,7 @@ def test_a_run_that_goes_on_remembers_what_it_has_measured_again(tmp_path):
         file.write(b'{"cut')
     job = open_run(run.path)
     assert (job.done, job.repeated) == (plan(SCENARIO)[1:2], plan(SCENARIO)[:1])
-    carry_on(job.run, job.manifest, FakeCluster(), flaky(0), job.done, job.repeated)
+    carry_on(job.run, FakeCluster(), flaky(0), job.done, job.repeated)
     found = read_run(run.path)
     assert [row.attempt for row in found.set_aside] == [BURN_IN, 1, BURN_IN]
     assert [(row.attempt, row.stamp) for row in found.rows] == [
@@ -200,5 +211,5 @@ def test_a_run_that_goes_on_remembers_what_it_has_measured_again(tmp_path):
     ]
     complete = open_run(run.path)
     cluster = FakeCluster()
-    carry_on(complete.run, complete.manifest, cluster, flaky(), complete.done, complete.repeated)
+    carry_on(complete.run, cluster, flaky(), complete.done, complete.repeated)
     assert not cluster.quorums, "nothing was missing"

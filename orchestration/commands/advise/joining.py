@@ -1,0 +1,122 @@
+"""Whether runs can be joined: compares their clusters, and names the field that differs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+from orchestration.errors import UsageError
+from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from orchestration.commands.chaos.results import ChaosSummary
+    from orchestration.engines.spec import Ack, ClusterSpec, Difference
+    from orchestration.runs.records import Run
+
+
+class RunClusters(NamedTuple):
+    """The name of a run, and its largest cluster at each acknowledgment level, memory first."""
+
+    name: str
+    specs: tuple[ClusterSpec, ...]
+    is_chaos: bool = False
+
+    @property
+    def engine(self) -> str:
+        return self.specs[0].engine
+
+
+class Mismatch(NamedTuple):
+    """A difference between the cluster of a run and that of the run it is to be joined with."""
+
+    run: RunClusters
+    reference: RunClusters
+    difference: Difference
+
+    @property
+    def prevents_join(self) -> bool:
+        """Whether the same k means something else in the two runs."""
+        return self.difference.option in {"--followers", "--ack"}
+
+    def describe(self, quoted: Callable[[str], str] = str) -> str:
+        """Return a clause with the field, both values and both runs."""
+        field, _, ours, theirs = self.difference
+        return (
+            f"the {field} is {quoted(ours)} in {quoted(self.run.name)}, but {quoted(theirs)} in "
+            f"{quoted(self.reference.name)}"
+        )
+
+    @property
+    def remedy(self) -> str:
+        return f"Repeat one of them with the same {self.difference.option}."
+
+
+class Join(NamedTuple):
+    """The cluster that the advice on each engine refers to, and a warning for each difference."""
+
+    clusters: dict[str, ClusterSpec]
+    warnings: list[str]
+
+
+def clusters_of_benchmark(run: Run) -> RunClusters:
+    """Return the clusters of a sweep or a search; for an existing one, what was observed."""
+    spec = max(run.manifest.observed_clusters, key=lambda cluster: cluster.followers)
+    # An existing cluster can report a level that no option selects, such as "mixed".
+    specs = (replace(spec, ack=cast("Ack", ack)) for ack in acks_of(run))
+    return RunClusters(run.manifest.run, tuple(map(_with_default_settings, specs)))
+
+
+def clusters_of_chaos(summary: ChaosSummary) -> RunClusters:
+    return RunClusters(summary.run, (_with_default_settings(summary.cluster),), is_chaos=True)
+
+
+def acks_of(run: Run) -> list[str]:
+    """Return the acknowledgment levels that a run measured, memory first."""
+    acks = {row.ack or run.manifest.ack for row in run.rows} or {run.manifest.ack}
+    return sorted(acks, key=lambda ack: (ack != "memory", ack))
+
+
+def _with_default_settings(spec: ClusterSpec) -> ClusterSpec:
+    if spec.attached:
+        return spec  # its own configuration decides
+    settings = recorded_engine(spec.engine).settings
+    defaults = {name: next(iter(values)) for name, values in settings.items()}
+    return replace(spec, settings={**defaults, **spec.settings})
+
+
+def mismatches(run: RunClusters, reference: RunClusters) -> list[Mismatch]:
+    """Compare the clusters of two runs that are most alike, if a run has several."""
+    pairs = (ours.differences(theirs) for theirs in reference.specs for ours in run.specs)
+    return [Mismatch(run, reference, difference) for difference in min(pairs, key=len)]
+
+
+def join(runs: Sequence[RunClusters]) -> Join:
+    """Compare each run with the first chaos run of its engine, or else with its first run.
+
+    A sweep or search with another acknowledgment level is only warned of: the advice ignores it.
+
+    Raises:
+        UsageError: Runs of one engine differ in followers, or chaos runs in their level.
+    """
+    references: dict[str, RunClusters] = {}
+    warnings = []
+    for run in sorted(runs, key=lambda run: not run.is_chaos):
+        reference = references.setdefault(run.engine, run._replace(specs=run.specs[:1]))
+        for mismatch in mismatches(run, reference):
+            if not mismatch.prevents_join:
+                warnings.append(f"{run.engine}: {mismatch.describe(literal)}. {mismatch.remedy}")
+            elif mismatch.difference.option == "--ack" and not run.is_chaos:
+                warnings.append(
+                    f"{run.engine}: {literal(run.name)} is ignored, because "
+                    f"{mismatch.describe(literal)}. {mismatch.remedy}"
+                )
+                break
+            else:
+                raise UsageError(
+                    f"The runs of {run.engine} cannot be combined: {mismatch.describe()}. "
+                    f"{mismatch.remedy}"
+                )
+    return Join({engine: run.specs[0] for engine, run in references.items()}, warnings)

@@ -1,0 +1,107 @@
+"""The order of a sweep's trials: a burn-in, then the trials of its plan, block by block.
+
+A trial that the load generator or the machine distorted is repeated. Otherwise one such trial in
+thirty would leave its k without latencies. If 3% of all trials are distorted, all of six k have
+valid results in 58% of sweeps with 3 trials, and in 3% of those with 20; with repeats, in more
+than 99%.
+
+The database's own behavior is a result, however bad, and is never measured again: repeating slow
+trials until one is fast would bias the results in its favor.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from dataclasses import replace
+from itertools import groupby
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from orchestration.config.scenario import (
+    TRIAL_OVERHEAD_S,
+    burn_ins,
+    expected_loading_s,
+    expected_trial_s,
+    plan,
+)
+from orchestration.runs.reasons import Code
+from orchestration.runs.records import TrialRow
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from orchestration.config.scenario import PlannedTrial, Scenario
+    from orchestration.runner.measurement import Measurement
+
+MOST_REPEATS: Final = 2
+"""The most times that one trial is repeated."""
+REPEATED_SHARE: Final = 0.2
+"""The most repeats, as a fraction of the planned trials. If more trials are distorted, the machine
+is unsuitable for the measurement, and the report should say so."""
+
+
+def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial]) -> float:
+    """Return how long the missing trials of a sweep should take, with their burn-ins."""
+    missing = [trial for trial in plan(scenario) if trial not in done]
+    in_use = {scenario.cluster_of(trial) for trial in missing}
+    warming = [trial for trial in burn_ins(scenario) if scenario.cluster_of(trial) in in_use]
+    runs = {scenario.run_of(trial) for trial in (*warming, *missing)}
+    trials_s = sum(expected_trial_s(scenario, run.k) + TRIAL_OVERHEAD_S for run in runs)
+    return expected_loading_s(scenario) + trials_s
+
+
+def in_plan_order(measurement: Measurement) -> None:
+    """Measure all missing trials of the plan, after a burn-in on each cluster."""
+    scenario = measurement.scenario
+    trials = plan(scenario)
+    missing = [trial for trial in trials if trial not in measurement.done]
+    in_use = {scenario.cluster_of(trial) for trial in missing}
+    # A quick sweep stays quick: to repeat all of it is as easy.
+    most_repeats = 0 if scenario.is_quick else math.ceil(REPEATED_SHARE * len(trials))
+    expected_s = expected_measuring_s(scenario, measurement.done)
+    with measurement.progress.running(len(trials), expected_s, done=len(measurement.done)):
+        for trial in burn_ins(scenario):
+            if scenario.cluster_of(trial) in in_use:
+                measurement.set_aside(trial, measurement.run(trial))
+                measurement.check_leader()
+        for _, block in groupby(missing, key=lambda trial: trial.block):
+            _measure_block(measurement, block, most_repeats)
+
+
+def _measure_block(
+    measurement: Measurement, block: Iterable[PlannedTrial], most_repeats: int
+) -> None:
+    """Measure the trials of a block, then repeat those that were distorted.
+
+    At the end of the block a disturbance may have passed, and the trials that a repeated one is
+    compared with are still recent.
+    """
+    waiting = deque(block)
+    while waiting:
+        trial = waiting.popleft()
+        repeats = measurement.repeats
+        may_repeat = repeats[trial] < MOST_REPEATS and repeats.total() < most_repeats
+        row = measurement.run(replace(trial, attempt=repeats[trial] + 1))
+        if may_repeat and is_distorted(msgspec.convert(row, TrialRow)):
+            measurement.set_aside(trial, row)
+            waiting.append(trial)
+        else:
+            measurement.keep(row)
+            measurement.progress.trial_ended(trial, row)
+        measurement.check_leader()
+
+
+def is_distorted(row: TrialRow) -> bool:
+    """Whether the load generator or the machine distorted a trial.
+
+    Other trials are results, even if the store fell behind, failed requests, lost its leader or has
+    replicas that differ.
+    """
+    if row.parity.status in {"error", "mismatch"}:
+        return False
+    if row.stamp == "invalid":
+        # Without a single planned request, the load process left no result.
+        return row.cause.code == Code.ENDED_EARLY or not row.offered
+    return row.stamp in {"machine-bound", "generator-bound"}

@@ -1,0 +1,245 @@
+"""Sets up and runs a benchmark: a run that measures trials, as `sweep` and `saturate` do."""
+
+from __future__ import annotations
+
+import os
+from contextlib import nullcontext
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from orchestration.compat import manifests
+from orchestration.config import limits
+from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
+from orchestration.config.scenario import records_bytes, written_bytes
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.lifecycle import open_cluster
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import UsageError
+from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of, resolve_cluster
+from orchestration.runner.lifecycle import ActiveRun
+from orchestration.runner.measurement import Measurement
+from orchestration.runner.progress import make_progress
+from orchestration.runs.folder import (
+    SCHEMA,
+    SWEEP,
+    gather_timelines,
+)
+from orchestration.system import processes
+from orchestration.system.machine import usable_memory
+from orchestration.system.processes import Cores, divide_cores
+from orchestration.system.terminal import make_console, print_note
+from orchestration.trials.locust import SECRET_VARIABLE, make_runner
+from orchestration.trials.locust_process import locust_spawner
+from orchestration.trials.workers import Workers
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from contextlib import AbstractContextManager
+
+    from orchestration.config.scenario import PlannedTrial, Scenario
+    from orchestration.engines.spec import ClusterSpec
+    from orchestration.runner.measurement import TrialSchedule
+    from orchestration.runner.output import OutputOptions
+    from orchestration.system.interrupt import SignalGuard
+
+
+@dataclass(frozen=True, slots=True)
+class Benchmark:
+    """A run that measures trials, such as a sweep.
+
+    Attributes:
+        request: the options that are not stored, such as the password file and the workers.
+        done: the trials that were measured before the run was resumed.
+        repeated: the trials whose distorted attempts were discarded before, once for each attempt.
+        announcement: the sentence that says how long the run will take.
+    """
+
+    request: SweepRequest
+    scenario: Scenario
+    run: ActiveRun
+    cores: Cores = Cores()  # noqa: RUF009 - it is frozen
+    done: tuple[PlannedTrial, ...] = ()
+    repeated: tuple[PlannedTrial, ...] = ()
+    announcement: str = ""
+
+
+def resolve(request: SweepRequest, *, fresh_seed: int) -> Scenario:
+    """Return the scenario of a request. An existing cluster is asked for its followers."""
+    spec, fixed_quorum = resolve_cluster(
+        request.cluster, default_delay_ms=default_delay_ms(request)
+    )
+    return to_scenario(request, spec, fresh_seed=fresh_seed, fixed_quorum=fixed_quorum)
+
+
+def in_gib(size: int) -> str:
+    return f"{size / 2**30:,.1f} GiB"
+
+
+def check_machine(scenario: Scenario, *, forks: bool = True) -> Cores:
+    """The cores for a scenario's nodes and generator; refuses what this machine cannot run.
+
+    ``forks`` says whether Locust starts its processes itself.
+    """
+    needed, usable = records_bytes(scenario), usable_memory()
+    if scenario.cluster.place != "attached" and needed > usable:
+        raise UsageError(
+            f"The records of {scenario.workload} need about {in_gib(needed)} of memory across all "
+            f"nodes, but only {in_gib(usable)} is available. Use a smaller --record-count or "
+            "--value-bytes."
+        )
+    if scenario.processes > 1 and forks and os.name == "nt":
+        raise UsageError(
+            "--processes does not work on Windows, where Locust cannot fork. Omit --processes."
+        )
+    return divide_cores(scenario.processes) if scenario.is_pinned else Cores()
+
+
+def begin(
+    request: SweepRequest,
+    scenario: Scenario,
+    *,
+    planned_trials: int | None,
+    run_type: str = SWEEP,
+    **more: object,
+) -> Benchmark:
+    """Check the machine, ask for consent if the cluster exists, and create the run.
+
+    Args:
+        planned_trials: None if unknown.
+        more: further fields of the manifest.
+    """
+    workers = request.worker_options
+    cores = check_machine(scenario, forks=workers is None)
+    ask_consent(scenario.cluster, request.cluster, planned_bytes=written_bytes(scenario))
+    details = {
+        "schema": SCHEMA,
+        "scenario": scenario.as_dict(),
+        **manifests.cluster_fields(scenario.cluster),
+        "seed": scenario.seed,
+        "ack": "unknown",
+        "leader_url": "",
+        "planned_trials": planned_trials,
+        **more,
+    }
+    if workers is not None:
+        details["workers"] = {"address": workers.address and list(workers.address)}
+    run = ActiveRun.create(
+        request.out or DEFAULT_OUT,
+        scenario.name,
+        run_type=run_type,
+        clusters=scenario.clusters(),
+        details=details,
+        label=request.label,
+    )
+    return Benchmark(request, scenario, run, cores)
+
+
+def run_benchmark(
+    benchmark: Benchmark,
+    schedule: TrialSchedule,
+    guard: SignalGuard,
+    output: OutputOptions,
+) -> int:
+    """Measure the trials of a schedule, write the report, and return the exit code.
+
+    Args:
+        schedule: which trials are measured.
+        guard: delays a stop signal where one would cost data.
+    """
+    scenario, run = benchmark.scenario, benchmark.run
+    secret = password_of(scenario.cluster, benchmark.request.cluster.password_file)
+    clusters = make_clusters(benchmark, guard, secret)
+    progress = make_progress(
+        make_console(stderr=True), clusters.positions, is_quiet=output.is_quiet
+    )
+    with (
+        processes.no_child_left(),
+        locust_spawner() as start,
+        _workers(benchmark, progress.say, secret) as workers,
+    ):
+        run_trial = make_runner(
+            scenario,
+            benchmark.cores,
+            has_html=output.has_locust_html,
+            start=start,
+            secret=secret,
+            workers=workers,
+        )
+        measurement = Measurement(
+            scenario,
+            run,
+            clusters,
+            run_trial=run_trial,
+            progress=progress,
+            held=guard.held,
+            done=benchmark.done,
+            repeated=benchmark.repeated,
+        )
+        if benchmark.announcement:
+            progress.say(benchmark.announcement)
+        outcome = measurement.execute(schedule)
+    with guard.held():
+        gather_timelines(run.folder.path)
+        return run.conclude(outcome, output)
+
+
+def _workers(
+    benchmark: Benchmark, say: Callable[[str], None], secret: str
+) -> AbstractContextManager[Workers | None]:
+    """The workers of a run, if it has any; they end with the run."""
+    options = benchmark.request.worker_options
+    if options is None:
+        return nullcontext()
+    if options.address is not None and not options.address.is_loopback:
+        print_note(
+            f"Locust has no authentication, so any program that can reach {options.address} can "
+            "join the run and change its results. Allow only your workers to reach ports "
+            f"{options.address.port} and {options.address.port + 1}."
+        )
+    return Workers(
+        options,
+        benchmark.run.folder.path,
+        say=say,
+        environment={SECRET_VARIABLE: secret} if secret else None,
+        cores=benchmark.cores.generator,
+    )
+
+
+def delay_seed_of(benchmark: Benchmark) -> int:
+    """The seed of the link delays; a resumed run gets another one.
+
+    A delay is drawn by seed and position, and a new cluster begins at position 0: with the same
+    seed its trials would repeat the delays of the earlier ones.
+    """
+    return (benchmark.scenario.seed + benchmark.run.times_resumed) % (limits.SEED.high + 1)
+
+
+def make_clusters(benchmark: Benchmark, guard: SignalGuard, secret: str) -> ClusterGroup:
+    """Return the clusters of a benchmark, not started yet."""
+    return ClusterGroup(
+        {
+            spec: partial(open_cluster, spec, context_of(benchmark, spec, guard, secret))
+            for spec in benchmark.scenario.clusters()
+        }
+    )
+
+
+def context_of(
+    benchmark: Benchmark, spec: ClusterSpec, guard: SignalGuard, secret: str
+) -> ClusterContext:
+    """Return the context of one cluster of a run. Several clusters get separate folders."""
+    scenario, folder = benchmark.scenario, benchmark.run.folder
+    ack = [spec.ack] if len(scenario.acks) > 1 else []
+    size = [f"size{spec.followers + 1}"] if len(scenario.clusters()) > len(scenario.acks) else []
+    has_disk = spec.place == "local" and scenario.engine.uses_disk(spec.ack)
+    return ClusterContext(
+        log_dir=folder.node_logs.joinpath(*ack, *size),
+        data_dir=folder.make_node_data().joinpath(*ack, *size) if has_disk else None,
+        secret=secret,
+        cores=benchmark.cores.store,
+        delay_seed=delay_seed_of(benchmark),
+        planned_bytes=written_bytes(scenario),
+        held=guard.held,
+        say=print_note,
+    )

@@ -1,0 +1,196 @@
+"""`ActiveRun`: the folder, the manifest, the resume check and the exit code of every run.
+
+A command creates or reopens a run, passes its work to `execute`, and returns what `conclude`
+returns::
+
+    run = ActiveRun.create(out, "chaos", run_type=CHAOS, clusters=[spec], details={...})
+    outcome = run.execute(inject_faults, held=guard.held)
+    with guard.held():
+        return run.conclude(outcome, output)
+"""
+
+import json
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Self
+
+import msgspec
+
+from orchestration.engines.spec import ClusterSpec
+from orchestration.errors import ExitCode, QuorumeterError, UsageError
+from orchestration.runner.index import write_index
+from orchestration.runner.outcome import RunOutcome
+from orchestration.runner.output import OutputOptions, report_run
+from orchestration.runs.folder import RunFolder, create_run_folder, timestamp
+from orchestration.runs.records import RunHeader
+from orchestration.system.files import replace_file
+from orchestration.system.interrupt import Interrupted
+from orchestration.system.machine import machine, versions
+from orchestration.system.terminal import tell
+from orchestration.text import series
+
+
+def now() -> datetime:
+    return datetime.now(UTC)
+
+
+@dataclass(slots=True)
+class ActiveRun:
+    """A run that this process is measuring.
+
+    Attributes:
+        manifest: the content of ``manifest.json``. It is a dict so that a resumed run keeps the
+            fields that this version does not know.
+        warnings: sentences that are added to the run's message, however it ends.
+    """
+
+    folder: RunFolder
+    manifest: dict[str, Any]
+    warnings: list[str] = field(default_factory=list)
+
+    @classmethod
+    def create(
+        cls,
+        out: Path | RunFolder,
+        name: str = "",
+        *,
+        run_type: str,
+        clusters: Sequence[ClusterSpec],
+        details: Mapping[str, Any],
+        label: str = "",
+    ) -> Self:
+        """Return a new run. Its manifest is written by `execute`.
+
+        Args:
+            out: the root of all runs, in which ``name/TIMESTAMP`` is created; or an empty folder.
+            name: the name of the scenario; by default that of the run type.
+            details: the fields of the manifest that only this type of run has.
+        """
+        started_at = now()
+        if not isinstance(out, RunFolder):
+            out = create_run_folder(out.resolve(), name or run_type, started_at)
+        header = RunHeader(
+            run=out.name,
+            label=_valid_text(label),
+            command=[_valid_text(word) for word in ["quorumeter", *sys.argv[1:]]],
+            versions=versions(),
+            machine=machine(),
+            started_at=timestamp(started_at),
+        )
+        common = {"kind": run_type, "clusters": msgspec.to_builtins(list(clusters))}
+        return cls(out, {**details, **msgspec.to_builtins(header), **common})
+
+    @classmethod
+    def reopen(cls, path: Path) -> Self:
+        """Return the run in a folder, to measure more of it. Nothing is written yet.
+
+        Raises:
+            UsageError: New results could not be combined with those in the folder.
+        """
+        folder = RunFolder(path.resolve(), path.resolve().parents[1])
+        try:
+            manifest = json.loads((folder.path / "manifest.json").read_bytes())
+            recorded = {**manifest["machine"], **manifest["versions"]}
+            manifest["resumed_at"] = [*manifest.get("resumed_at", ()), timestamp(now())]
+        except (OSError, ValueError, LookupError, TypeError) as problem:
+            raise UsageError(
+                f"{path} cannot be resumed: its manifest.json is incomplete or unreadable "
+                f"({problem}). Start a new run."
+            ) from problem
+        _check_same_environment(path, recorded)
+        if folder.node_data.exists() and not folder.owns_node_data:
+            raise UsageError(
+                f"The run cannot be resumed because it needs {folder.node_data} for the nodes' "
+                "data, and quorumeter did not create that folder. Move the folder elsewhere."
+            )
+        return cls(folder, manifest)
+
+    @property
+    def times_resumed(self) -> int:
+        return len(self.manifest.get("resumed_at", ()))
+
+    def record(self, **fields: object) -> None:
+        """Set these fields of the manifest, and write it."""
+        self.manifest |= msgspec.to_builtins(fields)
+        content = f"{json.dumps(self.manifest, indent=2)}\n"
+        replace_file(self.folder.path / "manifest.json", content.encode())
+
+    def execute(
+        self,
+        work: Callable[[], None],
+        *,
+        held: Callable[[], AbstractContextManager[None]] = nullcontext,
+        completed: Callable[[], str] | None = None,
+    ) -> RunOutcome:
+        """Call ``work``, and record in the manifest how it ended.
+
+        A stop signal or a `QuorumeterError` becomes the outcome. Other exceptions propagate.
+
+        Args:
+            held: defers a stop signal while the manifest is written.
+            completed: returns how much was done when a signal came, such as "3 trials".
+        """
+        self.record(status="running", finished_at=None, message="")
+        outcome = RunOutcome("failed", ExitCode.INTERNAL)
+        try:
+            # If the run was killed before, its nodes left data, which new nodes would load.
+            self.folder.remove_node_data()
+            work()
+            outcome = RunOutcome("complete")
+        except Interrupted as signal:
+            after = f" after {completed()}" if completed else ""
+            message = f"The run was {signal}{after}."
+            outcome = RunOutcome("interrupted", signal.exit_code, message, signal)
+        except QuorumeterError as problem:
+            outcome = RunOutcome("failed", problem.exit_code, str(problem), problem)
+        finally:
+            with held():
+                message = " ".join([outcome.message, *self.warnings]).strip()
+                outcome = replace(outcome, message=message)
+                self.record(status=outcome.status, finished_at=timestamp(now()), message=message)
+        return outcome
+
+    def conclude(
+        self, outcome: RunOutcome, output: OutputOptions, *, why_no_report: str = ""
+    ) -> int:
+        """Remove the nodes' data, write and print the report, and return the exit code.
+
+        Call it with stop signals deferred, because removing gigabytes of data can take long.
+
+        Args:
+            why_no_report: a clause, if the run has no results to report.
+        """
+        self.folder.remove_node_data()
+        if not why_no_report:
+            return report_run(self.folder.path, outcome, output, root=self.folder.root)
+        tell(
+            f"{outcome.message} There is no report, because {why_no_report}. The logs are in "
+            f"{self.folder.node_logs}.".strip()
+        )
+        write_index(self.folder.root)
+        return outcome.exit_code or ExitCode.OK
+
+
+def _check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:
+    """Refuse to resume a run on another machine, or with other versions of the software.
+
+    Args:
+        recorded: the machine and the versions in the run's manifest. A field that an old manifest
+            lacks is unknown, not different.
+    """
+    current = {**machine(), **versions()}
+    known = sorted((current.keys() & recorded.keys()) - {"quorumeter"})
+    if changed := [name for name in known if recorded[name] != current[name]]:
+        raise UsageError(
+            f"{path} cannot be resumed because it was measured on another machine or with other "
+            f"software versions (changed: {series(changed)}). Start a new run."
+        )
+
+
+def _valid_text(word: str) -> str:
+    """Replace bytes that are not valid text, such as in a path: JSON cannot have them."""
+    return word.encode(errors="surrogateescape").decode(errors="replace")

@@ -1,0 +1,264 @@
+"""Measures the trials of a benchmark on its clusters, in the order of a `TrialSchedule`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+
+from orchestration.analysis.links import Link
+from orchestration.compat import renamed
+from orchestration.config.scenario import (
+    BURN_IN,
+)
+from orchestration.engines.capabilities import ReportsWaits, SetsQuorum
+from orchestration.errors import ClusterError
+from orchestration.runner.lifecycle import now
+from orchestration.runs.folder import timestamp
+from orchestration.runs.reasons import Code, Reason
+from orchestration.system.interrupt import Interrupted
+from orchestration.text import count
+from orchestration.trials.locust import LoadgenError
+from orchestration.trials.machine import TrialWatch
+from orchestration.trials.row import append_row, at_quorum, empty_result, reason_fields, trial_row
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from orchestration.config.scenario import PlannedTrial, Scenario
+    from orchestration.engines.protocol import Cluster
+    from orchestration.engines.spec import ClusterSpec
+    from orchestration.engines.status import ClusterInfo
+    from orchestration.load.contract.results import TrialResult
+    from orchestration.runner.clusters import ClusterGroup
+    from orchestration.runner.lifecycle import ActiveRun
+    from orchestration.runner.outcome import RunOutcome
+    from orchestration.runner.progress import Progress
+    from orchestration.trials.locust import TrialRunner
+    from orchestration.trials.machine import Observations
+
+    TrialSchedule = Callable[["Measurement"], None]
+    """Measures one trial after the other, while the clusters run."""
+
+
+# All trials of a run share these; an existing cluster may have changed them before a resume.
+_SHARED_FIELDS = ("ack", "delay_ms", "delay_model")
+
+
+class _ObservedFields(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """The fields of the manifest that the nodes report once they run."""
+
+    ack: str
+    leader_url: str
+    follower_urls: list[str]
+    delay_ms: list[float] | None
+    delay_model: str | None
+    links: list[Link]
+    engine_version: str = ""
+    engine_program: str = ""
+    relay_ms: float | None = None
+    follower_names: list[str] = []
+    left_out_names: list[str] = []
+
+
+class _LoadRun(NamedTuple):
+    """A run of the load generator, and what the cluster reports of it.
+
+    Attributes:
+        waits: only in a quick sweep, see `Cluster.waits`.
+        failure: why the load generator left no result; else empty.
+    """
+
+    started_at: str
+    result: TrialResult
+    observed: Observations
+    waits: Counter[tuple[int, float]]
+    failure: str
+
+
+class Measurement:
+    """The trials of one run, from its clusters' start to their end.
+
+    Args:
+        run: receives the rows, and what the nodes report of themselves.
+        clusters: started and stopped here.
+        run_trial: the load generator.
+        held: defers a stop signal while the clusters are stopped.
+        done: the trials that were measured before the run was resumed.
+        repeated: the trials whose distorted attempts were discarded before, once for each attempt.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        run: ActiveRun,
+        clusters: ClusterGroup,
+        *,
+        run_trial: TrialRunner,
+        progress: Progress,
+        held: Callable[[], AbstractContextManager[None]] = nullcontext,
+        done: Iterable[PlannedTrial] = (),
+        repeated: Iterable[PlannedTrial] = (),
+    ) -> None:
+        self.scenario = scenario
+        self.progress = progress
+        self.done = frozenset(done)
+        self.trials_done = len(self.done)
+        self.repeats = Counter(repeated)
+        """How many attempts at each trial of the plan were distorted, and discarded."""
+        self._clusters = clusters
+        self._run = run
+        self._folder = run.folder
+        self._engine = scenario.engine
+        self._run_trial = run_trial
+        self._held = held
+        self._has_stopped = False
+        self._infos: dict[ClusterSpec, ClusterInfo] = {}
+        self._watches: dict[ClusterSpec, TrialWatch] = {}
+        self._shared: dict[PlannedTrial, _LoadRun] = {}
+
+    def execute(self, schedule: TrialSchedule) -> RunOutcome:
+        """Start the clusters, follow a schedule, and stop the clusters in any case."""
+        return self._run.execute(
+            lambda: self._on_clusters(schedule),
+            held=self._held,
+            completed=lambda: count(self.trials_done, "trial"),
+        )
+
+    def measure(self, trial: PlannedTrial) -> dict[str, Any]:
+        """Run one trial, write its row, and return it."""
+        row = self.run(trial)
+        self.keep(row)
+        return row
+
+    def run(self, trial: PlannedTrial) -> dict[str, Any]:
+        """Like `measure`, but the caller decides to `keep` the row or to `set_aside` it."""
+        spec = self.scenario.cluster_of(trial)
+        cluster = self._clusters.use(spec)
+        self.progress.trial_started(trial, self.trials_done)
+        planned = self.scenario.run_of(trial)
+        run = self._shared.get(planned) or self._load(planned, cluster, spec)
+        result = run.result
+        if self.scenario.is_quick:
+            self._shared[planned] = run
+            result = at_quorum(result, trial.k, run.waits)
+        info = self._infos[spec]
+        row = trial_row(self.scenario, trial, result, info, run.observed, run.started_at)
+        if run.failure:
+            row |= reason_fields(Reason(Code.LOAD_FAILED, {"text": run.failure}), row["engine"])
+        return row
+
+    def keep(self, row: dict[str, Any]) -> None:
+        append_row(self._folder.rows, row)
+        renamed.link_rows(self._folder.rows)
+        self.trials_done += 1
+
+    def set_aside(self, trial: PlannedTrial, row: dict[str, Any]) -> None:
+        """Write the row of a trial that does not count: a burn-in, or a distorted attempt."""
+        append_row(self._folder.set_aside, row)
+        if trial.attempt != BURN_IN:
+            self.repeats[trial] += 1
+        self.progress.trial_set_aside(trial, row)
+
+    def check_leader(self) -> None:
+        """Raise `ClusterError` if the leader is gone after the last trial."""
+        try:
+            self._clusters.used.check()
+        except ClusterError as problem:
+            raise ClusterError(
+                f"The run cannot continue because the {self._engine.leader_noun} is unreachable "
+                f"({str(problem).removesuffix('.')}). {self._where_logs_are()}"
+            ) from problem
+
+    def _where_logs_are(self) -> str:
+        if self.scenario.cluster.place == "attached":
+            return "Its log may show the cause."
+        return f"Its log in {self._folder.node_logs} may show the cause."
+
+    def _on_clusters(self, schedule: TrialSchedule) -> None:
+        try:
+            try:
+                action = "Connecting to" if self.scenario.cluster.attached else "Starting"
+                self.progress.say(f"{action} the cluster ({self._engine.display_name}).")
+                self._clusters.start()
+                self._record_clusters()
+                schedule(self)
+            finally:
+                self._stop_clusters()
+        except Interrupted:
+            if not self._has_stopped:  # the signal came just before `_stop_clusters` deferred it
+                self._stop_clusters()
+            raise
+
+    def _stop_clusters(self) -> None:
+        """Stop the clusters; a failure is only noted, since the measured trials stay valid."""
+        with self._held():
+            self._has_stopped = True
+            try:
+                self._clusters.stop()
+            except ClusterError as problem:
+                self._run.warnings.append(str(problem))
+
+    def _load(self, trial: PlannedTrial, cluster: Cluster, spec: ClusterSpec) -> _LoadRun:
+        if isinstance(cluster, SetsQuorum):
+            cluster.set_quorum(trial.k)
+        watch = self._watches.get(spec)
+        if watch is None:
+            attached = self._engine if self.scenario.cluster.place == "attached" else None
+            watch = self._watches[spec] = TrialWatch(cluster, attached)
+        started_at, failure = timestamp(now()), ""
+        before = self._waits(cluster)
+        watch.begin()
+        try:
+            result = self._run_trial(
+                trial,
+                cluster.leader_url,
+                self._folder.trial(trial),
+                self.progress.row,
+                watch.sample,
+            )
+        except LoadgenError as error:
+            self.progress.say(str(error))
+            result, failure = empty_result(), error.reason
+        self.progress.comparing()
+        observed = watch.observations(result)  # once the followers have acknowledged all writes
+        return _LoadRun(started_at, result, observed, self._waits(cluster) - before, failure)
+
+    def _waits(self, cluster: Cluster) -> Counter[tuple[int, float]]:
+        is_needed = self.scenario.is_quick
+        return cluster.waits() if is_needed and isinstance(cluster, ReportsWaits) else Counter()
+
+    def _record_clusters(self) -> None:
+        self._infos = {spec: self._clusters.use(spec).info() for spec in self._clusters}
+        cluster, info = self._clusters.used, [*self._infos.values()][-1]
+        observed = _ObservedFields(
+            ack=" and ".join(dict.fromkeys(other.ack for other in self._infos.values())),
+            leader_url=cluster.leader_url,
+            follower_urls=list(cluster.follower_urls.values()),
+            delay_ms=list(info.delay_ms) if info.delay_ms else None,
+            delay_model=info.delay_model,
+            links=list(info.links),
+            engine_version=info.version,
+            engine_program=info.program,
+            relay_ms=info.relay_ms,
+            follower_names=list(info.follower_names),
+            left_out_names=list(info.left_out_names),
+        )
+        if self.done:
+            self._check_same_clusters(observed)
+        self._run.record(**msgspec.to_builtins(observed))
+
+    def _check_same_clusters(self, observed: _ObservedFields) -> None:
+        """Refuse to resume on a changed cluster: trials of both cannot be averaged."""
+        before = self._run.manifest
+        is_changed = any(
+            before.get(name) not in (None, getattr(observed, name)) for name in _SHARED_FIELDS
+        )
+        sizes = [len(self._clusters.use(spec).follower_urls) for spec in self._clusters]
+        if is_changed or sizes != [spec.followers for spec in self._clusters]:
+            raise ClusterError(
+                "The run cannot be resumed because the cluster's size, acknowledgment mode or link "
+                "delays have changed. Restore the cluster's settings, or start a new run."
+            )

@@ -1,0 +1,88 @@
+"""Writes and prints what a command produces: plans, reports, and pages about several runs."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, replace
+from shlex import quote
+from typing import TYPE_CHECKING
+
+from orchestration.report.media import pages, print_document
+from orchestration.runner.index import write_index
+from orchestration.runner.outcome import explain_end, explanation
+from orchestration.runner.run_types import run_type_of
+from orchestration.runs.folder import publish, to_json
+from orchestration.system.files import replace_file
+from orchestration.system.terminal import make_console, print_json, print_note
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+    from orchestration.report.document import Document
+    from orchestration.runner.outcome import RunOutcome
+
+PAGE = "report.html"
+
+
+@dataclass(frozen=True, slots=True)
+class OutputOptions:
+    is_quiet: bool = False
+    is_json: bool = False
+    is_strict: bool = False
+    has_locust_html: bool = True
+    prints_report: bool = True
+
+
+def report_run(
+    folder: Path, outcome: RunOutcome, output: OutputOptions, *, root: Path | None = None
+) -> int:
+    """Write and print the report of the run in a folder, and return the exit code.
+
+    If the ``root`` of all runs is given, its link ``latest`` then points to this run.
+    """
+    run_type = run_type_of(folder)
+    report, page = run_type.write(folder), folder / PAGE
+    conclusion = run_type.conclude(report.summary, is_strict=output.is_strict)
+    if output.prints_report:
+        # An explanation of the exit code names the report itself.
+        names_page = not output.is_quiet and not explanation(outcome, conclusion)
+        print_results(
+            report.summary, report.document, page, replace(output, is_quiet=not names_page)
+        )
+    if root is not None:
+        for refusal in publish(root, folder):
+            print_note(refusal)
+        write_index(root)
+    hint = ""
+    if outcome.status != "complete":
+        hint = run_type.to_finish.format(folder=quote(str(folder)), seed=report.summary.seed)
+    return explain_end(outcome, conclusion, page, hint)
+
+
+def print_plan(plan: Mapping[str, object], text: str, *, is_json: bool) -> int:
+    """Print what a command would do, as JSON or as text; it starts nothing."""
+    if is_json:
+        print_json(f"{json.dumps(plan, indent=2)}\n")
+    else:
+        make_console().print(text, soft_wrap=True)
+    return 0
+
+
+def report_page(
+    folder: Path, name: str, results: object, document: Document, output: OutputOptions
+) -> None:
+    """Write and print a page about several runs, with its results as the JSON file ``name``."""
+    for file, content in ({name: to_json(results)} | pages(document)).items():
+        replace_file(folder / file, content)
+    write_index(folder.parent)
+    print_results(results, document, folder / PAGE, output)
+
+
+def print_results(results: object, document: Document, page: Path, output: OutputOptions) -> None:
+    if output.is_json:
+        print_json(to_json(results).decode())
+    else:
+        print_document(make_console(), document)
+    if not output.is_quiet:
+        print_note(f"Report: {page}")
