@@ -39,7 +39,7 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
         ClusterError: The server does not reply.
     """
     parts = urlsplit(url)
-    connection: Any = redis.Connection(
+    connection: Any = redis.Connection(  # type: ignore[no-untyped-call]
         host=parts.hostname or "",
         port=parts.port or DEFAULT_PORT,
         username=unquote(parts.username) if parts.username and secret else None,

@@ -1,5 +1,6 @@
 """Attaching through real Sentinels, which do not start a failover unless a test asks for one."""
 
+import socket
 import subprocess
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from orchestration.system.network import HOST, free_ports
 from tests.cluster.nodes import wait_until
 from tests.orchestration.clusters import cluster_of
 from tests.orchestration.engines.attaching import attach_and_be_killed, sweep
+from tests.orchestration.engines.owners import RIGHTS
 
 SECRET, SENTINEL_SECRET = "secret-of-the-servers", "secret-of-the-sentinels"
 SENTINELS = {
@@ -174,6 +176,37 @@ def test_sentinel_that_names_a_replica_is_skipped(deployment):
         assert deployment.attach("open", "same_password").leader_url == deployment.url("primary")
     finally:
         deployment.monitor("primary")
+
+
+@pytest.mark.engines("valkey")
+def test_sentinel_that_does_not_respond_is_skipped(deployment):
+    with socket.create_server((HOST, 0)) as silent:
+        deployment.ports["silent"] = silent.getsockname()[1]
+        assert deployment.attach("silent", "open").leader_url == deployment.url("primary")
+
+
+def test_primary_that_the_sentinel_considers_down_is_reported(deployment):
+    def is_reported():
+        with pytest.raises(ClusterError) as failure:
+            deployment.attach("open").quorum()
+        return "it reports that the primary is down" in str(failure.value)
+
+    deployment.monitor("down")
+    try:
+        deployment.ask_sentinel("open", "SET", "shop", "down-after-milliseconds", "100")
+        wait_until(is_reported, "the Sentinel has noticed", 30)
+    finally:
+        deployment.monitor("primary")
+
+
+def test_user_of_the_address_logs_in_to_the_primary_with_the_documented_privileges(deployment):
+    privileges = RIGHTS[deployment.engine]
+    deployment.ask("primary", "ACL", "SETUSER", "app", "on", ">own", f"~{PREFIX}*", *privileges)
+    address = deployment.address("open").replace("://", "://app@")
+    cluster = cluster_of(deployment.engine, url=address, secret="own")
+    cluster.start()
+    cluster.stop()
+    assert cluster.leader_url == deployment.url("primary").replace("://", "://app@")
 
 
 @pytest.mark.engines("valkey")
