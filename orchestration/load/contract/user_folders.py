@@ -16,6 +16,8 @@ _HOME_VARIABLES = ("HOME", "USERPROFILE")
 
 def as_variables() -> dict[str, str]:
     """Return the environment variables from which `restore` reads this process's folders."""
+    if is_handed_over():  # to a worker, which starts Locust in turn
+        return {VARIABLE: os.environ[VARIABLE]}
     homes = {name: os.environ.get(name) for name in _HOME_VARIABLES}
     try:
         directory = str(Path.cwd())
