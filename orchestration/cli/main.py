@@ -47,7 +47,7 @@ SECTIONS = {
     ),
     "Decide": (runs.advise, cluster.predict, runs.compare_engines),
     "Reports": (runs.list_runs, runs.report, runs.compare),
-    "Built-in store": (
+    "Background cluster": (
         cluster.up,
         cluster.status,
         faults.node,

@@ -94,14 +94,6 @@ FOLDER = click.Path(path_type=Path, file_okay=False)
 # --------------------------------------------------------------------------------------------------
 # An existing cluster
 
-attach = Option(
-    "--attach",
-    "attach_url",
-    type=URL,
-    help="URL of the leader of an existing cluster. Default: the background cluster that "
-    "`quorumeter up` started.",
-)
-
 
 # --------------------------------------------------------------------------------------------------
 # The load and the trials

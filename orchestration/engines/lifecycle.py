@@ -13,6 +13,12 @@ from orchestration.errors import ClusterError
 
 def create_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> Cluster:
     """Return the cluster that a spec describes, without starting it."""
+    if spec.attached:
+        # Imported by name, because background clusters are themselves built on this module.
+        lookup = import_module("orchestration.engines.background.lookup")
+        if background := lookup.serving(spec.attached.url):
+            borrowed: Cluster = background.attach(spec.attached.url)
+            return borrowed
     engine = find(spec.engine)
     module = import_module(engine.module)
     create = getattr(module, "create_cluster", None)
@@ -31,7 +37,13 @@ def open_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> It
         ClusterError: The cluster did not start, or the cleanup failed.
     """
     context = context or ClusterContext()
-    cluster = create_cluster(spec, context)
+    with running_cluster(create_cluster(spec, context), context) as cluster:
+        yield cluster
+
+
+@contextmanager
+def running_cluster(cluster: Cluster, context: ClusterContext) -> Iterator[Cluster]:
+    """Like `open_cluster`, for a cluster that has already been created."""
     try:
         cluster.start()
         yield cluster

@@ -13,19 +13,22 @@ from typing import NamedTuple
 
 import click
 
+from orchestration.analysis.links import each_of
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
+from orchestration.engines.background import lookup
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.capabilities import WarnsOwner, positions_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.registry import find
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system.terminal import print_note, tell
+from orchestration.text import series
 
 
 class ResolvedCluster(NamedTuple):
@@ -39,14 +42,48 @@ def resolve_cluster(
     request: ClusterRequest, *, default_delay_ms: tuple[float, float] | None = None
 ) -> ResolvedCluster:
     """Return the request's cluster. An existing one is asked for its engine and its followers."""
-    spec = request.to_spec(default_delay_ms=default_delay_ms) if _is_unambiguous(request) else None
-    spec = spec or _identified(request).to_spec()
+    spec = identify_cluster(request, default_delay_ms=default_delay_ms)
     if spec.attached is None:
         return ResolvedCluster(spec)
     with inspect_cluster(spec, _context_of(spec, request)) as cluster:
         quorum = cluster.quorum()
     spec = replace(spec, followers=followers_of(spec.links, quorum.followers, 0))
-    return ResolvedCluster(spec, quorum.k if quorum.is_fixed else None)
+    is_fixed = quorum.is_fixed or find(spec.engine).axis == "size"
+    return ResolvedCluster(spec, quorum.k if is_fixed else None)
+
+
+def identify_cluster(
+    request: ClusterRequest, *, default_delay_ms: tuple[float, float] | None = None
+) -> ClusterSpec:
+    """Return the request's spec. An existing cluster is queried only if its URL is ambiguous."""
+    if request.attach_url is not None and (background := lookup.serving(request.attach_url)):
+        _check_describes(request, background.spec)
+        return replace(background.spec, location=Attached(request.attach_url))
+    if _is_unambiguous(request):
+        return request.to_spec(default_delay_ms=default_delay_ms)
+    return _identified(request).to_spec()
+
+
+def _check_describes(request: ClusterRequest, spec: ClusterSpec) -> None:
+    """Refuse options that contradict the background cluster, which a run cannot reconfigure."""
+    engine = find(spec.engine)
+    is_different = {
+        "--engine": request.engine not in {None, engine.name, engine.agent_of},
+        "--ack": request.acks not in {None, (spec.ack,)},
+        "--delay": request.links is not None
+        and each_of(request.links, spec.followers) != spec.link_per_follower,
+        "--set": any(
+            spec.settings.get(name, next(iter(engine.settings[name]))) != value
+            for name, value in engine.parse_settings(request.settings).items()
+        ),
+        "--replica": bool(request.replica_names),
+    }
+    if options := series(option for option, differs in is_different.items() if differs):
+        raise UsageError(
+            f"The URL of --attach belongs to the background cluster of {engine.name}, which was "
+            f"not started with this value of {options}. Omit {options}, or run quorumeter down "
+            "and start another cluster."
+        )
 
 
 def _is_unambiguous(request: ClusterRequest) -> bool:
@@ -104,6 +141,8 @@ def password_of(spec: ClusterSpec, password_file: Path | None = None) -> str:
         return ""
     if password_file is not None:
         return _read_password(password_file)
+    if spec.attached and (background := lookup.serving(spec.attached.url)):
+        return background.secret
     names = [PASSWORD_VARIABLE, engine.password_variable or PASSWORD_VARIABLE]
     password = next(filter(None, map(os.environ.get, names)), "")
     return password or (engine.stored_password(spec.attached.url) if spec.attached else "")

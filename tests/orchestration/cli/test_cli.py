@@ -9,8 +9,8 @@ import click
 import pytest
 
 from orchestration import __main__ as entry
-from orchestration.cli import cluster_view
 from orchestration.cli.main import cli, run
+from orchestration.commands.cluster import up as up_command
 from orchestration.installation import command_to_add_extra
 
 
@@ -286,7 +286,7 @@ def test_a_crash_on_a_file_never_ends_with_the_code_of_a_violation(monkeypatch, 
     def refuse():
         raise PermissionError(errno.EACCES, "Permission denied", "/full/disk")
 
-    monkeypatch.setattr(cluster_view, "down", refuse)
+    monkeypatch.setattr(up_command, "down", refuse)
     assert run(["down"]) == 74
     assert capsys.readouterr().err == "quorumeter: /full/disk: Permission denied.\n"
 

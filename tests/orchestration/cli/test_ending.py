@@ -17,9 +17,10 @@ from pathlib import Path
 import click
 import pytest
 
-from orchestration.cli import cluster_view, ending
+from orchestration.cli import ending
 from orchestration.cli.ending import end
 from orchestration.cli.main import run
+from orchestration.commands.cluster import up as up_command
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.system.interrupt import Interrupted
 from tests.orchestration.report import simulated
@@ -116,7 +117,7 @@ def test_what_is_unforeseen_never_ends_with_the_code_of_a_violation(
 
 def test_debug_shows_the_traceback(monkeypatch, capsys):
     """Before the sentence, and then no file is left."""
-    monkeypatch.setattr(cluster_view, "down", raising(ValueError("odd")))
+    monkeypatch.setattr(up_command, "down", raising(ValueError("odd")))
     assert run(["--debug", "down"]) == 70
     told = capsys.readouterr().err
     assert told.startswith("Traceback")

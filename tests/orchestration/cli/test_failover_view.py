@@ -12,7 +12,7 @@ import click
 import httpx
 import pytest
 
-from orchestration.cli import cluster_view
+from orchestration.commands.cluster import failover as failover_command
 from orchestration.engines.kv import promotion
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.promotion import WRITE_RETRY_S, WRITE_TIMEOUT_S
@@ -58,7 +58,7 @@ def calls():
 def failover(monkeypatch, control, *urls, to=None, force=False, is_agreed=True, is_json=False):
     """Runs the command as somebody who agrees to all."""
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
-    return cluster_view.failover(
+    return failover_command.failover(
         urls, to, None, force=force, is_agreed=is_agreed, is_dry_run=False, is_json=is_json
     )
 
@@ -74,7 +74,7 @@ def take_no_time(monkeypatch):
             raise Stopped
 
     clock = SimpleNamespace(monotonic=lambda: now_s, perf_counter=lambda: now_s, sleep=sleep)
-    monkeypatch.setattr(cluster_view, "time", clock)
+    monkeypatch.setattr(failover_command, "time", clock)
     monkeypatch.setattr(promotion, "time", clock)
 
 
@@ -83,7 +83,7 @@ def watch(monkeypatch, control, *urls, after_s=3.0):
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     with pytest.raises(Stopped):
-        cluster_view.watch(urls, after_s, is_once=False)
+        failover_command.watch(urls, after_s, is_once=False)
 
 
 def test_refusal_by_who_sees_one_node_only_does_not_advise_force(monkeypatch, capsys):
@@ -297,7 +297,7 @@ def test_watch_goes_on_while_the_leader_is_well(monkeypatch, capsys, *, is_once)
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     with pytest.raises(Stopped):
-        cluster_view.watch(published(0, 1, 2, 3), 3.0, is_once=is_once)
+        failover_command.watch(published(0, 1, 2, 3), 3.0, is_once=is_once)
     assert capsys.readouterr().out.strip() == "Current leader: n0 (epoch 1)."
 
 
@@ -309,7 +309,7 @@ def test_k_that_is_asked_for_is_told_before_and_in_the_json(monkeypatch, capsys,
     """A cluster may have wanted less until now."""
     monkeypatch.setattr(NodeClient, "from_environment", lambda: outside(1, 2, 3, 4, 5, floor=1))
     urls = published(1, 2, 3, 4, 5)
-    code = cluster_view.failover(
+    code = failover_command.failover(
         urls, None, k, force=False, is_agreed=True, is_dry_run=True, is_json=True
     )
     told = capsys.readouterr()
@@ -485,7 +485,7 @@ def test_watch_that_is_to_promote_once_ends_though_the_write_after_it_fails(
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=leading(last=504))
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
-    assert cluster_view.watch(published(1, 2, 3, 4, 5), 3.0, is_once=True) == 0
+    assert failover_command.watch(published(1, 2, 3, 4, 5), 3.0, is_once=True) == 0
     told = capsys.readouterr().out
     assert "No leader is available. n5 was promoted." in told
     assert "n5 is the leader, but did not acknowledge a test write: " in told
@@ -537,6 +537,6 @@ def test_watch_that_is_to_promote_once_ends_when_who_did_not_say_so_leads(
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=lead_late, each=each)
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
-    assert cluster_view.watch(published(1, 2, 3, 4, 5), 3.0, is_once=True) == 0
+    assert failover_command.watch(published(1, 2, 3, 4, 5), 3.0, is_once=True) == 0
     assert capsys.readouterr().out.endswith("Current leader: n5 (epoch 2).\n")
     assert [call.method for call in calls] == ["POST"]

@@ -21,8 +21,7 @@ from orchestration.config.cluster import FIELDS
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario_file import shipped_scenarios
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import FAULTS
-from orchestration.engines.kv.kept import DONE
+from orchestration.engines.faults import ACTIONS, FAULTS
 from orchestration.engines.registry import ENGINES
 from orchestration.errors import MEANINGS, ExitCode
 from tests.orchestration.requests import chaos_request, sweep_request
@@ -64,7 +63,7 @@ def test_introduction_names_databases_main_commands_and_the_manual(output):
 
 def test_commands_are_listed_in_sections_with_a_whole_summary_on_one_line(output):
     text = output("--help")
-    assert [*SECTIONS] == ["Measure", "Decide", "Reports", "Built-in store", "Advanced"]
+    assert [*SECTIONS] == ["Measure", "Decide", "Reports", "Background cluster", "Advanced"]
     for heading, commands in SECTIONS.items():
         lines = text.partition(f"\n{heading}:\n")[2].partition("\n\n")[0].splitlines()
         assert [line.split(maxsplit=1) for line in lines] == [[c.name, c.summary] for c in commands]
@@ -132,7 +131,7 @@ def test_help_explains_every_fault_rule_action_and_scenario(output):
     rules = {rule for engine in ENGINES.values() for rule in engine.promotes} - {OWN_RULE}
     assert {*faults.chaos.terms["Fault types"]} == {*FAULTS}
     assert {*faults.chaos.terms["Promotion rules"]} == rules
-    assert {*faults.node.terms["Actions"]} == {*DONE}
+    assert {*faults.node.terms["Actions"]} == {*ACTIONS}
     text = output("chaos", "--help")
     assert all(f"\n  {name} " in text for name in (*FAULTS, *rules))
     assert all(name in output("sweep", "--help") for name in shipped_scenarios())

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from orchestration.config import limits
 from orchestration.config.cluster import ACKS
-from orchestration.engines.kv.kept import DONE
+from orchestration.engines.faults import ACTIONS
 from orchestration.engines.registry import ENGINES
 from orchestration.errors import UsageError
 
@@ -133,7 +133,7 @@ def test_lengths_are_told_in_units_that_people_use(seconds, told):
 
 
 def test_every_synonym_stands_for_a_word_that_exists():
-    words = {*ENGINES, *ACKS, *DONE}
+    words = {*ENGINES, *ACKS, *ACTIONS}
     assert set(limits.SYNONYMS.values()) <= words
     assert not limits.SYNONYMS.keys() & {*ENGINES, *ACKS}
 

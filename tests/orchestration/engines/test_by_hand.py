@@ -2,9 +2,9 @@
 
 import pytest
 
-from orchestration.engines.kv import kept
+from orchestration.engines.kv import background
 from orchestration.engines.kv.client import Health, NodeClient
-from orchestration.engines.state import KeptNode
+from orchestration.engines.kv.state_file import KeptNode
 
 
 @pytest.mark.parametrize(("start_id", "is_ours"), [("ours", True), ("theirs", False)])
@@ -16,4 +16,4 @@ def test_node_of_another_cluster_is_not_taken_for_the_one_that_was_started(
     monkeypatch.setattr(NodeClient, "health", lambda *_, **__: found)
     node = KeptNode("follower1", "http://127.0.0.1:1", None, {"START_ID": "ours"})
     with NodeClient.from_environment() as control:
-        assert kept._answers(control, node) is is_ours
+        assert background._answers(control, node) is is_ours

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from orchestration.engines.state import KeptCluster, KeptNode, StateFile, state_folder
+from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.state import state_folder
 from orchestration.errors import ClusterError
 from orchestration.system.processes import Place, ProcessMark
 
@@ -24,7 +25,7 @@ KEPT = KeptCluster(
 
 def test_a_cluster_survives_being_written_and_read(tmp_path):
     """`down` sees exactly what `up` noted, in a folder that did not exist."""
-    state = StateFile(tmp_path / "new")
+    state = KvStateFile(tmp_path / "new")
     state.write(KEPT)
     assert state.read() == KEPT
 
@@ -33,14 +34,14 @@ def test_containers_have_no_process_here(tmp_path):
     """A kept compose cluster has a project instead of processes."""
     nodes = tuple(replace(node, process=None) for node in KEPT.nodes)
     kept = replace(KEPT, engine="compose", nodes=nodes, project="p")
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     state.write(kept)
     assert state.read() == kept
 
 
 def test_without_a_file_no_cluster_is_kept(tmp_path):
     """Nothing was started, or `down` has forgotten it."""
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     assert state.read() is None
     state.write(KEPT)
     state.remove()
@@ -63,7 +64,7 @@ def test_without_a_file_no_cluster_is_kept(tmp_path):
 )
 def test_a_damaged_file_is_told_by_its_name(tmp_path, content):
     """Never a traceback, and never processes ended on a guess."""
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     state.path.write_bytes(content)
     with pytest.raises(ClusterError, match=r"cluster\.json is damaged"):
         state.read()
@@ -83,7 +84,7 @@ def test_a_damaged_file_is_told_by_its_name(tmp_path, content):
 )
 def test_a_file_with_values_of_wrong_kinds_is_damaged(tmp_path, name, value):
     """No pid of a whole group of processes, and no URL that is a number, gets through."""
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     state.write(KEPT)
     body = json.loads(state.path.read_text())
     body["nodes"][0][name] = value
@@ -99,7 +100,7 @@ def test_writing_follows_no_link(tmp_path):
     mine.write_text("mine")
     for name in ("cluster.new", "cluster.json"):
         (tmp_path / name).symlink_to(mine)
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     state.write(KEPT)
     assert (mine.read_text(), state.read()) == ("mine", KEPT)
 
@@ -107,14 +108,14 @@ def test_writing_follows_no_link(tmp_path):
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no such modes")
 def test_the_folder_is_its_owners_only(tmp_path):
     """What `down` ends stands there, so nobody else may write it."""
-    state = StateFile(tmp_path / "new")
+    state = KvStateFile(tmp_path / "new")
     state.write(KEPT)
     assert state.path.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_one_command_at_a_time_changes_the_kept_cluster(tmp_path):
     """The second of two `up` is told at once, and may go on when the first has ended."""
-    first, second = StateFile(tmp_path), StateFile(tmp_path)
+    first, second = KvStateFile(tmp_path), KvStateFile(tmp_path)
     with (
         first.locked(),
         pytest.raises(ClusterError, match="is using this cluster"),
@@ -127,7 +128,7 @@ def test_one_command_at_a_time_changes_the_kept_cluster(tmp_path):
 
 def test_a_file_with_too_few_urls_is_damaged(tmp_path):
     """Every follower has one URL as its leader knows it."""
-    state = StateFile(tmp_path)
+    state = KvStateFile(tmp_path)
     state.write(KEPT)
     body = json.loads(state.path.read_text()) | {"known_urls": []}
     state.path.write_text(json.dumps(body))

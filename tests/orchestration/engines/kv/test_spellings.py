@@ -6,7 +6,8 @@ import json
 import httpx
 import pytest
 
-from orchestration.cli import cluster_view
+from orchestration.commands.cluster import failover as failover_command
+from orchestration.commands.cluster import status as status_command
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.promotion import Member, inspect, name_of, named
@@ -58,7 +59,7 @@ def cluster_with(*responding):
 @pytest.mark.parametrize("host", [*LOOPBACK, ALIAS])
 def test_status_reports_frozen_followers_whose_links_are_still_up(monkeypatch, capsys, host):
     monkeypatch.setattr(NodeClient, "from_environment", lambda: cluster_with(0))
-    assert cluster_view.status(f"http://{host}:{FIRST_PORT}", is_json=True) == 2
+    assert status_command.status(f"http://{host}:{FIRST_PORT}", is_json=True) == 2
     nodes = json.loads(capsys.readouterr().out)["nodes"]
     assert ["error" in node for node in nodes] == [False, True, True]
 
@@ -67,7 +68,7 @@ def test_status_reports_frozen_followers_whose_links_are_still_up(monkeypatch, c
 def test_failover_does_not_blame_the_network_for_nodes_that_are_down(monkeypatch, capsys, host):
     monkeypatch.setattr(NodeClient, "from_environment", lambda: cluster_with(1))
     urls = [f"http://{host}:{FIRST_PORT + 1}"]
-    code = cluster_view.failover(
+    code = failover_command.failover(
         urls, None, None, force=False, is_agreed=True, is_dry_run=True, is_json=False
     )
     refusal = capsys.readouterr().err

@@ -10,10 +10,10 @@ import httpx
 import psutil
 import pytest
 
-from orchestration.cli import cluster_view
-from orchestration.engines.kv import kept
+from orchestration.commands.cluster import status as status_command
+from orchestration.engines.kv import background, description
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient
-from orchestration.engines.state import KeptCluster, KeptNode, StateFile
+from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
@@ -38,7 +38,7 @@ SLEEP = [sys.executable, "-c", "import time; time.sleep(60)"]
 @pytest.fixture
 def state(tmp_path, monkeypatch):
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
-    return StateFile(tmp_path)
+    return KvStateFile(tmp_path)
 
 
 def keep(state, process, *, place=HERE, engine="local"):
@@ -98,13 +98,15 @@ def control():
 def test_the_kept_cluster_is_found_with_its_own_urls(state):
     """Commands address it by the URLs that `up` noted."""
     keep(state, NOBODY)
-    found = kept.find_target(None, control())
-    assert found == kept.Target(LEADER, {"http://known": FOLLOWER})
+    found = description.recorded_target(state.read(), control())
+    assert found == description.Target(LEADER, {"http://known": FOLLOWER})
 
 
 def test_a_description_tells_of_every_node_also_of_a_dead_one():
     """Write quorum, delays, positions; a node that is silent has an error and its name."""
-    found = kept.describe_target(kept.Target(LEADER, {"http://known": FOLLOWER}), control())
+    found = description.describe_target(
+        description.Target(LEADER, {"http://known": FOLLOWER}), control()
+    )
     assert (found["write_quorum"], found["followers"], found["last_seq"]) == (1, 2, 5)
     assert (found["delay_ms"], found["delay_model"]) == ([0.0, 9.0], "fifo")
     leader, alive, dead = found["nodes"]
@@ -117,9 +119,9 @@ def test_a_description_tells_of_every_node_also_of_a_dead_one():
 def test_status_with_a_dead_node_is_unknown(monkeypatch, capsys):
     """Exit code 2, and the JSON says which node it is."""
     monkeypatch.setattr(NodeClient, "from_environment", control)
-    assert cluster_view.status(LEADER, is_json=True) == 2
+    assert status_command.status(LEADER, is_json=True) == 2
     assert json.loads(capsys.readouterr().out)["nodes"][2]["node_id"] == "f2"
-    assert cluster_view.status(LEADER, is_json=False) == 2
+    assert status_command.status(LEADER, is_json=False) == 2
     told = capsys.readouterr()
     assert "k=1 of 2 followers" in told.out
     assert "unreachable" in told.out
@@ -141,7 +143,7 @@ def test_status_without_a_leader_shows_who_is_left(monkeypatch, state, capsys):
     monkeypatch.setattr(NodeClient, "from_environment", control)
     for is_json in (False, True):
         with pytest.raises(ClusterError, match="http://leader did not respond"):
-            cluster_view.status(None, is_json=is_json)
+            status_command.status(None, is_json=is_json)
         told = capsys.readouterr().out
         assert (FOLLOWER in told, "unreachable" in told) == (not is_json,) * 2
 
@@ -150,7 +152,7 @@ def test_status_without_a_leader_shows_who_is_left(monkeypatch, state, capsys):
 @pytest.mark.parametrize("is_json", [False, True])
 def test_status_without_a_cluster_names_an_option_that_it_has(is_json):
     with pytest.raises(ClusterError, match=r"No background cluster .* with --attach\.$"):
-        cluster_view.status(None, is_json=is_json)
+        status_command.status(None, is_json=is_json)
 
 
 @pytest.mark.parametrize("name", ["rack[a1]", "db:key:1", "n[/b]", "\x1b[2J", "a\nb"])
@@ -172,7 +174,7 @@ def test_status_shows_names_and_urls_as_they_are(monkeypatch, capsys, name):
         return NodeClient(transport=httpx.MockTransport(named))
 
     monkeypatch.setattr(NodeClient, "from_environment", control)
-    assert cluster_view.status(LEADER, is_json=False) == 0
+    assert status_command.status(LEADER, is_json=False) == 0
     told = capsys.readouterr().out
     assert told.count(one_line(name)) == 2
     assert far in told
@@ -193,7 +195,7 @@ def test_status_with_every_link_down_is_unknown(monkeypatch, capsys):
         return NodeClient(transport=httpx.MockTransport(apart))
 
     monkeypatch.setattr(NodeClient, "from_environment", control)
-    assert cluster_view.status(LEADER, is_json=True) == 2
+    assert status_command.status(LEADER, is_json=True) == 2
     told = capsys.readouterr()
     assert json.loads(told.out)["nodes"][1]["detail"] == "it has the name of another"
     assert "link to leader (http://known) is down: it has the name of another." in told.err
@@ -223,8 +225,8 @@ def test_a_frozen_node_is_waited_for_once_and_shortly(monkeypatch, state, capsys
 
     keep(state, None)
     monkeypatch.setattr(NodeClient, "from_environment", control)
-    assert cluster_view.status(None, is_json=False) == 2
-    assert cluster_view.parity(None, is_json=False) == 2
+    assert status_command.status(None, is_json=False) == 2
+    assert status_command.parity(None, is_json=False) == 2
     assert waited_s == [LOOK_TIMEOUT_S] * 2
     told = capsys.readouterr().err
     assert "Cannot reach http://reached from this machine. Requesting the data" in told
@@ -255,11 +257,11 @@ def test_status_at_a_published_port_tells_what_the_leader_knows(
         return NodeClient(transport=httpx.MockTransport(leader_only))
 
     monkeypatch.setattr(NodeClient, "from_environment", control)
-    assert cluster_view.status(LEADER, is_json=False) == code
+    assert status_command.status(LEADER, is_json=False) == code
     told = capsys.readouterr().out
     assert ("unreachable" in told) is (code == 2)
     assert ("This machine cannot reach http://known" in told) is (code == 0)
-    assert cluster_view.status(LEADER, is_json=True) == code
+    assert status_command.status(LEADER, is_json=True) == code
     follower = json.loads(capsys.readouterr().out)["nodes"][1]
     assert (follower["node_id"], follower["position"]) == ("f1", 4)
     assert follower.get("epoch") == (None if code else 1)
@@ -270,13 +272,13 @@ def test_a_second_up_says_that_one_runs(state, node):
     """A kept cluster whose processes live is not replaced."""
     keep(state, node)
     with pytest.raises(ClusterError, match="quorumeter down"):
-        kept._check_free(state, control())
+        background.forget_if_stopped(state, control())
 
 
 def test_what_is_left_of_a_dead_cluster_is_forgotten(state):
     """After a reboot `up` works at once."""
     keep(state, NOBODY)
-    kept._check_free(state, control())
+    background.forget_if_stopped(state, control())
     assert state.read() is None
 
 
@@ -285,14 +287,14 @@ def test_down_tolerates_nodes_that_ended_before(state, place):
     """By themselves, or with the machine: it says so, and forgets the cluster."""
     keep(state, NOBODY, place=place)
     with control() as client:
-        assert kept.end_kept(client) == "Ended 0 of 2 nodes; 2 had ended before."
+        assert background.stop_nodes(state, client) == "Ended 0 of 2 nodes; 2 had ended before."
     assert state.read() is None
 
 
 def test_down_ends_the_processes_that_up_started(state, node):
     """And forgets the cluster then."""
     keep(state, node)
-    assert kept.end_kept(control()) == "Ended 2 of 2 nodes."
+    assert background.stop_nodes(state, control()) == "Ended 2 of 2 nodes."
     assert (processes.find(node), state.read()) == (None, None)
 
 
@@ -307,8 +309,8 @@ def test_nodes_that_may_run_elsewhere_are_not_forgotten(state, place, words):
     """A process that cannot be found here has not ended for that: a folder may be shared."""
     keep(state, NOBODY, place=place)
     for act in (
-        lambda: kept.end_kept(control()),
-        lambda: kept._check_free(state, control()),
+        lambda: background.stop_nodes(state, control()),
+        lambda: background.forget_if_stopped(state, control()),
     ):
         with pytest.raises(ClusterError, match=words) as told:
             act()
@@ -326,7 +328,7 @@ def test_a_node_that_still_answers_is_not_forgotten(state):
 
     client = NodeClient(transport=httpx.MockTransport(alive))
     with pytest.raises(ClusterError, match="it still responds at http://leader"):
-        kept.end_kept(client)
+        background.stop_nodes(state, client)
     assert state.read() is not None
 
 
@@ -337,7 +339,7 @@ def test_down_ends_no_process_that_up_did_not_start(state, tmp_path):
         time.sleep(0.001)
     keep(state, processes.mark(child.pid))
     with pytest.raises(ClusterError, match="is not the node that was started"):
-        kept.end_kept(control())
+        background.stop_nodes(state, control())
     assert child.poll() is None
     assert state.read() is not None
     child.kill()
@@ -353,7 +355,7 @@ def test_nodes_of_another_user_are_not_forgotten(state, node, monkeypatch):
     keep(state, node)
     monkeypatch.setattr(processes, "has_variable", refuse)
     with pytest.raises(ClusterError, match="belongs to another user"):
-        kept.end_kept(control())
+        background.stop_nodes(state, control())
     assert state.read() is not None
 
 
@@ -372,6 +374,8 @@ def test_kept_cluster_is_found_at_its_new_leader_after_a_failover(state):
         body = {"epoch": 2, "last_seq": 1, "stable_seq": 1, "links": links}
         return httpx.Response(200, json=body)
 
-    found = kept.find_target(None, NodeClient(transport=httpx.MockTransport(after)))
+    found = description.recorded_target(
+        state.read(), NodeClient(transport=httpx.MockTransport(after))
+    )
     assert found.leader_url == FOLLOWER
     assert found.follower_urls == {"http://inside:1": LEADER}

@@ -1,0 +1,103 @@
+"""Runs ``quorumeter status`` and ``parity``."""
+
+from contextlib import AbstractContextManager
+from pathlib import Path
+
+import msgspec
+from rich import box
+from rich.table import Column, Table
+
+from orchestration.commands.cluster.output import (
+    print_candidates,
+    print_document,
+    print_line,
+    print_overview,
+)
+from orchestration.config.cluster import ClusterRequest
+from orchestration.engines.administration import Administration, administer
+from orchestration.engines.background import lookup
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.replica_check import Parity
+from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
+from orchestration.runner.clusters import identify_cluster, password_of
+from orchestration.system.terminal import make_console, one_line, print_note, print_whole, tell
+
+
+def status(
+    attach_url: str | None,
+    *,
+    is_json: bool,
+    engine: str | None = None,
+    password_file: Path | None = None,
+) -> int:
+    """Print the nodes of a cluster; exit code 2 if a node is unreachable or a link is down."""
+    with _administer(attach_url, engine, password_file) as cluster:
+        try:
+            report = cluster.report_status()
+        except ClusterError:
+            if not is_json and (nodes := cluster.reachable_nodes()):
+                print_candidates(make_console(), nodes)
+            raise
+    if is_json:
+        print_document(report.document)
+    else:
+        print_overview(report.nodes)
+        for note in report.notes:
+            print_line(note)
+    for problem in report.problems:
+        tell(problem)
+    return ExitCode.UNKNOWN if report.problems else ExitCode.OK
+
+
+def parity(
+    attach_url: str | None,
+    *,
+    is_json: bool,
+    engine: str | None = None,
+    password_file: Path | None = None,
+) -> int:
+    """Compare all replicas; exit code 1 if a replica differs, 2 if one could not be compared."""
+    with _administer(attach_url, engine, password_file) as cluster:
+        result = cluster.compare(print_note)
+    if is_json:
+        print_document(msgspec.to_builtins(result))
+    else:
+        print_whole(make_console(), _parity_table(result))
+    code = OF_PARITY[result.status]
+    if code != ExitCode.OK:
+        urls = [replica.url for replica in result.replicas if replica.status == result.status]
+        what = "differ from the leader" if code is ExitCode.VIOLATED else "could not be compared"
+        tell(f"These replicas {what}: {', '.join(urls)}.")
+    return code
+
+
+def _administer(
+    url: str | None, engine: str | None, password_file: Path | None
+) -> AbstractContextManager[Administration]:
+    if url is None:
+        if engine is not None or password_file is not None:
+            raise UsageError(
+                "--engine and --password-file apply only to an existing cluster. Pass its URL with "
+                "--attach, or omit them."
+            )
+        return lookup.current("pass the URL of an existing cluster with --attach").administer()
+    if background := lookup.serving(url):
+        return background.administer()
+    spec = identify_cluster(
+        ClusterRequest(attach_url=url, engine=engine, password_file=password_file)
+    )
+    return administer(spec, ClusterContext(secret=password_of(spec, password_file), say=print_note))
+
+
+def _parity_table(result: Parity) -> Table:
+    url = Column("replica", no_wrap=True)
+    table = Table(url, "status", "differing keys", "extra keys", "detail", box=box.SIMPLE_HEAD)
+    for replica in result.replicas:
+        table.add_row(
+            replica.url,
+            replica.status,
+            " ".join(map(one_line, replica.mismatch_keys or ())),
+            " ".join(map(one_line, replica.extra_keys or ())),
+            replica.detail,
+        )
+    return table

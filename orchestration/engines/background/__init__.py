@@ -1,0 +1,1 @@
+"""Clusters that outlive the command that started them. `lookup` is the entry point."""

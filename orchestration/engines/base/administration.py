@@ -1,0 +1,432 @@
+"""The `Administration` of any cluster, built on its capabilities."""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from orchestration.engines import faults
+from orchestration.engines.administration import (
+    Administration,
+    FailoverPlan,
+    FailoverRequest,
+    FailoverResult,
+    LeaderMissing,
+    LeaderPresent,
+    NodeTable,
+    NothingToDo,
+    Proposal,
+    Refusal,
+    StatusReport,
+)
+from orchestration.engines.base.operations import change_keys
+from orchestration.engines.capabilities import PrefersFollower
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.derived_status import status_of
+from orchestration.engines.engine import OWN_RULE
+from orchestration.engines.lifecycle import for_failovers, inspect_cluster
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.registry import find
+from orchestration.engines.replica_check import Parity
+from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
+from orchestration.engines.status import ClusterStatus, NodeState, NodeStatus
+from orchestration.errors import ClusterError, UsageError, bad_value
+from orchestration.text import count, ms, plural
+
+TEST_KEY = "quorumeter-failover"
+CATCH_UP_TIMEOUT_S = 10.0
+REJOIN_TIMEOUT_S = 60.0
+# For the last messages of a killed leader to arrive, in addition to the longest link delay.
+DRAIN_S = 0.2
+_NOT_RESPONDING = frozenset({NodeState.KILLED, NodeState.FROZEN, NodeState.UNREACHABLE})
+
+
+@contextmanager
+def administer_attached(spec: ClusterSpec, context: ClusterContext) -> Iterator[Administration]:
+    with inspect_cluster(spec, context) as cluster:
+        yield ClusterAdministration(spec, cluster, context.secret)
+
+
+class ClusterAdministration(Administration):
+    """Administers a cluster; ``locked`` keeps other commands from changing it during a failover."""
+
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        cluster: Cluster,
+        secret: str,
+        locked: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> None:
+        self._spec, self._cluster, self._secret, self._locked = spec, cluster, secret, locked
+        self._engine = find(spec.engine)
+        self._leader_noun, self._follower_noun = (
+            self._engine.leader_noun,
+            self._engine.follower_noun,
+        )
+
+    # --- status and parity ----------------------------------------------------------------------
+
+    def report_status(self) -> StatusReport:
+        if self._spec.attached:
+            self._cluster.quorum()  # raises the reason, such as a wrong password
+        status = status_of(self._cluster)
+        followers = count(status.quorum.followers, self._follower_noun)
+        title = f"{self._engine.name}: write quorum k={status.quorum.k} of {followers}"
+        if self._engine.quorum_is_of == "client" and not status.quorum.is_fixed:
+            title = f"{self._engine.name}: {followers}; each client chooses its write quorum"
+        problems = [_describe_problem(node) for node in status.nodes if node.state != NodeState.UP]
+        if not status.leader_url:
+            problems.append(f"The cluster has no reachable {self._leader_noun}.")
+        return StatusReport(
+            nodes=replace(self._table(status), title=title),
+            document=self._document(status),
+            problems=problems,
+        )
+
+    def compare(self, say: Callable[[str], None]) -> Parity:
+        if not self._spec.attached:
+            status_of(self._cluster)  # finds a leader that the members have elected meanwhile
+            self._cluster.check()
+            return self._cluster.compare(say)
+        self._cluster.quorum()
+        # Only the data of a run is ever read from an existing cluster, and there is none now.
+        detail = "only log positions were compared"
+        return Parity.of(
+            msgspec.structs.replace(replica, detail=detail)
+            if replica.status == "match"
+            else replica
+            for replica in self._cluster.compare(say).replicas
+        )
+
+    def _has_led(self, node: NodeStatus) -> bool:
+        """Whether a node is the leader, or was the last one before the leader failed."""
+        return node.url == self._cluster.leader_url
+
+    def _table(self, status: ClusterStatus) -> NodeTable:
+        rows = [
+            (
+                node.name,
+                self._leader_noun if self._has_led(node) else self._follower_noun,
+                node.url,
+                node.state.value,
+                *("" if number is None else str(number) for number in (node.position, node.lag)),
+            )
+            for node in status.nodes
+        ]
+        lag = f"lag ({plural(self._engine.lag_unit)})"
+        return NodeTable(headings=("node", "role", "url", "state", "position", lag), rows=rows)
+
+    def _document(self, status: ClusterStatus) -> dict[str, Any]:
+        nodes = [
+            {
+                "node_id": node.name,
+                "url": node.url or None,
+                "role": "leader" if self._has_led(node) else "follower",
+                "state": node.state.value,
+                "position": node.position,
+                "lag": node.lag,
+                "detail": node.detail,
+            }
+            for node in status.nodes
+        ]
+        return {
+            "engine": self._engine.name,
+            "leader_url": status.leader_url or None,
+            "write_quorum": status.quorum.k,
+            "followers": status.quorum.followers,
+            "nodes": nodes,
+        }
+
+    # --- planning a failover --------------------------------------------------------------------
+
+    def check_leader(self) -> LeaderPresent | LeaderMissing:
+        if OWN_RULE in self._engine.promotes or not self._engine.promotes:
+            raise UsageError(
+                f"quorumeter watch does not apply to {self._engine.name}. "
+                f"{self._engine.manual.next_leader}"
+            )
+        status = status_of(self._cluster)
+        if leader := _working_leader(status):
+            return LeaderPresent(leader.name, f"Current {self._leader_noun}: {leader.name}.")
+        propose = partial(self._propose, status, FailoverRequest(), None)
+        return LeaderMissing(f"No {self._leader_noun} is available.", propose)
+
+    def plan_failover(self, request: FailoverRequest) -> FailoverPlan:
+        status = status_of(self._cluster)
+        self._check_quorum(request.quorum, status)
+        leader, target = _working_leader(status), _named(request.target, status)
+        explanation: list[str] = []
+        decision: NothingToDo | Refusal | Proposal
+        if leader is not None and target in {None, leader}:
+            decision = NothingToDo(
+                f"Node {leader.name} is already the {self._leader_noun}, so there is nothing to "
+                f"do. {self._how_to_replace(leader)}"
+            )
+        elif OWN_RULE in self._engine.promotes or not self._engine.promotes:
+            advice = self._how_to_replace(leader) if leader else _HOW_TO_ELECT
+            decision = Refusal(
+                f"Quorumeter cannot promote a node of {self._engine.name}. "
+                f"{self._engine.manual.next_leader} {advice}"
+            )
+        else:
+            explanation = self._explain(status, request)
+            decision = self._propose(status, request, target)
+        candidate = target.name if target and isinstance(decision, Proposal) else ""
+        return FailoverPlan(
+            nodes=replace(self._table(status), candidate=candidate),
+            decision=decision,
+            explanation=explanation,
+            document={
+                **self._document(status),
+                "candidate": candidate or None,
+                "reason": decision.risk if isinstance(decision, Proposal) else decision.reason,
+            },
+        )
+
+    def _how_to_replace(self, leader: NodeStatus) -> str:
+        if OWN_RULE in self._engine.promotes:
+            return f"To cause an election, run `quorumeter node kill {leader.name}`."
+        return f"To make another node the {self._leader_noun}, name it with --to."
+
+    def _check_quorum(self, k: int | None, status: ClusterStatus) -> None:
+        if k is None:
+            return
+        if self._engine.axis == "size" or status.quorum.is_fixed:
+            raise UsageError("The write quorum of this cluster cannot be changed. Omit --k.")
+        if k not in (possible := self._engine.quorums(status.quorum.followers)):
+            raise bad_value("--k", k, f"a whole number from 0 to {possible[-1]}")
+
+    def _followers(self, status: ClusterStatus) -> list[NodeStatus]:
+        return [node for node in status.nodes if not self._has_led(node)]
+
+    def _reachable_followers(self, status: ClusterStatus) -> list[NodeStatus]:
+        return [node for node in self._followers(status) if node.state not in _NOT_RESPONDING]
+
+    def _explain(self, status: ClusterStatus, request: FailoverRequest) -> list[str]:
+        k, followers, _ = status.quorum
+        reachable, nouns = len(self._reachable_followers(status)), plural(self._follower_noun)
+        required = f" ({followers - k + 1} required)" if k else ""
+        lines = [
+            f"A safe failover requires a {self._follower_noun} that has every acknowledged write.",
+            f"Reachable {nouns}: {reachable} of {followers}{required}.",
+        ]
+        (old,) = filter(self._has_led, status.nodes)
+        if _working_leader(status):
+            lines.append(f"{old.name} will be killed, and restarted as a {self._follower_noun}.")
+        elif old.state != NodeState.KILLED:
+            lines.append(f"{old.name} will be killed, so that it cannot accept writes again.")
+        return [*lines, f"After the failover, k={_next_quorum(status, request)}."]
+
+    def _propose(
+        self, status: ClusterStatus, request: FailoverRequest, target: NodeStatus | None
+    ) -> Refusal | Proposal:
+        if obstacle := self._obstacle(status, target):
+            return Refusal(obstacle)
+        # Without a leader, the followers' positions are compared only during the promotion.
+        name = target.name if target else f"the {self._follower_noun} with the most data"
+        risk = self._risk(status)
+        if risk and not request.is_forced:
+            return Refusal(
+                f"Cannot fail over safely: {risk}. To accept the risk of data loss, run quorumeter "
+                "failover with --force."
+            )
+        leader = _working_leader(status)
+        if leader is not None:
+            question = f"Promote {name} to replace the current {self._leader_noun} ({leader.name})?"
+        elif target is not None:
+            question = f"Promote {name}, unless another {self._follower_noun} has more data?"
+        else:
+            question = f"Promote {name}?"
+        return Proposal(
+            target=name,
+            question=question,
+            risk=risk,
+            execute=partial(self._fail_over, status, request, target, self._cluster.leader_url),
+        )
+
+    def _obstacle(self, status: ClusterStatus, target: NodeStatus | None) -> str:
+        """Return why not even a forced promotion is possible, or "" if it is."""
+        reachable = self._reachable_followers(status)
+        if not reachable:
+            return (
+                f"Cannot fail over, because no {self._follower_noun} is reachable. Run "
+                "`quorumeter status` to check the nodes."
+            )
+        if target is None:
+            return ""
+        if target not in reachable or target.state == NodeState.PARTITIONED:
+            return (
+                f"Cannot promote {target.name}, because it is {target.state}. Choose another node "
+                "with --to."
+            )
+        if not isinstance(self._cluster, PrefersFollower):
+            return f"The engine {self._engine.name} cannot promote a particular node. Omit --to."
+        best = max(reachable, key=lambda node: node.position or 0)
+        if not _working_leader(status) and (best.position or 0) > (target.position or 0):
+            return (
+                f"Cannot promote {target.name}, because {best.name} has more data and could not "
+                f"follow it. Omit --to, or run `quorumeter node kill {best.name}` first."
+            )
+        return ""
+
+    def _risk(self, status: ClusterStatus) -> str:
+        k, followers, _ = status.quorum
+        reachable = len(self._reachable_followers(status))
+        if k == 0:
+            return (
+                f"with k=0 the {self._leader_noun} may have acknowledged writes that no "
+                f"{self._follower_noun} received"
+            )
+        if reachable <= followers - k:
+            return (
+                f"too few {plural(self._follower_noun)} are reachable ({reachable} of {followers}, "
+                f"{followers - k + 1} required)"
+            )
+        return ""
+
+    # --- executing a failover -------------------------------------------------------------------
+
+    def _fail_over(
+        self,
+        planned: ClusterStatus,
+        request: FailoverRequest,
+        target: NodeStatus | None,
+        old_url: str,
+    ) -> FailoverResult:
+        cluster, k = for_failovers(self._cluster), _next_quorum(planned, request)
+        is_switchover, risk = _working_leader(planned) is not None, self._risk(planned)
+        with self._locked():
+            if cluster.leader_url != old_url or _summary(status_of(self._cluster)) != _summary(
+                planned
+            ):
+                raise ClusterError(
+                    "The state of the nodes has changed since the failover was planned. Nothing "
+                    "was changed. Run the command again."
+                )
+            if is_switchover and target is not None:
+                self._wait_until_caught_up(target)
+            began_s = time.perf_counter()
+            old_name = self._kill_leader()
+            if isinstance(cluster, PrefersFollower):
+                cluster.prefer(target.name if target else None)
+            promotion = cluster.promote(
+                self._engine.forced_rule if risk else self._engine.promotes[0]
+            )
+            open_ms = 1_000 * (time.perf_counter() - began_s)
+            if is_switchover:
+                cluster.restart(old_name)
+                self._wait_until_up(old_name)
+            if k != planned.quorum.k:
+                cluster.set_quorum(k)
+            write_problem = self._test_write(k)
+        (leader,) = (node.node_id for node in cluster.nodes if node.url == promotion.leader_url)
+        details = [f"The promotion took {ms(open_ms)}."]
+        if target is not None and leader != target.name:
+            details.append(f"It was promoted in place of {target.name}, which had less data.")
+        if not write_problem:
+            details.append("A test write was acknowledged.")
+        if not is_switchover:
+            details.append(f"Restart {old_name} with `quorumeter node start {old_name}`.")
+        data_loss = f"Acknowledged writes may have been lost: {risk}." if risk else ""
+        return FailoverResult(
+            leader=leader,
+            headline=f"New {self._leader_noun}: {leader} (k={k}).",
+            details=details,
+            accepts_writes=not write_problem,
+            write_problem=write_problem,
+            data_loss=data_loss,
+            document={
+                "leader": leader,
+                "leader_url": promotion.leader_url,
+                "write_quorum": k,
+                "may_have_lost": data_loss,
+                "open_ms": round(open_ms, 1),
+                "write_problem": write_problem,
+            },
+        )
+
+    def _wait_until_caught_up(self, target: NodeStatus) -> None:
+        """Wait for the position that the leader has now; it may advance meanwhile."""
+        goal = max(node.position or 0 for node in status_of(self._cluster).nodes)
+        wait_until(
+            lambda: any(
+                node.name == target.name and (node.position or 0) >= goal
+                for node in status_of(self._cluster).nodes
+            ),
+            f"{target.name} has not caught up with the {self._leader_noun}. Nothing was changed",
+            CATCH_UP_TIMEOUT_S,
+        )
+
+    def _kill_leader(self) -> str:
+        """Make sure that the leader cannot accept another write, and return its name."""
+        cluster = for_failovers(self._cluster)
+        (leader,) = (node for node in cluster.nodes if node.url == cluster.leader_url)
+        with suppress(ClusterError):  # it is not running
+            faults.begin("crash", cluster, leader)
+            time.sleep(DRAIN_S + max(self._spec.delay_ms or NO_DELAY_MS) / 1_000)
+        return leader.node_id
+
+    def _wait_until_up(self, name: str) -> None:
+        # The promotion must be reported in any case, and `status` shows a node that is late.
+        with suppress(ClusterError):
+            wait_until(
+                lambda: (name, NodeState.UP) in _summary(status_of(self._cluster)),
+                "",
+                REJOIN_TIMEOUT_S,
+            )
+
+    def _test_write(self, k: int) -> str:
+        """Write a key and delete it. Return what failed, or "" if nothing did."""
+        available = len(self._reachable_followers(status_of(self._cluster)))
+        if available < k:
+            return (
+                f"No test write was sent, because k={k} and the new {self._leader_noun} has only "
+                f"{count(available, self._follower_noun)}. Until more are started, "
+                f"{self._engine.manual.too_few}."
+            )
+        try:
+            for value in ("test", None):
+                url = self._cluster.leader_url
+                change_keys(self._engine, url, self._secret, {TEST_KEY: value}, k=k)
+        except ClusterError as error:
+            return f"The test write failed, and may have left the key {TEST_KEY}. {error}"
+        return ""
+
+
+_HOW_TO_ELECT = "Make sure that enough nodes are running, and check with `quorumeter status`."
+
+
+def _working_leader(status: ClusterStatus) -> NodeStatus | None:
+    leaders = (node for node in status.nodes if node.is_leader and node.state == NodeState.UP)
+    return next(leaders, None) if status.leader_url else None
+
+
+def _named(name: str | None, status: ClusterStatus) -> NodeStatus | None:
+    if name is None:
+        return None
+    for node in status.nodes:
+        if name in {node.name, node.url}:
+            return node
+    names = ", ".join(node.name for node in status.nodes)
+    raise UsageError(f"--to {name} does not match a node. Choose one of {names}.")
+
+
+def _next_quorum(status: ClusterStatus, request: FailoverRequest) -> int:
+    return status.quorum.k if request.quorum is None else request.quorum
+
+
+def _summary(status: ClusterStatus) -> Sequence[tuple[str, NodeState]]:
+    return sorted((node.name, node.state) for node in status.nodes)
+
+
+def _describe_problem(node: NodeStatus) -> str:
+    verb = "was" if node.state == NodeState.KILLED else "is"
+    return (
+        f"{node.name} {verb} {node.state}{f': {node.detail}' if node.detail else ''}".rstrip(".")
+        + "."
+    )

@@ -1,0 +1,342 @@
+"""Background clusters of the built-in store.
+
+They need no supervisor, because the nodes delay their own links and have an API for their control.
+The state file is all that commands share.
+"""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Self
+
+import psutil
+
+from orchestration.engines.administration import Administration
+from orchestration.engines.background.base import Background, already_running, why_not_visible
+from orchestration.engines.base.local import START_TIMEOUT_S
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.kv import KV
+from orchestration.engines.kv.administration import KvAdministration
+from orchestration.engines.kv.attached import AttachedKvCluster
+from orchestration.engines.kv.client import Health, NodeClient, newest_leader
+from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
+from orchestration.engines.kv.local import HEALTH_TIMEOUT_S, LocalKvCluster, spawn_node
+from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.lifecycle import running_cluster
+from orchestration.engines.polling import wait_until
+from orchestration.engines.protocol import Cluster
+from orchestration.engines.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.state import StateFile
+from orchestration.engines.status import Node
+from orchestration.errors import ClusterError
+from orchestration.system import processes
+from orchestration.system.processes import ProcessMark
+from orchestration.text import count
+
+
+class KvBackground(Background):
+    keeps_data = True
+
+    def __init__(self, state: StateFile, spec: ClusterSpec) -> None:
+        super().__init__(state, spec)
+        self._file = KvStateFile(state.path.parent)
+
+    @classmethod
+    def start(
+        cls, state: StateFile, spec: ClusterSpec, context: ClusterContext, owner: ProcessMark | None
+    ) -> Self:
+        background = cls(state, spec)
+        start = _start_local if spec.place == "local" else _start_compose
+        with NodeClient.from_environment() as control:
+            start(spec, context, control, background._file, owner)
+        return background
+
+    @property
+    def leader_url(self) -> str:
+        return _read(self._file).leader_url
+
+    @property
+    def follower_urls(self) -> Mapping[str, str]:
+        return _read(self._file).follower_urls
+
+    @property
+    def owner(self) -> ProcessMark | None:
+        return _read(self._file).owner
+
+    def is_running(self) -> bool:
+        kept = _read(self._file)
+        with NodeClient.from_environment() as control:
+            return kept.engine == "compose" or any(_find_running(kept, control))
+
+    @contextmanager
+    def connect(self, context: ClusterContext) -> Iterator[Cluster]:
+        with NodeClient.from_environment() as control:
+            yield RecordedCluster(self._file, self.spec, context, control)
+
+    @contextmanager
+    def borrow(self, context: ClusterContext) -> Iterator[Cluster]:
+        with self.connect(context) as cluster, running_cluster(cluster, context):
+            yield cluster
+
+    @contextmanager
+    def administer(self) -> Iterator[Administration]:
+        kept = _read(self._file)
+        with NodeClient.from_environment() as control:
+            yield KvAdministration(control, [node.url for node in kept.nodes], kept)
+
+    def apply_action(self, action: str, name: str) -> str:
+        # The settings that schema 1 lacks are read from the processes, one of which may end now.
+        self._file.write(_read(self._file))
+        return super().apply_action(action, name)
+
+    def stop(self) -> str:
+        with NodeClient.from_environment() as control:
+            return stop_nodes(self._file, control)
+
+    def forget_if_stopped(self) -> None:
+        with NodeClient.from_environment() as control:
+            forget_if_stopped(self._file, control)
+
+
+def _read(state: KvStateFile) -> KeptCluster:
+    if (kept := state.read()) is None:
+        raise ClusterError("The background cluster has been stopped.")
+    return kept
+
+
+class RecordedCluster(AttachedKvCluster):
+    """The cluster of a state file, whose nodes other commands may restart at any time."""
+
+    def __init__(
+        self, state: KvStateFile, spec: ClusterSpec, context: ClusterContext, control: NodeClient
+    ) -> None:
+        kept = _read(state)
+        super().__init__(replace(spec, location=Attached(kept.leader_url)), context, control)
+        self.spec = replace(self.spec, links=())  # the nodes already have their delays
+        self._state = state
+        self._urls = {kept.leader_url: kept.leader_url, **kept.follower_urls}
+        self._log_starts: dict[str, int] = {}
+
+    @property
+    def nodes(self) -> Sequence[Node]:
+        return tuple(
+            Node(
+                node.node_id,
+                node.url,
+                node.process,
+                log_path=self._state.log_dir / f"{node.node_id}.log",
+                log_start=self._log_starts.get(node.node_id, 0),
+            )
+            for node in _read(self._state).nodes
+        )
+
+    def find(self, *, timeout_s: float = 0.0) -> None:
+        """Find the leader among the recorded nodes, of which the first may be down."""
+        del timeout_s
+        if not (leader_url := newest_leader(self._control.healths(self._urls.values()))):
+            raise ClusterError("The cluster has no reachable leader. Run quorumeter failover.")
+        self.lead(leader_url)
+
+    def restart(self, node_id: str) -> None:
+        """Start a killed node again. A running one finds the new leader by itself."""
+        kept = _read(self._state)
+        (node,) = (node for node in kept.nodes if node.node_id == node_id)
+        if node.process is None or processes.find(node.process) is not None:
+            return
+        if not node.variables:
+            raise ClusterError(
+                "The node cannot be restarted, because an older version started this cluster. "
+                "Start a new cluster."
+            )
+        log_path = self._state.log_dir / f"{node_id}.log"
+        log_path.parent.mkdir(exist_ok=True)
+        self._log_starts[node_id] = log_path.stat().st_size if log_path.exists() else 0
+        with self.context.held():
+            child = spawn_node(node.variables, os.environ, log_path, outlives=True)
+            started = replace(node, process=processes.mark(child.pid))
+            nodes = tuple(started if other is node else other for other in kept.nodes)
+            self._state.write(replace(kept, nodes=nodes))
+        with suppress(ClusterError):  # a slow start is no error: it may have much data to load
+            wait_until(
+                lambda: child.poll() is not None or _answers(self._control, node),
+                "",
+                START_TIMEOUT_S,
+            )
+
+
+def _answers(control: NodeClient, node: KeptNode) -> bool:
+    health = control.health(node.url, timeout_s=HEALTH_TIMEOUT_S)
+    # The node of another cluster may answer there, and have the same name.
+    return (health.node_id, health.start_id) == (node.node_id, node.variables["START_ID"])
+
+
+# --------------------------------------------------------------------------------------------------
+# Starting
+
+
+def _start_local(
+    spec: ClusterSpec,
+    context: ClusterContext,
+    control: NodeClient,
+    state: KvStateFile,
+    owner: ProcessMark | None,
+) -> None:
+    def record() -> None:
+        # Called before the nodes are ready: if this process is killed then, `down` can stop them.
+        nodes = (
+            KeptNode(node.node_id, node.url, node.process, node.variables) for node in cluster.nodes
+        )
+        kept = KeptCluster(
+            engine="local",
+            nodes=tuple(nodes),
+            known_urls=tuple(cluster.follower_urls),
+            start_id=cluster.start_id,
+            place=processes.here(),
+            owner=owner,
+            spec=spec,
+        )
+        state.write(kept)
+
+    cluster = LocalKvCluster(spec, context, control, note=record, outlives=owner is None)
+    cluster.is_forked = False
+    with _stopped_on_error(cluster, state, context):
+        cluster.start()
+
+
+def _start_compose(
+    spec: ClusterSpec,
+    context: ClusterContext,
+    control: NodeClient,
+    state: KvStateFile,
+    owner: ProcessMark | None,
+) -> None:
+    assert isinstance(spec.location, Compose)  # noqa: S101 - see `KvBackground.start`
+    cluster = ComposeCluster(spec, context, control)
+    nodes = zip(NODE_IDS, NODE_URLS, strict=True)
+    kept = KeptCluster(
+        engine="compose",
+        nodes=tuple(KeptNode(node_id, url, None) for node_id, url in nodes),
+        known_urls=NODE_URLS[1:],  # until the leader runs and reports the URLs that it uses
+        project=spec.location.project,
+        owner=owner,
+        spec=spec,
+    )
+    state.write(kept)
+    with _stopped_on_error(cluster, state, context):
+        cluster.start()
+        if context.initial_quorum is not None:
+            control.set_quorum(cluster.leader_url, context.initial_quorum)
+        known = {reached: known for known, reached in cluster.follower_urls.items()}
+        state.write(replace(kept, known_urls=tuple(known[url] for url in NODE_URLS[1:])))
+
+
+@contextmanager
+def _stopped_on_error(
+    cluster: Cluster, state: StateFile, context: ClusterContext
+) -> Iterator[None]:
+    try:
+        yield
+    except BaseException:
+        with context.held():
+            cluster.stop()
+            state.remove()
+        raise
+
+
+# --------------------------------------------------------------------------------------------------
+# Stopping
+
+
+def stop_nodes(state: KvStateFile, control: NodeClient) -> str:
+    """See `Background.stop`."""
+    kept = _read(state)
+    if kept.engine == "compose":
+        spec = ClusterSpec(engine=KV.name, location=Compose(kept.project))
+        ComposeCluster(spec, ClusterContext(), control).remove()
+        state.remove()
+        return f"Removed the containers of {kept.project}."
+    running, doubts = _find_running(kept, control)
+    left = processes.stop(list(running.values()))
+    doubts |= {
+        name: f"process {mark.pid} did not exit" for name, mark in running.items() if mark in left
+    }
+    ended = len(running) - len(left)
+    # tests/compat pins this wording.
+    text = f"Ended {ended} of {count(len(kept.nodes), 'node')}"
+    if doubts:
+        raise ClusterError(_still_kept(text, state, doubts))
+    state.remove()
+    gone = len(kept.nodes) - ended
+    return f"{text}; {gone} had ended before." if gone else f"{text}."
+
+
+def forget_if_stopped(state: KvStateFile, control: NodeClient) -> None:
+    """See `Background.forget_if_stopped`."""
+    kept = _read(state)
+    running, doubts = _find_running(kept, control) if kept.engine == "local" else ({}, {})
+    if running or kept.engine == "compose":
+        raise already_running(kept.leader_url)
+    if doubts:
+        raise ClusterError(_still_kept("A background cluster already exists", state, doubts))
+    state.remove()
+
+
+def _find_running(
+    kept: KeptCluster, control: NodeClient
+) -> tuple[dict[str, processes.ProcessMark], dict[str, str]]:
+    """By name, the processes of running nodes, and the reasons why other nodes may still run."""
+    running: dict[str, processes.ProcessMark] = {}
+    doubts: dict[str, str] = {}
+    for node in kept.nodes:
+        try:
+            process = _find_process(node, kept)
+        except psutil.AccessDenied:
+            doubts[node.node_id] = "its process belongs to another user"
+        except ClusterError as doubt:
+            doubts[node.node_id] = str(doubt)
+        else:
+            if process is not None and node.process is not None:
+                running[node.node_id] = node.process
+    ended = [node for node in kept.nodes if node.node_id not in running | doubts]
+    answers = control.healths([node.url for node in ended])
+    for node in ended:
+        health = answers[node.url]
+        if isinstance(health, Health) and _is_of(health, node, kept):
+            doubts[node.node_id] = f"it still responds at {node.url}"
+    return running, doubts
+
+
+def _is_of(health: Health, node: KeptNode, kept: KeptCluster) -> bool:
+    if kept.start_id:
+        return health.start_id == kept.start_id
+    return health.node_id == node.node_id  # schema 1 has no START_ID, and its processes have ended
+
+
+def _find_process(node: KeptNode, kept: KeptCluster) -> psutil.Process | None:
+    """The process of a node; None if it has surely ended.
+
+    If no process here has its pid, it may still run on another machine or in another container.
+
+    Raises:
+        ClusterError: It may still run; the message has the reason.
+        psutil.AccessDenied: The process with its pid belongs to another user.
+    """
+    if node.process is None:
+        return None
+    process = processes.find(node.process)
+    if process is not None and processes.has_variable(process, "START_ID", kept.start_id):
+        return process
+    if process is not None:
+        raise ClusterError(f"process {node.process.pid} is not the node that was started")
+    if doubt := why_not_visible(kept.place):
+        raise ClusterError(doubt)
+    return None
+
+
+def _still_kept(ended: str, state: StateFile, doubts: Mapping[str, str]) -> str:
+    reasons = "; ".join(f"{name}: {why}" for name, why in doubts.items())
+    return (
+        f"{ended}. Some nodes may still be running ({reasons}). Run quorumeter down on the "
+        f"machine where they run, or delete {state.path} once they have exited."
+    )
