@@ -32,7 +32,7 @@ from orchestration.config.links import (
     with_leader_zone,
 )
 from orchestration.config.request import SweepRequest
-from orchestration.engines.registry import DEFAULT_ENGINE, ENGINES
+from orchestration.engines.registry import ENGINES
 from orchestration.engines.spec import DELAY_MODELS
 from orchestration.text import series
 
@@ -50,7 +50,7 @@ def cluster_group(
         delay: the command's default for --delay, as text.
         sizes: its default for --size.
     """
-    others = (name for name in ENGINES if name != DEFAULT_ENGINE.name)
+    _, *others = ENGINES
     return (
         Option(
             "--engine",
@@ -113,11 +113,18 @@ def with_cluster(function: Callable[..., int]) -> Callable[..., int]:
     def run(leader_zone: str | None, scenario: str | None = None, **chosen: Any) -> int:
         from orchestration.config.scenario_file import read_scenario  # noqa: PLC0415
 
+        can_attach = "attach_url" in chosen
         cluster = ClusterRequest(**{name: chosen.pop(name) for name in FIELDS & chosen.keys()})
         if scenario is not None:
             in_file = read_scenario(scenario, old_words())
             click.get_current_context().meta[_SCENARIO] = replace(in_file, cluster=ClusterRequest())
-            cluster = cluster.over(in_file.cluster)
+            base = in_file.cluster
+            if base.attach_url is not None and not can_attach:
+                warn(
+                    "The scenario's attach is ignored, because this command uses no existing cluster."
+                )
+                base = replace(base, attach_url=None, engine=base.selected_engine.name)
+            cluster = cluster.over(base)
             if in_file.cluster.links and cluster.links:
                 leader_zone = leader_zone or in_file.cluster.links[0].leader_zone or None
         cluster = replace(cluster, links=with_leader_zone(cluster.links, leader_zone))

@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
-from urllib.parse import urlsplit
 
 from orchestration.compat import renamed
 from orchestration.config import limits
@@ -17,6 +16,7 @@ from orchestration.config.cluster import FIELDS as CLUSTER_FIELDS
 from orchestration.config.scenario import Scenario, Workload
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
 from orchestration.engines import registry
+from orchestration.engines.address import hosts_of
 from orchestration.engines.spec import Attached, ClusterSpec, Compose
 from orchestration.errors import UsageError, bad_value
 from orchestration.system import network
@@ -158,8 +158,9 @@ class SweepRequest:
         if expected is None:
             return None if self.workers is None else WorkerOptions(self.workers, None)
         url = self.cluster.attach_url
-        store = LOOPBACK if url is None else urlsplit(url).hostname or ""
-        if is_loopback(store) and not address.is_loopback:
+        hosts = [LOOPBACK] if url is None else hosts_of(url)
+        is_local = all(is_loopback(host) or host.startswith("/") for host in hosts)
+        if is_local and not address.is_loopback:
             raise UsageError(
                 "--master-bind accepts workers from other machines, but they cannot reach a "
                 "cluster at 127.0.0.1. Pass --attach with a leader URL that those machines can "
@@ -234,8 +235,7 @@ def to_scenario(
     is_seed, is_ycsb = workload == "seed", workload.startswith("ycsb")
     cluster = cluster or request.cluster.to_spec(default_delay_ms=default_delay_ms(request))
     engine, order = registry.find(cluster.engine), request.worker_options
-    if (nodes := request.load.get("read_from", engine.reads[0])) not in engine.reads:
-        raise UsageError(f"--read-from {nodes} is not supported for {engine.name}. Omit it.")
+    engine.check_reads(cluster, request.load.get("read_from", engine.reads[0]))
     if request.expected_workers and cluster.place == "local" and engine.has_password:
         raise UsageError(
             f"--expect-workers cannot be used with a local {engine.name} cluster, because workers "

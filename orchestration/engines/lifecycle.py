@@ -3,7 +3,9 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
+from typing import cast
 
+from orchestration.engines.capabilities import InjectsFaults, Promotes, SetsQuorum
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.protocol import Cluster, FailoverCluster
 from orchestration.engines.registry import find
@@ -71,9 +73,10 @@ def inspect_cluster(spec: ClusterSpec, context: ClusterContext | None = None) ->
 
 def for_failovers(cluster: Cluster) -> FailoverCluster:
     """Return the cluster, if it has the capabilities that a failover test needs."""
-    if not isinstance(cluster, FailoverCluster):
+    # One at a time: before Python 3.12, a check for FailoverCluster would evaluate `leader_url`.
+    if not all(isinstance(cluster, needed) for needed in (SetsQuorum, Promotes, InjectsFaults)):
         raise ClusterError(
             "This engine's cluster cannot fail over. It must implement SetsQuorum, Promotes and "
             "InjectsFaults."
         )
-    return cluster
+    return cast("FailoverCluster", cluster)

@@ -78,11 +78,6 @@ def known(name: str) -> Engine | None:
     return ENGINES.get(name) or all_engines().get(name)
 
 
-def engine_or_default(name: str) -> Engine:
-    """Return the engine that a run names, so that it can be reported even if that is missing."""
-    return known(name) or DEFAULT_ENGINE
-
-
 def find(name: str | None) -> Engine:
     """Return the engine of this name, or the default engine for None.
 
