@@ -11,6 +11,7 @@ from typing import NamedTuple, Self
 from orchestration.config.workers import Address, WorkerOptions
 from orchestration.errors import QuorumeterError, UsageError
 from orchestration.json_lines import ChannelError
+from orchestration.load.contract import user_folders
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from orchestration.text import count
@@ -63,7 +64,7 @@ class Workers:
         self._are_local = options.address is None
         self._address = options.address or Address(HOST, free_ports(1)[0])
         self._locust_port = free_ports(1)[0] if self._are_local else self._address.port + 1
-        self._environment = {**os.environ, **(environment or {})}
+        self._environment = {**os.environ, **user_folders.as_variables(), **(environment or {})}
         self._cores = cores
         self._version = quorumeter_version() if version is None else version
         self._server: socket.socket | None = None
