@@ -120,9 +120,7 @@ def with_cluster(function: Callable[..., int]) -> Callable[..., int]:
             click.get_current_context().meta[_SCENARIO] = replace(in_file, cluster=ClusterRequest())
             base = in_file.cluster
             if base.attach_url is not None and not can_attach:
-                warn(
-                    "The scenario's attach is ignored, because this command uses no existing cluster."
-                )
+                warn("This command uses no existing cluster, so the scenario's attach is ignored.")
                 base = replace(base, attach_url=None, engine=base.selected_engine.name)
             cluster = cluster.over(base)
             if in_file.cluster.links and cluster.links:

@@ -159,7 +159,7 @@ class SweepRequest:
             return None if self.workers is None else WorkerOptions(self.workers, None)
         url = self.cluster.attach_url
         hosts = [LOOPBACK] if url is None else hosts_of(url)
-        is_local = all(is_loopback(host) or host.startswith("/") for host in hosts)
+        is_local = bool(hosts) and all(is_loopback(host) or host[:1] == "/" for host in hosts)
         if is_local and not address.is_loopback:
             raise UsageError(
                 "--master-bind accepts workers from other machines, but they cannot reach a "
