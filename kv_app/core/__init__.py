@@ -1,1 +1,1 @@
-"""The protocol as data and pure decisions: no socket, no disk, no clock, no task."""
+"""The protocol as data and pure functions, without sockets, disks, clocks or tasks."""

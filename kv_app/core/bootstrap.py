@@ -1,8 +1,8 @@
 """Decides whether a leader that started without data may form a new cluster. Pure.
 
 Such a leader is either new, or has lost data that its followers still hold. It may form a cluster
-only if enough followers have said that they are empty, and none has said that it holds data (rule
-4). Otherwise it would write new entries at positions that had others, and wipe the followers' data.
+only if enough followers have reported that they are empty, and none has reported data (rule 4).
+Otherwise it would write new entries at positions already in use, and wipe the followers' data.
 """
 
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ from kv_app.core.membership import majority_of
 
 
 class Condition(StrEnum):
-    """Whether a node can do its role's work, or else why not: the ``reason`` of an error."""
+    """Whether a node is ready for its role and, if not, why: the ``reason`` of an error."""
 
     OPEN = "open"
     FORMING = "forming"
@@ -27,11 +27,11 @@ class Condition(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Readiness:
-    """Whether a node can do its role's work, with a reason for the user if it cannot.
+    """Whether a node is ready for its role, with an explanation for the user if it is not.
 
     Attributes:
-        standing: The condition.
-        reason: Why the node cannot; empty if it can.
+        standing: ``OPEN`` if the node is ready, otherwise the cause.
+        reason: Why the node is not ready; empty if it is.
     """
 
     standing: Condition
@@ -41,8 +41,8 @@ class Readiness:
 def electors_majority(followers: int) -> int:
     """Returns how many followers are a majority of the electors of a new cluster.
 
-    The leader is empty, and does not count. If there was a cluster before, a majority of its
-    electors held its base: among this many followers there is one of them.
+    The leader is empty, and does not count. If a cluster existed before, a majority of its electors
+    held its base, so this many followers include at least one of them.
     """
     return min(majority_of(followers + 1), followers)
 
@@ -53,11 +53,11 @@ def may_bootstrap(
     """Decides whether a leader without data may form a new cluster.
 
     Args:
-        reports: What each follower last said, by URL: True if it holds entries that this leader
-            lacks, False if it holds none. None if the leader has not heard from it yet.
+        reports: Each follower's last report, by URL: True if it holds entries that this leader is
+            missing, False if it holds none, and None if it has not reported yet.
         write_quorum: k, which the first write will need.
-        untried: How many followers the leader has not tried to reach yet. It tries each one first:
-            a reachable follower that holds data must be heard before a cluster is made without it.
+        untried: How many followers the leader has not tried to reach yet. It tries all of them
+            first, so that no cluster is formed without a reachable follower that holds data.
     """
     if write_quorum > len(reports):
         return Readiness(

@@ -4,8 +4,8 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-# The highest epoch and seq. The disk has unsigned 64-bit numbers, so there is room to add to them.
-# No leader gets that far: a million writes a second would take 146,000 years.
+# The highest epoch and seq. The disk stores unsigned 64-bit numbers, so there is room to add to
+# them. No leader gets that far: at a million writes per second it would take 146,000 years.
 MAX_SEQ: Final = 1 << 62
 MAX_NAME_CHARS: Final = 128
 MAX_URL_CHARS: Final = 512
@@ -15,15 +15,15 @@ MAX_VALUE_LIMIT_BYTES: Final = 64 * 1024 * 1024
 MAX_KEY_LIMIT_BYTES: Final = 1 << 16
 MAX_BATCH_LIMIT_OPERATIONS: Final = 100_000
 MAX_IDEMPOTENCY_KEY_BYTES: Final = 256
-# Entries in one message. A follower applies them all in one turn of its event loop, in which it
-# answers no reads.
+# Entries per message. A follower applies them all in one iteration of its event loop, during which
+# it serves no reads.
 MAX_BATCH_ENTRIES: Final = 1024
 # Parts of one WebSocket message. Nodes send each message as one part; a proxy may divide it.
 MAX_FRAGMENTS: Final = 4096
 # How much of another node's text is shown in the log and in errors.
 MAX_SHOWN_CHARS: Final = 500
 
-# Characters that would end a line of the log, or steer a terminal that shows it.
+# Characters that would break a log line, or control the terminal that displays it.
 _UNPRINTABLE: Final = (
     r"\x00-\x1f\x7f-\x9f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb"
 )
@@ -43,7 +43,7 @@ Url = Annotated[
 
 
 def shown(text: str) -> str:
-    """Returns another node's text as it may be logged and shown: one line of bounded length."""
+    """Returns another node's text as one line of bounded length, safe to log and display."""
     if len(text) > MAX_SHOWN_CHARS:
         text = f"{text[:MAX_SHOWN_CHARS]}…"
     return text if text.isprintable() else repr(text)

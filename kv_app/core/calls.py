@@ -1,4 +1,4 @@
-"""The questions and answers of a promotion. No logic.
+"""The requests and responses that nodes exchange during a promotion. No logic.
 
 They go over HTTP, not over the replication channel. Nodes of other versions read the tags and the
 names of the fields: these may not change, though the classes may be renamed.
@@ -20,7 +20,7 @@ class Probe(msgspec.Struct, frozen=True, tag="Probe"):
 
 
 class Seal(msgspec.Struct, frozen=True, tag="Seal"):
-    """Asks a node to accept nothing of older epochs any more, and to say what it holds.
+    """Asks a node to reject everything from older epochs, and to report what it holds.
 
     Attributes:
         cluster_id: The cluster for which the promise holds.
@@ -91,11 +91,11 @@ Question = Probe | Seal | CheckPromise | Fetch | RemindLeader
 
 
 class NodeInfo(msgspec.Struct, frozen=True):
-    """A node's name, base and configuration, which decide whether it counts for a new epoch.
+    """A node's name, base and configuration, which decide whether it counts toward a promotion.
 
     Attributes:
         node_id: Its name.
-        incarnation: New whenever it starts without its data.
+        incarnation: Changes whenever the node starts without its data.
         base: The base with which its log began; None makes it a learner.
         config: The newest configuration that it holds, committed or not.
         config_epoch: The epoch of that configuration's record; 0 if it comes from the base.
@@ -118,8 +118,8 @@ class Probed(NodeInfo, frozen=True, tag="Probed"):
         promised: The newest epoch that it has promised.
         contiguous: It holds every position up to here.
         max_seq: The highest position that it holds.
-        holes: How many positions below ``max_seq`` it lacks.
-        is_leading: True if it takes writes as the leader of its epoch.
+        holes: How many positions below ``max_seq`` it is missing.
+        is_leading: True if it accepts writes as the leader of its epoch.
         leader_url: The URL of the last leader that it knows.
     """
 
@@ -133,10 +133,10 @@ class Probed(NodeInfo, frozen=True, tag="Probed"):
 
 
 class Sealed(NodeInfo, frozen=True, tag="Sealed"):
-    """A node has given the promise, durably, and says what it holds.
+    """A node has durably recorded the promise, and reports what it holds.
 
-    It will acknowledge no other entry of the old epoch. The entries that it names are as durable as
-    acknowledged ones.
+    It will acknowledge no further entry of the old epoch. The entries that it lists are as durable
+    as acknowledged ones.
 
     Attributes:
         settled: It holds everything up to here, and knows that it is committed.
@@ -152,7 +152,7 @@ class Sealed(NodeInfo, frozen=True, tag="Sealed"):
 
 
 class Rejected(msgspec.Struct, frozen=True, tag="Denied"):
-    """A node refuses what it was asked for.
+    """A node rejects the request.
 
     Attributes:
         reason: A clause for the log.
@@ -168,7 +168,7 @@ class PromiseHolds(msgspec.Struct, frozen=True, tag="Held"):
 
 
 class Fetched(msgspec.Struct, frozen=True, tag="Fetched"):
-    """The first of the entries that were asked for, at least one; ask again for the rest.
+    """The first of the requested entries, at least one. The caller requests the rest again.
 
     Attributes:
         entries: Ascending.

@@ -36,9 +36,9 @@ class LinkDelay:
     """The delay of one link.
 
     Attributes:
-        points: Quantiles of an entry's delay: pairs of a share and ms, both ascending, from share 0
-            to 1. Between them the delay is interpolated: with ``(0, 2)`` and ``(1, 5)`` it is
-            uniform from 2 to 5 ms.
+        points: Quantiles of an entry's delay, as pairs of a fraction and milliseconds. Both ascend,
+            and the fractions run from 0 to 1. The delay is interpolated between the points: with
+            ``(0, 2)`` and ``(1, 5)`` it is uniform from 2 to 5 ms.
         ack_ms: The delay of each acknowledgment.
     """
 
@@ -50,19 +50,25 @@ class LinkDelay:
         """Reads ``[2]``, a constant, ``[2, 5]``, a range, or ``[[0, 2], [0.5, 3], [1, 9]]``.
 
         Raises:
-            ValueError: It is no valid delay; the message says why.
+            ValueError: The delay is invalid; the message says why.
         """
-        points = [one for one in delay_ms if isinstance(one, Sequence)]
-        numbers = [one for one in delay_ms if not isinstance(one, Sequence)]
+        points = [point for point in delay_ms if isinstance(point, Sequence)]
+        numbers = [number for number in delay_ms if not isinstance(number, Sequence)]
         if numbers and not points and len(numbers) <= 2:  # noqa: PLR2004  the ends of a range
             points = [(0.0, numbers[0]), (1.0, numbers[-1])]
-        elif numbers or not 2 <= len(points) <= MAX_POINTS or any(len(one) != 2 for one in points):  # noqa: PLR2004
+        elif (
+            numbers
+            or not 2 <= len(points) <= MAX_POINTS  # noqa: PLR2004
+            or any(len(point) != 2 for point in points)  # noqa: PLR2004
+        ):
             raise ValueError(
                 f"a delay must be [ms], [minimum, maximum], or a list of 2 to {MAX_POINTS} "
                 "quantiles of the form [fraction, ms]"
             )
-        shares, times = [one[0] for one in points], [one[1] for one in points]
-        if not (shares[0] == 0 and shares[-1] == 1 and all(a < b for a, b in pairwise(shares))):
+        fractions, times = [point[0] for point in points], [point[1] for point in points]
+        if not (
+            fractions[0] == 0 and fractions[-1] == 1 and all(a < b for a, b in pairwise(fractions))
+        ):
             raise ValueError("the fractions of a delay's quantiles must increase from 0 to 1")
         ends = 0.0, *times, MAX_DELAY_LIMIT_MS
         if not all(a <= b for a, b in pairwise(ends)):  # false for a NaN too
@@ -73,7 +79,7 @@ class LinkDelay:
             raise ValueError(
                 f"the acknowledgment delay must be between 0 and {MAX_DELAY_LIMIT_MS:.0f} ms"
             )
-        return cls(tuple((float(share), float(ms)) for share, ms in points), float(ack_ms))
+        return cls(tuple((float(fraction), float(ms)) for fraction, ms in points), float(ack_ms))
 
     @property
     def min_ms(self) -> float:
@@ -85,11 +91,11 @@ class LinkDelay:
         """The longest delay of an entry."""
         return self.points[-1][1]
 
-    def at(self, share: float) -> float:
-        """Returns the quantile for a share in ms: 0.5 gives the median."""
-        upper = min(bisect_right(self.points, (share, math.inf)), len(self.points) - 1)
+    def at(self, fraction: float) -> float:
+        """Returns a quantile of the delay in milliseconds: 0.5 gives the median."""
+        upper = min(bisect_right(self.points, (fraction, math.inf)), len(self.points) - 1)
         (low, from_ms), (high, to_ms) = self.points[upper - 1 : upper + 1]
-        return from_ms + (share - low) / (high - low) * (to_ms - from_ms)
+        return from_ms + (fraction - low) / (high - low) * (to_ms - from_ms)
 
 
 NO_DELAY = LinkDelay()
@@ -99,7 +105,7 @@ class DelayModel:
     """The delays of all links of a leader, drawn per follower and entry.
 
     Attributes:
-        links: The delays of single links, by the follower's URL.
+        links: The delays of individual links, by follower URL.
         link: The delay of all other links.
         seed: Any 64-bit number.
         kind: On a FIFO link an entry also waits for all entries before it.
@@ -116,7 +122,7 @@ class DelayModel:
         links: Mapping[str, LinkDelay] | None = None,
     ) -> None:
         self.link, self.seed, self.kind, self.links = link, seed, kind, links or {}
-        self.is_zero = not any(one.max_ms for one in (link, *self.links.values()))
+        self.is_zero = not any(delay.max_ms for delay in (link, *self.links.values()))
 
     def of(self, url: str) -> LinkDelay:
         """Returns the delay of the link to a follower."""

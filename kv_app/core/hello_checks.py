@@ -8,10 +8,10 @@ from kv_app.errors import ChannelError, SupersededError
 
 
 def check_hello(hello: Hello) -> None:
-    """Checks a leader's version of the protocol, and its epoch.
+    """Checks a leader's protocol version and epoch.
 
     Raises:
-        ChannelError: The version is another one, or the epoch is 0.
+        ChannelError: The version differs from this node's, or the epoch is 0.
     """
     if hello.protocol != PROTOCOL_VERSION:
         raise ChannelError(
@@ -22,7 +22,7 @@ def check_hello(hello: Hello) -> None:
 
 
 def check_is_another(hello: Hello, node_id: str, url: str) -> None:
-    """Checks that a leader has another name and another URL than this node.
+    """Checks that a leader's name and URL differ from this node's.
 
     Raises:
         ChannelError: They share a name or a URL.
@@ -39,21 +39,21 @@ def check_is_another(hello: Hello, node_id: str, url: str) -> None:
 def check_outranks(
     hello: Hello, hard_state: HardState, follower_urls: Collection[str], *, is_forming: bool
 ) -> None:
-    """Checks that a node that leads, or is about to, has to give way to another leader.
+    """Checks that a leader, or a candidate, has to step down for another leader.
 
     Args:
         hello: The other leader's hello.
-        hard_state: This node's record about itself.
+        hard_state: This node's persistent metadata.
         follower_urls: The ``FOLLOWER_URLS`` of this node.
-        is_forming: True if this node still forms a new cluster.
+        is_forming: True if this node is still forming a new cluster.
 
     Raises:
-        ChannelError: This node goes on leading.
+        ChannelError: This node remains the leader.
     """
     promised = hard_state.promise.epoch if hard_state.promise is not None else 0
     if is_forming and hello.is_formed:
-        # The other leader has a cluster already. This node is empty, and cannot know whether it
-        # belongs to that cluster. So it trusts only a leader that its own settings name.
+        # The other leader already has a cluster. This node is empty, and cannot know whether it
+        # belongs to that cluster, so it trusts only a leader that its own settings name.
         if hello.leader_url not in follower_urls:
             raise ChannelError(
                 f"this node is forming a cluster, and {hello.leader_url} is not in its "
@@ -78,7 +78,7 @@ def promise_of(hello: Hello) -> Promise:
 
 
 def superseded(hello: Hello, promised: int) -> SupersededError:
-    """Returns the error for a leader of this cluster to whose epoch this node is not bound."""
+    """Returns the error for a leader of this cluster whose epoch this node has not promised."""
     if promised == hello.epoch:
         why = f"this node has promised epoch {hello.epoch} to another promotion attempt"
     else:

@@ -1,4 +1,4 @@
-"""The log of a leader and that of a replica, and the positions that a replica holds. Pure."""
+"""The logs of a leader and of a replica, and the positions that a replica holds. Pure."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -9,35 +9,35 @@ import msgspec
 from kv_app.core.delays import DelayModel
 from kv_app.core.messages import Change, Entry, Operation, SeqRange
 
-# Memory of an entry without its texts, and of a record without its entry. Both were measured, with
-# their places in the log.
+# Memory used by an entry without its strings, and by a record without its entry. Both were
+# measured, and include the slot in the log.
 ENTRY_BYTES = 250
 RECORD_BYTES = 180
-# Memory per character of a text that is not all ASCII. CPython keeps most as two bytes, and also
-# the UTF-8 of a text that was encoded once.
+# Memory per character of a non-ASCII string. CPython stores most such characters in two bytes, and
+# also caches the UTF-8 of a string that has been encoded.
 WIDE_BYTES = 3
 
 
 class LogRecord(msgspec.Struct, gc=False, eq=False):
     """An entry in the leader's log, and the followers that have acknowledged it.
 
-    The garbage collector does not track records (``gc=False``): each time that it went through a
-    full log, all requests would wait for a tenth of a second. So nothing that a record refers to
-    may refer back to it: such a cycle would never be freed.
+    The garbage collector does not track records (``gc=False``), because each scan of a full log
+    would stall all requests for a tenth of a second. Nothing that a record refers to may therefore
+    refer back to it: such a cycle would never be freed.
 
     Attributes:
         entry: The entry.
         encoded: The entry as the channel sends it; encoded once for all links.
         appended_ns: The time of its append on the leader's monotonic clock; for an entry of the
             base, the time when this leader took it over.
-        delays: The link delays in force at that time.
-        required_at_append: The write quorum in force at that time.
+        delays: The link delays in effect at that time.
+        required_at_append: The write quorum in effect at that time.
         required: How many acknowledgments it needs; lowering k lowers this too.
         acked_by: A bit for each follower whose acknowledgment was counted.
         ack_count: How many followers have acknowledged it.
         committed: True once enough followers and the leader's disk have it; never false again.
-        held_ns: When the leader had it, on its disk if it has one. Only a sample of the records has
-            this time; the others have 0.
+        held_ns: When the leader had the entry (on disk, if it has a disk). Only sampled records
+            have this time; the others have 0.
     """
 
     entry: Entry
@@ -55,12 +55,12 @@ class LogRecord(msgspec.Struct, gc=False, eq=False):
 class Log:
     """The newest entries of one epoch: at most ``capacity`` of them, and ``max_bytes``.
 
-    Invariant: it holds every position from ``first_seq`` to ``last_seq``, and nothing else; they
-    take about ``size_bytes`` of memory.
+    Invariant: it holds exactly the positions from ``first_seq`` to ``last_seq``, which use about
+    ``size_bytes`` of memory.
     """
 
     def __init__(self, capacity: int, max_bytes: int, last_seq: int = 0) -> None:
-        """Makes an empty log whose next entry comes after ``last_seq``."""
+        """Creates an empty log whose next entry follows ``last_seq``."""
         self.capacity = capacity
         self.max_bytes = max_bytes
         self.first_seq = last_seq + 1
@@ -88,7 +88,7 @@ class Log:
         self._records[self.last_seq] = record
 
     def has_room(self, stable_seq: int) -> bool:
-        """Tells if one more entry fits, once committed entries are dropped.
+        """Returns whether one more entry fits, once committed entries are dropped.
 
         Entries above ``stable_seq`` are never dropped. So a full log has no room if its oldest
         entry is not committed.
@@ -114,7 +114,7 @@ class Log:
             self.first_seq += 1
 
     def get(self, seq: int) -> LogRecord | None:
-        """Returns the record at a position, or None if the log does not hold it any more."""
+        """Returns the record at a position, or None if the log no longer holds it."""
         return self._records.get(seq)
 
     def between(self, first: int, last: int) -> list[LogRecord]:
@@ -155,24 +155,24 @@ class EntryLog:
     def between(self, first: int, last: int) -> list[Entry]:
         """Returns the entries from ``first`` to ``last`` that the log holds, ascending."""
         if last - first >= len(self._entries):  # a snapshot may cover millions of positions
-            return [one for one in self.above(first - 1) if one.seq <= last]
+            return [entry for entry in self.above(first - 1) if entry.seq <= last]
         get = self._entries.get
         return [entry for seq in range(first, last + 1) if (entry := get(seq)) is not None]
 
     def above(self, seq: int) -> list[Entry]:
         """Returns all entries above a position, ascending."""
-        return [self._entries[one] for one in sorted(self._entries) if one > seq]
+        return [self._entries[held_seq] for held_seq in sorted(self._entries) if held_seq > seq]
 
     def drop_above(self, seq: int) -> None:
         """Drops all entries above a position."""
-        for one in [one for one in self._entries if one > seq]:
-            self._drop(one)
+        for held_seq in [held_seq for held_seq in self._entries if held_seq > seq]:
+            self._drop(held_seq)
 
     def trim(self, settled_seq: int) -> None:
         """Drops the oldest entries over a limit, but none above ``settled_seq``.
 
-        Entries above it are still needed: to settle their versions later, and for a node that is
-        promoted and copies them.
+        Entries above it are still needed to settle their versions later, and a promoted node may
+        have to copy them.
         """
         entries, size_bytes = self._entries, self.size_bytes
         while self.last_dropped_seq < settled_seq and (
@@ -191,8 +191,8 @@ class EntryLog:
 
     def skip_to(self, seq: int) -> None:
         """Drops all entries up to a position: a snapshot has replaced them."""
-        for one in [one for one in self._entries if one <= seq]:
-            self._drop(one)
+        for held_seq in [held_seq for held_seq in self._entries if held_seq <= seq]:
+            self._drop(held_seq)
         self.last_dropped_seq = max(self.last_dropped_seq, seq)
 
     def _drop(self, seq: int) -> None:
@@ -228,7 +228,8 @@ class HeldPositions:
     """The positions of one epoch's log that a replica holds.
 
     Entries may overtake each other on a link, so a replica may have holes. Positions 1, 2, 3, 6 and
-    7 are kept as ``contiguous`` = 3 and the range 6 to 7: memory grows with the holes alone.
+    7 are stored as ``contiguous`` = 3 and the range 6 to 7, so memory use depends only on the
+    number of holes.
 
     Attributes:
         contiguous: The replica holds every position up to here; 0 if the first is missing.
@@ -253,14 +254,14 @@ class HeldPositions:
         return self.max_seq - self.contiguous - held_above
 
     def holds(self, seq: int) -> bool:
-        """Tells if a position is held."""
+        """Returns whether a position is held."""
         if seq <= self.contiguous or not self._firsts:
             return seq <= self.contiguous
         index = bisect_right(self._firsts, seq)
         return index > 0 and seq <= self._lasts[index - 1]
 
     def add(self, seq: int) -> bool:
-        """Adds a position; returns False if it was held already."""
+        """Adds a position; returns False if it was already held."""
         if seq == self.contiguous + 1:
             self.contiguous = seq
             if self._firsts:

@@ -1,4 +1,4 @@
-"""The members of a cluster, majorities, promises, and a node's record about itself. Pure."""
+"""Cluster members, majorities, promises, and a node's persistent metadata. Pure."""
 
 from collections.abc import Collection, Sequence
 from enum import StrEnum
@@ -43,7 +43,7 @@ class Config(msgspec.Struct, frozen=True):
             leader. n, the number of followers, is one less.
         write_quorum: k.
         floor: f: no acknowledged write is on fewer followers.
-        wanted: The k that an operator asked for. After a promotion with few nodes k may be lower.
+        wanted: The k that an operator configured. After a promotion with few nodes, k may be lower.
     """
 
     members: Annotated[tuple[Member, ...], msgspec.Meta(max_length=MAX_FOLLOWERS + 1)]
@@ -62,8 +62,8 @@ class BaseRecord(msgspec.Struct, frozen=True):
             one now, it has lost its data since.
         config: The configuration with which the epoch began.
         position: The last seq of earlier epochs. The base is everything up to there.
-        forced: The last epoch that began with ``force``, 0 if none did. Writes that were committed
-            before it may be lost.
+        forced: The last epoch that began with a forced promotion, or 0 if none did. Writes that
+            were committed before it may be lost.
         founders: The incarnations, by URL, of the followers that were empty when the cluster was
             formed. A node that still has the same one has never lost its data or a promise.
     """
@@ -82,7 +82,7 @@ class Promise(msgspec.Struct, frozen=True):
 
     Attributes:
         epoch: The epoch.
-        leader_id: The node that wants to lead the epoch, or leads it.
+        leader_id: The node that is the leader of the epoch, or the candidate for it.
         attempt: Random, so that any two attempts differ, even of the same node.
     """
 
@@ -92,21 +92,21 @@ class Promise(msgspec.Struct, frozen=True):
 
 
 class HardState(msgspec.Struct, frozen=True, rename={"checkpointed": "folded"}):
-    """The record that a node keeps about itself through a crash (the name is etcd's).
+    """The metadata of a node that survives a crash (the name is etcd's).
 
     On the disk ``checkpointed`` is still called ``folded``.
 
     Attributes:
         node_id: The node's name.
         role: The role in its settings when it was new.
-        incarnation: New whenever the node starts without its data.
+        incarnation: Changes whenever the node starts without its data.
         cluster_id: The cluster whose entries it holds; empty if it belongs to none.
         promise: The newest promise that it gave.
         base: The base with which its log began; None makes it a learner.
         learned: For a learner, the epoch to whose log its entries belong.
         checkpointed: Everything at or below is in the versions, and the log begins above.
         stable: Everything at or below was committed when this was written.
-        generation: Which of two sets of versions on the disk is in use. A snapshot that replaces
+        generation: Which of the two sets of versions on disk is in use. A snapshot that replaces
             everything is written to the other set first.
         format: Version of the database's layout.
     """
@@ -144,7 +144,7 @@ def majority_of(members: int) -> int:
 
 
 def has_majority(members: Sequence[Member], urls: Collection[str]) -> bool:
-    """Tells if some members are a majority of the electors."""
+    """Returns whether these members are a majority of the electors."""
     return sum(url in urls for url in electors_of(members)) >= majority_of(len(members))
 
 
@@ -155,11 +155,11 @@ def named_url(members: Sequence[Member], node_id: str) -> str | None:
 
 
 def confirmations_of(floor: int, followers: int) -> int:
-    """Returns how many followers have to confirm that a leader still leads: min(f, ⌈n/2⌉).
+    """Returns how many followers must confirm that a node is still the leader: min(f, ⌈n/2⌉).
 
-    Every promotion has to seal one of this many voters, or the leader itself, which then knows: it
-    seals a majority of the electors, and n - f + 1 followers unless it seals the leader. So if none
-    of these voters has promised a newer epoch, no newer one has begun.
+    A promotion seals a majority of the electors, and also n - f + 1 followers unless it seals the
+    leader. It therefore seals one of any this many voters, or the leader itself, which then knows
+    about it. If none of these voters has promised a newer epoch, no newer epoch has begun.
 
     Args:
         floor: f.
@@ -169,7 +169,7 @@ def confirmations_of(floor: int, followers: int) -> int:
 
 
 def allows(promise: Promise | None, wanted: Promise) -> bool:
-    """Tells if a node may give a promise after its last one (rule 8).
+    """Returns whether a node may make a promise, given its last one (rule 8).
 
     It may promise a newer epoch, or repeat the same promise. It may not promise one epoch to two
     attempts, even of the same node: each would merge a log of its own, and there would be two

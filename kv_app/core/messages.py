@@ -24,8 +24,8 @@ from kv_app.core.bounds import (
 from kv_app.core.membership import BaseRecord, Position
 
 PROTOCOL_VERSION = 4
-# What msgspec raises for bytes that are no message. Two of the errors are Python's own: for text
-# that is not UTF-8, and for nesting that is too deep.
+# What msgspec raises for bytes that are not a valid message. Two of the errors are Python's own:
+# for text that is not UTF-8, and for nesting that is too deep.
 DECODE_ERRORS = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 # For messages and for the disk: an entry has the same bytes in both places.
 encode: Final = msgspec.msgpack.Encoder().encode
@@ -46,7 +46,7 @@ Digest = Annotated[bytes, msgspec.Meta(max_length=16)]
 
 
 def close_reason(text: str) -> str:
-    """Returns a text, cut off where a close frame would be full."""
+    """Truncates a text to fit into a close frame."""
     return text.encode()[:MAX_CLOSE_REASON_BYTES].decode(errors="ignore")
 
 
@@ -72,13 +72,14 @@ class Entry(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     Attributes:
         epoch: Leader generation, from 1.
-        seq: Place in the log, from 1, without gaps on the leader.
+        seq: Position in the log, from 1, without gaps on the leader.
         operation: An ``Operation``.
         key: The key of a put or a delete, never empty. All other operations have an empty key. For
             a config record that makes the configuration the version of the key "", which no client
             can write.
         value: The value of a put, the JSON text of a config record, else None.
-        idempotency_key: The client's. It is in the entry, so that the next leader knows it too.
+        idempotency_key: The client's idempotency key. It is replicated so that the next leader
+            knows it too.
         changes: What a batch does, each key once; empty for all other operations.
     """
 
@@ -130,7 +131,7 @@ class Hello(msgspec.Struct, array_like=True, frozen=True, tag=1):
         leader_url: Where clients reach the leader.
         last_seq: The newest position of the leader's log.
         attempt: The attempt of the leader's promise: two attempts may want to lead one epoch.
-        is_formed: False while the leader still forms its cluster.
+        is_formed: False while the leader is still forming its cluster.
     """
 
     protocol: int
@@ -188,7 +189,7 @@ class RawDelayed(msgspec.Struct, array_like=True, frozen=True, tag=11):
 
 
 class Lost(msgspec.Struct, array_like=True, frozen=True, tag=12):
-    """The link was cut on purpose: the follower drops the entries that it holds back."""
+    """The link was cut by fault injection: the follower drops the entries that it is delaying."""
 
 
 class Heartbeat(msgspec.Struct, array_like=True, frozen=True, tag=3):
@@ -206,8 +207,8 @@ class SnapshotBegin(msgspec.Struct, array_like=True, frozen=True, tag=4):
     Attributes:
         stable_seq: The snapshot's position. It holds everything at or below; single versions may be
             newer.
-        since: 0 for a whole snapshot. Else this one has only versions above ``since``, the position
-            of the snapshot before it on the same channel.
+        since: 0 for a full snapshot. Otherwise the snapshot has only the versions above ``since``,
+            the position of the previous snapshot on the same channel.
     """
 
     stable_seq: Seq
@@ -220,10 +221,10 @@ class SnapshotChunk(msgspec.Struct, array_like=True, frozen=True, tag=5):
     Attributes:
         bucket: Number of the bucket of all these keys.
         ends_bucket: True in a bucket's last chunk.
-        versions: A ``dict[str, Version]``. A whole snapshot may leave deletions out, because the
-            follower drops all keys that are not in it. One with ``since`` must have them all.
-        digest: BLAKE2b (16 bytes) over the digest of the chunk before and these fields. With it the
-            follower refuses a chunk that is damaged or out of order before it takes any of it.
+        versions: A ``dict[str, Version]``. A full snapshot may omit deletions, because the follower
+            drops all keys that are not in it. A snapshot with ``since`` must include them all.
+        digest: BLAKE2b (16 bytes) over the previous chunk's digest and these fields. It lets the
+            follower reject a corrupt or out-of-order chunk before applying any of it.
     """
 
     bucket: int
@@ -233,7 +234,7 @@ class SnapshotChunk(msgspec.Struct, array_like=True, frozen=True, tag=5):
 
 
 class RememberedWrite(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """The idempotency key of a write, kept after its entry is gone so that a retry finds it."""
+    """The idempotency key of a write, retained after its entry is trimmed so that a retry works."""
 
     idempotency_key: IdempotencyKey
     fingerprint: Digest
@@ -248,7 +249,7 @@ class SnapshotKeys(msgspec.Struct, array_like=True, frozen=True, tag=6):
 
 
 class SnapshotEnd(msgspec.Struct, array_like=True, frozen=True, tag=7):
-    """The follower now holds all that is at or below the snapshot's position.
+    """The follower now holds everything at or below the snapshot's position.
 
     Attributes:
         digest: The digest of the last chunk.
@@ -284,10 +285,10 @@ class Replace(msgspec.Struct, array_like=True, frozen=True, tag=9):
 
 
 class Confirm(msgspec.Struct, array_like=True, frozen=True, tag=10):
-    """Asks whether the follower still follows, and has promised nothing newer.
+    """Asks whether the follower still follows this leader, and has promised no newer epoch.
 
     Attributes:
-        round: The number of the question. An answer to it also answers all earlier ones.
+        round: The number of the leadership check. A reply also answers all earlier checks.
     """
 
     round: Seq
@@ -316,13 +317,13 @@ class Welcome(msgspec.Struct, array_like=True, frozen=True, tag=1):
 
     Attributes:
         node_id: The follower's name; acknowledgments count once per name.
-        start_id: New at every start of the process.
+        start_id: Changes each time the process starts.
         cluster_id: The cluster whose entries it holds; empty if it holds none.
         epoch: The epoch to whose log the positions below belong; 0 if it holds none. In the log of
             another epoch the same seq may be another entry.
         contiguous: It holds every position up to here.
         above: The positions that it holds above ``contiguous``, ascending.
-        incarnation: New whenever it starts without its data.
+        incarnation: Changes whenever the follower starts without its data.
         base_epoch: The epoch of its base; 0 if it has none, and is a learner.
         is_durable: True if it acknowledges entries only once they are on its disk.
         settled: It holds everything up to here, and knows that it is committed. So these entries
@@ -348,7 +349,7 @@ class Ack(msgspec.Struct, array_like=True, frozen=True, tag=2):
 
 
 class CaughtUp(msgspec.Struct, array_like=True, frozen=True, tag=3):
-    """Acknowledges a whole snapshot, as durable as the entries of an ``Ack``.
+    """Acknowledges a complete snapshot, which is as durable as the entries of an ``Ack``.
 
     Attributes:
         contiguous: It holds everything up to here.
@@ -362,10 +363,11 @@ class Refusal(msgspec.Struct, array_like=True, frozen=True, tag=4):
 
     Attributes:
         reason: A clause for the log.
-        promised: The epoch that the follower has promised, if that is why it refuses; else 0. It
-            names an epoch of another cluster only to a leader that still forms its own.
-        cluster_id: The cluster of that promise, if it is the leader's own. Else empty, because a
-            node that knows a cluster's id can speak for it. Not in older versions of the protocol.
+        promised: The epoch that the follower has promised if that is why it refuses, otherwise 0.
+            An epoch of another cluster is revealed only to a leader that is still forming its own.
+        cluster_id: The cluster of that promise, if it is the leader's own. Otherwise empty, because
+            a node that knows a cluster's ID can act as a member. Older protocol versions omit this
+            field.
     """
 
     reason: str
@@ -380,10 +382,10 @@ class BaseHeld(msgspec.Struct, array_like=True, frozen=True, tag=5):
 
 
 class Confirmed(msgspec.Struct, array_like=True, frozen=True, tag=6):
-    """The follower still follows: it has promised nothing newer.
+    """The follower still follows this leader: it has promised no newer epoch.
 
     Attributes:
-        round: The number of the question.
+        round: The number of the leadership check.
     """
 
     round: Seq

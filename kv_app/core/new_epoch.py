@@ -1,4 +1,4 @@
-"""Decides whether the sealed nodes hold all that was acknowledged, and plans the merged log. Pure.
+"""Decides whether the sealed nodes hold every acknowledged write, and plans the merged log. Pure.
 
 Every acknowledged write is on at least f of the n followers. So any n - f + 1 followers include one
 that has it. With n = 5 and f = 3, for instance, any 3 followers do. The old leader alone is enough
@@ -32,7 +32,7 @@ class Shortfall(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SealQuorum:
-    """Whether the nodes that answer are enough for a promotion, with the counts.
+    """Whether the reachable nodes are enough for a promotion, with the counts.
 
     Attributes:
         base: The newest base that any of them holds; None if none holds one.
@@ -40,11 +40,11 @@ class SealQuorum:
         voters: The URLs of those that hold a base, and of founders. Other nodes never count.
         missing: The URLs of all other members.
         electors: How many electors the cluster has.
-        majority: How many electors have to answer.
-        required: How many followers have to answer if the old leader does not.
+        majority: How many electors must be reachable.
+        required: How many followers must be reachable if the old leader is not.
         answering: How many electors are among ``voters``.
         survivors: How many nodes ``voters`` has without the old leader.
-        is_old_leader_here: True if the old leader answers and still has its data.
+        is_old_leader_here: True if the old leader is reachable and still has its data.
     """
 
     base: BaseRecord | None
@@ -64,12 +64,12 @@ class SealQuorum:
         return len(self.voters) + len(self.missing) - 1
 
     def voters_beside(self, url: str) -> int:
-        """Returns how many voters there are without the node at a URL."""
+        """Returns the number of voters other than the node at a URL."""
         return sum(voter != url for voter in self.voters)
 
     @property
     def is_sufficient(self) -> bool:
-        """True if these nodes together surely hold all acknowledged writes."""
+        """True if these nodes together are guaranteed to hold all acknowledged writes."""
         return self.shortfall is None
 
     @property
@@ -114,26 +114,26 @@ def check_seal_quorum(members: Sequence[Member], nodes: Mapping[str, NodeInfo]) 
     """Checks rule 11 for the nodes that were sealed, or for those that a promotion would seal.
 
     Args:
-        members: All members, in the order in which the cluster was made.
+        members: All members, in the order recorded when the cluster was formed.
         nodes: The answers of the nodes, by URL.
     """
     urls, electors = [member.url for member in members], electors_of(members)
     majority, followers = majority_of(len(members)), len(members) - 1
-    bases = [one.base for url, one in nodes.items() if one.base is not None and url in urls]
+    bases = [node.base for url, node in nodes.items() if node.base is not None and url in urls]
     if not bases:
         return SealQuorum(None, None, (), tuple(urls), len(electors), majority, followers)
     # The newest base decides, because its epoch may have opened: a majority may hold the base, and
     # writes may have been acknowledged after it. These answers cannot rule that out.
-    base = max(bases, key=lambda one: one.epoch)
-    # A learner has lost its data, and with them perhaps acknowledged entries and given promises. So
-    # it counts nowhere, however much it has received since.
+    base = max(bases, key=lambda node: node.epoch)
+    # A learner has lost its data, which may have included acknowledged entries and promises. It
+    # therefore never counts, however much it has received since.
     voters = {
-        url: one
-        for url, one in nodes.items()
-        if url in urls and (one.base is not None or is_founder(base, url, one.incarnation))
+        url: node
+        for url, node in nodes.items()
+        if url in urls and (node.base is not None or is_founder(base, url, node.incarnation))
     }
     config = newest_config(base, voters)
-    # At most n - f followers lack an acknowledged write, so one more than that include its holder.
+    # At most n - f followers are missing an acknowledged write, so any n - f + 1 include a holder.
     required = followers - config.floor + 1
     return SealQuorum(
         base,
@@ -144,13 +144,13 @@ def check_seal_quorum(members: Sequence[Member], nodes: Mapping[str, NodeInfo]) 
         majority,
         required,
         answering=sum(url in voters for url in electors),
-        survivors=sum(one.node_id != base.leader_id for one in voters.values()),
-        is_old_leader_here=any(is_leader_of(base, one) for one in voters.values()),
+        survivors=sum(node.node_id != base.leader_id for node in voters.values()),
+        is_old_leader_here=any(is_leader_of(base, node) for node in voters.values()),
     )
 
 
 def is_founder(base: BaseRecord, url: str, incarnation: str) -> bool:
-    """Tells if a node was empty when the cluster was made, and has not lost its data since.
+    """Returns whether a node was empty when the cluster was formed, and has kept its data since.
 
     Such a node counts as a voter with an empty log even before it holds a base: it has lost no
     acknowledged entry, and has forgotten no promise.
@@ -159,7 +159,7 @@ def is_founder(base: BaseRecord, url: str, incarnation: str) -> bool:
 
 
 def is_leader_of(base: BaseRecord, node: NodeInfo) -> bool:
-    """Tells if a node led a base's epoch and has not lost its data since."""
+    """Returns whether a node was the leader of a base's epoch and has kept its data since."""
     return node.node_id == base.leader_id and node.incarnation == base.leader_incarnation
 
 
@@ -169,20 +169,20 @@ def newest_config(base: BaseRecord, voters: Mapping[str, NodeInfo]) -> Config:
     An uncommitted one counts too: the leader may have acted on it. Its f is never too high (see
     ``core/reconfiguration.py``).
     """
-    found, position = base.config, 0
-    for one in voters.values():
-        if one.base is None or one.base.epoch != base.epoch or one.config is None:
+    newest, position = base.config, 0
+    for voter in voters.values():
+        if voter.base is None or voter.base.epoch != base.epoch or voter.config is None:
             continue
-        if one.config_epoch == base.epoch and one.config_seq > position:
-            found, position = one.config, one.config_seq
-    return found
+        if voter.config_epoch == base.epoch and voter.config_seq > position:
+            newest, position = voter.config, voter.config_seq
+    return newest
 
 
 def next_config(config: Config, others: int, wanted: int | None) -> Config:
     """Returns the configuration with which a new epoch begins.
 
-    Its k is the wanted one, but at most the number of sealed voters without the new leader. With a
-    higher k these nodes could not write (rule 14).
+    Its k is the configured one, but at most the number of sealed voters other than the new leader.
+    With a higher k these nodes could not commit writes (rule 14).
 
     Args:
         config: The newest configuration of the old epoch.
@@ -227,17 +227,17 @@ def plan_merge(sources: Mapping[str, Sealed], held: HeldPositions) -> MergePlan:
     Args:
         sources: The sealed nodes that hold the newest base, by URL. Entries of other nodes are not
             merged: an older epoch may have another entry at the same position (rule 13).
-        held: The positions of that log that the promoted node holds already.
+        held: The positions of that log that the promoted node already holds.
     """
-    positions = {url: positions_of(one) for url, one in sources.items()}
-    position = max([held.max_seq, *(one.max_seq for one in positions.values())])
-    stable = max((one.settled for one in sources.values()), default=0)
-    oldest = max((one.start for one in sources.values()), default=0)
+    positions = {url: positions_of(source) for url, source in sources.items()}
+    position = max([held.max_seq, *(source_held.max_seq for source_held in positions.values())])
+    stable = max((source.settled for source in sources.values()), default=0)
+    oldest = max((source.start for source in sources.values()), default=0)
     if _is_in_logs(sources, positions, held, oldest):
         fetches, noops = _choose(sources, positions, _lacking(held, held.contiguous, position))
         return MergePlan(position, stable, None, 0, fetches, tuple(noops))
-    # Some entries are in no log any more. The node that has settled most has their effects in its
-    # versions: its state is copied first.
+    # Some entries have been trimmed from every log. The node with the highest settled position has
+    # their effects in its versions, so its state is copied first.
     ahead = max(sources, key=lambda url: sources[url].settled)
     upto = sources[ahead].settled
     fetches, noops = _choose(sources, positions, _lacking(held, upto, position))
@@ -250,10 +250,10 @@ def _is_in_logs(
     held: HeldPositions,
     upto: int,
 ) -> bool:
-    """Tells if every entry up to a position is held already, or still in some node's log."""
+    """Returns whether every entry up to a position is already held, or still in some node's log."""
     spans = [(span.first, span.last) for span in held.ranges_above()]
-    for url, one in sources.items():
-        spans.append((one.start + 1, positions[url].contiguous))
+    for url, source in sources.items():
+        spans.append((source.start + 1, positions[url].contiguous))
         spans += [(span.first, span.last) for span in positions[url].ranges_above()]
     reached = held.contiguous
     for first, last in sorted(spans):
@@ -283,25 +283,25 @@ def split(
 
     Both are ascending: of 1 to 9, with 3 to 5 held, it returns 3 to 5, and 1 to 2 with 6 to 9.
     """
-    found: list[SeqRange] = []
+    present: list[SeqRange] = []
     missing: list[SeqRange] = []
-    at = 0
+    index = 0
     for span in wanted:
         first = span.first
         while first <= span.last:
-            while at < len(held) and held[at].last < first:
-                at += 1
-            if at == len(held) or held[at].first > span.last:
+            while index < len(held) and held[index].last < first:
+                index += 1
+            if index == len(held) or held[index].first > span.last:
                 missing.append(SeqRange(first, span.last))
                 break
-            one = held[at]
-            if one.first > first:
-                missing.append(SeqRange(first, one.first - 1))
-                first = one.first
-            last = min(one.last, span.last)
-            found.append(SeqRange(first, last))
+            held_span = held[index]
+            if held_span.first > first:
+                missing.append(SeqRange(first, held_span.first - 1))
+                first = held_span.first
+            last = min(held_span.last, span.last)
+            present.append(SeqRange(first, last))
             first = last + 1
-    return found, missing
+    return present, missing
 
 
 def positions_of(node: Sealed) -> HeldPositions:
@@ -319,8 +319,8 @@ def _choose(
 ) -> tuple[dict[str, list[SeqRange]], list[SeqRange]]:
     """Returns the positions to copy from each node, and the positions that no node holds."""
     fetches: dict[str, list[SeqRange]] = {}
-    for url, one in sources.items():
-        found, lacking = split(lacking, _spans(positions[url], one.start))
-        if found:
-            fetches[url] = found
+    for url, source in sources.items():
+        available, lacking = split(lacking, _spans(positions[url], source.start))
+        if available:
+            fetches[url] = available
     return fetches, lacking

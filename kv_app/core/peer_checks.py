@@ -1,8 +1,8 @@
 """Checks of messages from other nodes, beyond the types of their fields. Pure.
 
-A node without a bug passes them all. If one fails, the receiver ends the channel, or ignores the
-whole answer. Without these checks one message could keep a node busy for hours: a range may name
-2^62 positions in a few bytes.
+A correct node passes them all. If a check fails, the receiver closes the channel or ignores the
+response. Without these checks one message could keep a node busy for hours, because a range can
+name 2^62 positions in a few bytes.
 """
 
 from collections.abc import Iterable, Sequence
@@ -53,10 +53,10 @@ def check_welcome(welcome: Welcome) -> None:
 
 
 def check_answer(answer: Answer) -> None:
-    """Checks the answer to a question of a promotion.
+    """Checks a node's response during a promotion.
 
     Raises:
-        ProtocolViolationError: The answer cannot be true.
+        ProtocolViolationError: The response is inconsistent.
     """
     match answer:
         case Probed():
@@ -125,11 +125,11 @@ def check_config(config: Config) -> None:
         ProtocolViolationError: No cluster can have this configuration.
     """
     urls = {member.url for member in config.members}
-    most = max(config.write_quorum, config.floor, config.wanted)
-    if len(urls) < len(config.members) or not most < len(urls):
+    highest_quorum = max(config.write_quorum, config.floor, config.wanted)
+    if len(urls) < len(config.members) or not highest_quorum < len(urls):
         raise ProtocolViolationError(
-            f"the configuration repeats a member, or its write quorum ({most}) is not below its "
-            f"number of nodes ({len(urls)})"
+            f"the configuration repeats a member, or its write quorum ({highest_quorum}) is not "
+            f"below its number of nodes ({len(urls)})"
         )
 
 
@@ -142,7 +142,7 @@ def check_entries(entries: Iterable[Entry], epoch: int, base: BaseRecord | None)
         base: The base that the follower holds, if any; it may be of an older epoch.
 
     Raises:
-        ProtocolViolationError: An entry cannot be of this epoch's log.
+        ProtocolViolationError: An entry cannot belong to this epoch's log.
     """
     # Only the base has entries of older epochs. A follower without the base does not know where it
     # ends, and has to accept them at any position.
@@ -157,7 +157,7 @@ def check_entries(entries: Iterable[Entry], epoch: int, base: BaseRecord | None)
 
 
 def is_sound(entry: Entry) -> bool:
-    """Tells if an entry has the key, value and changes that its operation needs, and no others."""
+    """Returns whether an entry has exactly the key, value and changes that its operation needs."""
     key, value, changes = entry.key, entry.value, entry.changes
     match entry.operation:
         case Operation.PUT:
@@ -174,12 +174,12 @@ def is_sound(entry: Entry) -> bool:
 
 
 def is_key(key: str) -> bool:
-    """Tells if a text can be a client's key: not empty, and within the highest limit."""
+    """Returns whether a text can be a client's key: not empty, and within the highest limit."""
     return bool(key) and (len(key) <= _SAFE_KEY_CHARS or len(key.encode()) <= MAX_KEY_LIMIT_BYTES)
 
 
 def is_config(value: str | None) -> bool:
-    """Tells if a text is the value of a config record."""
+    """Returns whether a text is a valid value of a config record."""
     try:
         check_config(_decode_config(value or ""))
     except (msgspec.MsgspecError, RecursionError, ProtocolViolationError):
@@ -201,8 +201,8 @@ def check_fetched(entries: Iterable[Entry], asked: Sequence[SeqRange], epoch: in
         epoch: The epoch of the log; entries may be older.
 
     Raises:
-        ProtocolViolationError: An entry was not asked for, is out of order, or cannot be of that
-            log.
+        ProtocolViolationError: An entry was not requested, is out of order, or cannot belong to
+            that log.
     """
     spans = iter(asked)
     span = next(spans)

@@ -41,11 +41,11 @@ class QuorumTracker:
             log: The leader's log. It holds the base, which ``commit_base`` commits.
             write_quorum: k.
             on_commit: Called with each record that is committed. If its seq is ``stable_seq`` + 1,
-                ``stable_seq`` then moves on to it without a call of ``on_stable``.
-            on_stable: Called whenever else ``stable_seq`` moves on, with the first and the last seq
-                that it passes. The log still holds these records.
-            on_sampled: Called with a record of the sample and each follower that acknowledges it,
-                also after its commit.
+                ``stable_seq`` then advances to it without a call to ``on_stable``.
+            on_stable: Called whenever ``stable_seq`` advances in any other way, with the first and
+                the last seq that it passes. The log still holds these records.
+            on_sampled: Called with a sampled record and each follower that acknowledges it, even
+                after its commit.
         """
         self.write_quorum = write_quorum
         self.stable_seq = log.first_seq - 1
@@ -67,7 +67,7 @@ class QuorumTracker:
         self._advance()
 
     def close(self) -> None:
-        """Ends the counting: the epoch is over."""
+        """Stops counting, because the epoch has ended."""
         # Late acknowledgments find no record in this empty log.
         self._log = Log(0, 0, self._log.last_seq)
 
@@ -115,7 +115,7 @@ class QuorumTracker:
         self._advance()
 
     def forget(self, follower: int) -> None:
-        """Takes back a follower's acknowledgments of uncommitted entries.
+        """Retracts a follower's acknowledgments of uncommitted entries.
 
         Committed entries stay committed: their clients may have been answered.
         """
@@ -127,20 +127,21 @@ class QuorumTracker:
                 record.ack_count -= 1
 
     def set_write_quorum(self, write_quorum: int) -> None:
-        """Changes k for new writes; a lower k also holds for the entries that wait."""
+        """Changes k for new writes; a lower k also applies to uncommitted entries."""
         self.write_quorum = write_quorum
         for seq in range(self.stable_seq + 1, self._log.last_seq + 1):
             record = self._log.get(seq)
             if record is None or record.committed:
                 continue
-            # A higher k does not hold for writes that began with a lower one.
+            # A higher k does not apply to writes that began with a lower one.
             record.required = min(record.required, write_quorum)
             self._commit_if_met(record)
         self._advance()
 
     def _commit_if_met(self, record: LogRecord) -> None:
-        # Why the leader's disk has to have the entry too: after a power cut a promotion takes the
-        # log of the old leader for complete (rule 11), and need not ask the followers that have it.
+        # The entry must be on the leader's disk too: after a power failure, a promotion treats the
+        # old leader's log as complete (rule 11), and need not contact the followers that have the
+        # entry.
         if (
             record.committed
             or record.ack_count < record.required

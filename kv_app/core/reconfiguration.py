@@ -1,4 +1,4 @@
-"""How the write quorum changes while writes go on. Pure.
+"""How the write quorum changes without interrupting writes. Pure.
 
 k is the number of followers that a write waits for. A promotion relies on the floor f: no
 acknowledged write is on fewer than f followers. So f must never be too high:
@@ -27,12 +27,12 @@ class Pending:
 
 @dataclass(frozen=True, slots=True)
 class Quorums:
-    """The write quorum of an epoch, and the change that is under way.
+    """The write quorum of an epoch, and the change in progress.
 
     Attributes:
         write_quorum: The k of new writes.
         floor: f.
-        wanted: The k that was asked for last.
+        wanted: The k that was last configured.
         lowering: k falls to this value, below f, once enough voters hold its record.
         raising: f rises to this value once enough voters hold everything up to its record.
     """
@@ -45,7 +45,7 @@ class Quorums:
 
     @property
     def is_changing(self) -> bool:
-        """True while a change is under way."""
+        """True while a change is in progress."""
         return self.lowering is not None or self.raising is not None
 
 
@@ -62,7 +62,7 @@ def begin(now: Quorums, wanted: int, seq: int) -> tuple[Quorums, QuorumConfig]:
     """Begins to change k; the caller has to append the config record.
 
     Args:
-        now: The quorums; no lowering is under way.
+        now: The current quorums, with no lowering in progress.
         wanted: The new k, from 0 to n.
         seq: The position that the record will have.
     """
@@ -79,11 +79,11 @@ def begin(now: Quorums, wanted: int, seq: int) -> tuple[Quorums, QuorumConfig]:
 
 
 def resume(now: Quorums, k: int, seq: int) -> tuple[Quorums, QuorumConfig]:
-    """Raises k towards the wanted one; the caller has to append the config record.
+    """Raises k toward the configured value; the caller has to append the config record.
 
     Args:
-        now: The quorums, with a k below the wanted one; no lowering is under way.
-        k: The new k, at most the wanted one.
+        now: The current quorums, with k below the configured value and no lowering in progress.
+        k: The new k, at most the configured value.
         seq: The position that the record will have.
     """
     changed, record = begin(now, k, seq)
@@ -91,7 +91,7 @@ def resume(now: Quorums, k: int, seq: int) -> tuple[Quorums, QuorumConfig]:
 
 
 def may_lower(now: Quorums, acks: int, followers: int) -> bool:
-    """Tells if enough voters hold the record of a lowering for every promotion to find it.
+    """Returns whether enough voters hold a lowering's record for every promotion to find it.
 
     Args:
         now: The quorums.
@@ -102,13 +102,13 @@ def may_lower(now: Quorums, acks: int, followers: int) -> bool:
 
 
 def lower(now: Quorums) -> tuple[Quorums, QuorumConfig]:
-    """Brings a lowering into force; the caller has to append the config record."""
+    """Puts a lowering into effect; the caller has to append the config record."""
     k = now.lowering.write_quorum if now.lowering is not None else now.write_quorum
     return Quorums(k, k, now.wanted), QuorumConfig(k, k, now.wanted)
 
 
 def may_raise_floor(now: Quorums, holders: int) -> bool:
-    """Tells if f may rise.
+    """Returns whether f may rise.
 
     Args:
         now: The quorums.
