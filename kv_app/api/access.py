@@ -1,10 +1,10 @@
-"""Refuses requests of other sites' web pages, and calls that lack the cluster's token.
+"""Rejects requests from other sites' web pages, and requests without the cluster token.
 
-A browser lets every page that it shows send requests to every address that it reaches, also to a
-node on the same machine. If such a request could change something or opens a WebSocket, its header
-``Origin`` names the page's origin. There is one trick against that: the owner of a page lets the
-page's name point at the node while the page is shown (DNS rebinding). Then the node is the page's
-own origin. But the header ``Host`` still has the page's name.
+A browser lets any page send requests to any address that the browser can reach, including a node on
+the same machine. If such a request could change something or opens a WebSocket, its ``Origin``
+header names the page's origin. DNS rebinding defeats that check: the page's owner points the page's
+host name at the node while the page is open, so the node becomes the page's own origin. The
+``Host`` header then still carries the page's host name.
 """
 
 import functools
@@ -39,7 +39,7 @@ _HOST: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([^:\[\]]+?)\.?)(?::[0-9]*)?")
 
 
 class Callers:
-    """Refuses requests of other sites' pages, by their headers.
+    """Rejects requests from other sites' pages, based on their headers.
 
     ``Host`` is checked only if the node has no token, which would protect it, or if the operator
     has set ALLOWED_HOSTS. Addresses are always allowed: a page cannot have one as its name.
@@ -58,7 +58,7 @@ class Callers:
         Raises:
             MalformedError: The request has no ``Host``, or two (RFC 9112, 3.2).
             ForeignOriginError: The request comes from a page of another origin.
-            UnknownHostError: ``Host`` has a name that is none of the node's.
+            UnknownHostError: ``Host`` is not one of the node's names.
         """
         host = origin = None
         hosts = 0
@@ -97,8 +97,8 @@ def check_token(token: str | None, headers: Iterable[tuple[bytes, bytes]]) -> No
     """
     if token is None:
         return
-    given = next((value for name, value in headers if name == b"authorization"), b"")
-    if not hmac.compare_digest(given, f"Bearer {token}".encode()):
+    authorization = next((value for name, value in headers if name == b"authorization"), b"")
+    if not hmac.compare_digest(authorization, f"Bearer {token}".encode()):
         raise UnauthorizedError(
             "The cluster token is missing or wrong. Send it in the header Authorization: Bearer "
             "TOKEN."
@@ -121,7 +121,7 @@ def _check_origin(origin: bytes, host: bytes | None, path: str) -> None:
             f"Web pages cannot call {NODES_ONLY}, which is reserved for other nodes. See /docs "
             "for the client API."
         )
-    # The scheme may differ: a proxy may speak TLS with the browser.
+    # The scheme may differ, because a proxy may terminate TLS.
     if host is None or origin.partition(b"://")[2].lower() != host.lower():
         raise ForeignOriginError(
             f"This node refuses requests from web pages of {_shown(origin)}. Send the request "
@@ -131,8 +131,8 @@ def _check_origin(origin: bytes, host: bytes | None, path: str) -> None:
 
 def _name_in(host: bytes) -> str:
     """Returns the name or the address in a ``Host``, without the port; empty if it is invalid."""
-    found = _HOST.fullmatch(host.decode("latin-1").lower())
-    return found[1] or found[2] if found else ""
+    match = _HOST.fullmatch(host.decode("latin-1").lower())
+    return match[1] or match[2] if match else ""
 
 
 def _as_sent(host: str) -> str:

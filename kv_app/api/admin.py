@@ -1,4 +1,4 @@
-"""Calls under ``/admin`` that only the leader answers: k, link delays, and all replicas."""
+"""The ``/admin`` endpoints that only the leader serves: k, link delays, and all replicas."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
@@ -48,13 +48,13 @@ from kv_app.roles.leader import Leader
 from kv_app.roles.node import Node
 
 FOLLOWER_ANSWER_TIMEOUT_S = 5.0
-# Longest dump or digest that a leader accepts from a follower. It holds the answer in memory, and
-# checks it in one step, for which requests wait.
+# The largest dump or digest that a leader accepts from a follower. It holds the response in memory
+# and validates it in one step, which blocks other requests.
 MAX_FOLLOWER_ANSWER_BYTES = 16 * 1024 * 1024
 
 
 class _NameConvertor(Convertor[str]):
-    """Takes the whole rest of a path as a name; Starlette's own convertor stops at a newline."""
+    """Matches the rest of a path as a name; Starlette's own convertor stops at a newline."""
 
     regex: ClassVar[str] = "(?s:.*)"
 
@@ -90,7 +90,7 @@ def router(node: Node) -> APIRouter:
 
 
 def _add_settings(routes: APIRouter, node: Node) -> None:
-    """Adds the calls for the write quorum and the link delays."""
+    """Adds the routes for the write quorum and the link delays."""
 
     @routes.get("/quorum")
     async def quorum() -> QuorumAnswer:
@@ -141,7 +141,7 @@ def _add_settings(routes: APIRouter, node: Node) -> None:
 
 
 def _add_followers(routes: APIRouter, node: Node) -> None:
-    """Adds the calls that show the followers, or cut their links."""
+    """Adds the routes that report on the followers, or disable their links."""
     peers = HttpPeers(node.settings.cluster_token, FOLLOWER_ANSWER_TIMEOUT_S)
 
     @routes.get("/links")
@@ -198,8 +198,8 @@ def _delays(leader: Leader) -> DelaysAnswer:
         max_delay_ms=leader.delays.link.max_ms,
         delay_model=leader.delays.kind,
         links={
-            url: LinkDelays(delay_ms=[[*point] for point in one.points], ack_ms=one.ack_ms)
-            for url, one in leader.delays.links.items()
+            url: LinkDelays(delay_ms=[[*point] for point in delay.points], ack_ms=delay.ack_ms)
+            for url, delay in leader.delays.links.items()
         }
         or None,
     )
@@ -214,7 +214,7 @@ def _links(leader: Leader) -> LinksAnswer:
     )
 
 
-def _delays_from(request: DelaysRequest, before: DelayModel) -> DelayModel:
+def _delays_from(request: DelaysRequest, current: DelayModel) -> DelayModel:
     low, high = request.min_delay_ms, request.max_delay_ms
     if not 0 <= low <= high <= MAX_DELAY_LIMIT_MS:
         raise MalformedError(
@@ -223,18 +223,18 @@ def _delays_from(request: DelaysRequest, before: DelayModel) -> DelayModel:
         )
     try:
         links = {
-            base_url(url): LinkDelay.of(one.delay_ms, one.ack_ms)
-            for url, one in request.links.items()
+            base_url(url): LinkDelay.of(delay.delay_ms, delay.ack_ms)
+            for url, delay in request.links.items()
         }
     except ValueError as error:
         raise MalformedError(f"The field links is invalid: {error}.") from None
-    return DelayModel(LinkDelay.of([low, high]), before.seed, before.kind, links)
+    return DelayModel(LinkDelay.of([low, high]), current.seed, current.kind, links)
 
 
 async def _shown_replicas(leader: Leader, peers: HttpPeers) -> AsyncIterator[bytes]:
     """Yields a ``ReplicaStatusAnswer`` as JSON in parts, one follower at a time.
 
-    The positions are read first, and the data of each replica at a later moment of its own.
+    The positions are read first. Each replica's data is read later, at a different time.
     """
     head = _links(leader).model_dump(mode="json")
     head["positions"] = head.pop("links")
@@ -243,13 +243,13 @@ async def _shown_replicas(leader: Leader, peers: HttpPeers) -> AsyncIterator[byt
         yield part
     yield b',"followers":{'
     for number, link in enumerate(tuple(leader.links)):
-        shown = {link.url: await _ask(peers, link.url, "/dump", _checked_dump)}
-        yield (b"," if number else b"") + encode_json(shown)[1:-1]
+        dump_by_url = {link.url: await _ask(peers, link.url, "/dump", _checked_dump)}
+        yield (b"," if number else b"") + encode_json(dump_by_url)[1:-1]
     yield b"}}"
 
 
 def _checked_dump(body: bytes) -> msgspec.Raw:
-    """Returns a dump unchanged; raises an error if it is none."""
+    """Returns a dump unchanged; raises an error if it is invalid."""
     _decode_dump(body)
     return msgspec.Raw(body)
 
@@ -257,7 +257,7 @@ def _checked_dump(body: bytes) -> msgspec.Raw:
 async def _ask_all(
     leader: Leader, peers: HttpPeers, path: str, decode: Callable[[bytes], _Data]
 ) -> dict[str, _Data | dict[str, Any]]:
-    """Asks all followers at once; returns their answers, or errors, by URL."""
+    """Queries all followers concurrently; returns their responses, or errors, by URL."""
     urls = [link.url for link in leader.links]
     answers = await asyncio.gather(*(_ask(peers, url, path, decode) for url in urls))
     return dict(zip(urls, answers, strict=True))
@@ -288,10 +288,10 @@ async def _ask(
 
 
 def switch_link(links: Sequence[Link], node_id: str, *, is_up: bool) -> Link:
-    """Cuts the link to a follower, or mends it; returns that link.
+    """Disables or restores the link to a follower, and returns that link.
 
     Raises:
-        MalformedError: No follower has told the leader this name.
+        MalformedError: No follower has reported this name to the leader.
     """
     for link in links:
         if link.progress.node_id == node_id:
@@ -300,8 +300,12 @@ def switch_link(links: Sequence[Link], node_id: str, *, is_up: bool) -> Link:
             else:
                 link.cut()
             return link
-    known = ", ".join(link.progress.node_id for link in links if link.progress.node_id) or "none"
-    raise MalformedError(f"The leader has no follower named {node_id!r}. Known followers: {known}.")
+    follower_names = (
+        ", ".join(link.progress.node_id for link in links if link.progress.node_id) or "none"
+    )
+    raise MalformedError(
+        f"The leader has no follower named {node_id!r}. Known followers: {follower_names}."
+    )
 
 
 def status_of(link: Link, epoch: int) -> LinkStatus:

@@ -1,4 +1,4 @@
-"""Answers of the node: JSON over plain ASGI, and all errors in one shape."""
+"""The node's responses: JSON over plain ASGI, and one format for all errors."""
 
 from collections.abc import Iterable
 from http import HTTPStatus
@@ -37,7 +37,7 @@ Headers = Iterable[tuple[bytes, bytes]]
 
 
 def without_keep_alive(headers: Headers) -> list[tuple[bytes, bytes]]:
-    """Returns the headers of an answer after which the connection ends.
+    """Returns the headers of a response after which the connection is closed.
 
     Some clients, such as ``ab -k``, trust ``Keep-Alive`` more than ``Connection: close``.
     """
@@ -45,13 +45,13 @@ def without_keep_alive(headers: Headers) -> list[tuple[bytes, bytes]]:
 
 
 def whole_answer(status: int, headers: Headers, body: bytes, *, is_last: bool = False) -> bytes:
-    """Returns a complete HTTP/1.1 answer, with the same bytes that uvicorn would send in parts.
+    """Returns a complete HTTP/1.1 response, with the bytes that uvicorn would send in parts.
 
     Args:
         status: Its status.
         headers: All headers but ``Connection``.
         body: Its body.
-        is_last: True if the connection ends after it.
+        is_last: True if the connection is closed after it.
     """
     parts = [STATUS_LINE[status]]
     for name, value in without_keep_alive(headers) if is_last else headers:
@@ -61,19 +61,19 @@ def whole_answer(status: int, headers: Headers, body: bytes, *, is_last: bool = 
 
 
 class OkAnswers:
-    """Makes complete JSON answers with status 200; joins the headers that they share only once."""
+    """Builds complete JSON responses with status 200; joins their shared headers only once."""
 
     def __init__(self) -> None:
         self._headers: Headers = ()
         self._head = b""
 
     def make(self, headers: Headers, body: bytes, *, is_last: bool) -> bytes:
-        """Returns an answer.
+        """Returns a response.
 
         Args:
-            headers: The server's headers for all answers; a new list whenever they change.
+            headers: The server's headers for all responses; a new list whenever they change.
             body: JSON.
-            is_last: True if the connection ends after it.
+            is_last: True if the connection is closed after it.
         """
         if is_last:
             length = (b"content-length", b"%d" % len(body))
@@ -87,20 +87,20 @@ class OkAnswers:
 
 
 async def send_ok(send: Send, body: bytes) -> None:
-    """Sends a JSON answer of status 200."""
+    """Sends a JSON response with status 200."""
     headers = [_JSON_HEADER, (b"content-length", b"%d" % len(body))]
     await send({"type": "http.response.start", "status": 200, "headers": headers})
     await send({"type": "http.response.body", "body": body})
 
 
 def error_response(error: StoreError, **defaults: object) -> Response:
-    """Returns an error as an answer; see ``StoreError.to_body`` for ``defaults``."""
+    """Returns an error as a response; see ``StoreError.to_body`` for ``defaults``."""
     body, headers = encode_json(error.to_body(**defaults)), _headers_of(error)
     return Response(body, error.http_status, headers, media_type="application/json")
 
 
 def last_answer(error: StoreError) -> bytes:
-    """Returns an error as a complete HTTP/1.1 answer, after which the connection ends."""
+    """Returns an error as a complete HTTP/1.1 response, after which the connection is closed."""
     response = error_response(error)
     return whole_answer(
         response.status_code, response.raw_headers, bytes(response.body), is_last=True
@@ -118,7 +118,7 @@ def _headers_of(error: StoreError) -> dict[str, str]:
 
 
 def document_errors(*errors: type[StoreError]) -> dict[int | str, dict[str, Any]]:
-    """Returns the OpenAPI description of a call's errors, by status."""
+    """Returns the OpenAPI description of a route's errors, by status."""
     documented: dict[int | str, dict[str, Any]] = {}
     for error in errors:
         first_line = (error.__doc__ or "").partition("\n")[0]  # ``python -OO`` drops docstrings
@@ -130,7 +130,7 @@ def document_errors(*errors: type[StoreError]) -> dict[int | str, dict[str, Any]
 
 
 def install_error_handlers(app: FastAPI) -> None:
-    """Makes FastAPI answer all errors in the API's shape."""
+    """Makes FastAPI return all errors in the API's format."""
     app.add_exception_handler(StoreError, _on_error)
     app.add_exception_handler(RequestValidationError, _on_error)
     app.add_exception_handler(HTTPException, _on_error)
@@ -188,5 +188,5 @@ def _allowed(request: Request) -> list[str]:
 
 
 def served_as(method: str) -> str:
-    """Returns GET for a HEAD, which gets the same answer without its body."""
+    """Returns GET for a HEAD, which gets the same response without the body."""
     return "GET" if method == "HEAD" else method

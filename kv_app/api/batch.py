@@ -44,10 +44,10 @@ class BatchEndpoint:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         method, node = scope["method"], self._node
         if method != "POST":
-            wrong = MethodNotAllowedError(
+            not_allowed = MethodNotAllowedError(
                 f"{method} is not allowed on {PATH}. See /docs for the API.", allow="POST"
             )
-            await error_response(wrong)(scope, receive, send)
+            await error_response(not_allowed)(scope, receive, send)
             return
         try:
             body = await self._write(scope, receive)
@@ -95,7 +95,10 @@ class BatchEndpoint:
             epoch, seq, acks = record.entry.epoch, record.entry.seq, record.ack_count
             return encode_json(
                 BatchResults(
-                    [WriteBody(one.key, one.value, epoch, seq, acks) for one in operations]
+                    [
+                        WriteBody(operation.key, operation.value, epoch, seq, acks)
+                        for operation in operations
+                    ]
                 )
             )
 
@@ -108,10 +111,10 @@ class BatchEndpoint:
             StoreError: An operation is invalid, or there are too many.
         """
         settings = self._node.settings
-        most = settings.max_batch_operations
-        if len(operations) > most:
+        limit = settings.max_batch_operations
+        if len(operations) > limit:
             raise TooLargeError(
-                f"The batch has {len(operations)} operations, but the limit is {most}. Split it "
+                f"The batch has {len(operations)} operations, but the limit is {limit}. Split it "
                 "into smaller batches, or increase MAX_BATCH_OPERATIONS.",
                 limit="MAX_BATCH_OPERATIONS",
             )

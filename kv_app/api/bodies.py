@@ -1,4 +1,4 @@
-"""The JSON of the calls on keys, read and written by msgspec. No logic.
+"""The JSON of the key endpoints, decoded and encoded by msgspec. No logic.
 
 ``schemas`` describes the same JSON to OpenAPI. Its models would take longer than the write itself.
 """
@@ -42,7 +42,7 @@ class BatchBody(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class WriteBody(msgspec.Struct, gc=False):
-    """Answer to a committed write."""
+    """Response to a committed write."""
 
     key: str
     value: str | None
@@ -53,13 +53,13 @@ class WriteBody(msgspec.Struct, gc=False):
 
 
 class BatchResults(msgspec.Struct):
-    """Answer to a committed batch: a result for each operation, in the same order."""
+    """Response to a committed batch: one result per operation, in the same order."""
 
     results: list[WriteBody]
 
 
 class ReadBody(msgspec.Struct, gc=False):
-    """Answer to ``GET /kv/{key}``."""
+    """Response to ``GET /kv/{key}``."""
 
     key: str
     value: str

@@ -1,4 +1,4 @@
-"""Calls under ``/admin`` that any node answers: its state, its promotion, and injected faults."""
+"""The ``/admin`` endpoints that every node serves: status, promotion, and fault injection."""
 
 import logging
 from dataclasses import asdict
@@ -73,15 +73,15 @@ def router(node: Node) -> APIRouter:
         promotion = PromotionRequest(urls, request.write_quorum, request.force)
         if request.dry_run:
             return _as_answer(await node.promoter.foresee(promotion), node.settings.node_id)
-        done = await node.promoter.promote(promotion)
-        return PromoteAnswer(leader=node.settings.node_id, **asdict(done))
+        promoted = await node.promoter.promote(promotion)
+        return PromoteAnswer(leader=node.settings.node_id, **asdict(promoted))
 
     _add_faults(routes, node)
     return routes
 
 
 def _add_faults(routes: APIRouter, node: Node) -> None:
-    """Adds the calls that inject faults into this node."""
+    """Adds the routes that inject faults into this node."""
 
     @routes.post("/isolation", responses=document_errors(MalformedError, TooLargeError))
     async def set_isolation(request: IsolationState) -> IsolationState:
@@ -131,17 +131,17 @@ def _as_answer(outlook: Outlook, node_id: str) -> PromotionOutlook:
         missing=list(judgement.missing),
         nodes=[
             NodeOutlook(
-                node_id=one.node_id,
+                node_id=probed.node_id,
                 url=url,
-                epoch=one.promised,
-                base_epoch=one.base.epoch if one.base is not None else 0,
+                epoch=probed.promised,
+                base_epoch=probed.base.epoch if probed.base is not None else 0,
                 is_voter=url in judgement.voters,
-                is_leading=one.is_leading,
-                contiguous=one.contiguous,
-                max_seq=one.max_seq,
-                holes=one.holes,
+                is_leading=probed.is_leading,
+                contiguous=probed.contiguous,
+                max_seq=probed.max_seq,
+                holes=probed.holes,
             )
-            for url, one in outlook.nodes.items()
+            for url, probed in outlook.nodes.items()
         ],
     )
 
@@ -155,8 +155,8 @@ def _status(node: Node) -> StatusAnswer:
     floor = config.floor if config is not None else None
     wanted = config.wanted if config is not None else None
     if leader is not None:
-        now = leader.quorum_changes.now
-        k, floor, wanted = leader.write_quorum, now.floor, now.wanted
+        quorums = leader.quorum_changes.now
+        k, floor, wanted = leader.write_quorum, quorums.floor, quorums.wanted
     members = config.members if config is not None else ()
     return StatusAnswer(
         node_id=hard_state.node_id,
@@ -181,7 +181,7 @@ def _status(node: Node) -> StatusAnswer:
         wanted=wanted,
         config_epoch=probed.config_epoch,
         config_seq=probed.config_seq,
-        members=[MemberStatus(node_id=one.node_id, url=one.url) for one in members],
+        members=[MemberStatus(node_id=member.node_id, url=member.url) for member in members],
         durable=replica.storage is not None,
         isolated=node.isolation.is_on,
     )

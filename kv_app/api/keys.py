@@ -1,7 +1,7 @@
 """PUT, GET and DELETE of one key: the hot path, as a plain ASGI endpoint.
 
-FastAPI's validation and serialisation would cost more than the write itself. So the functions at
-the end, which are never called, only describe these calls to OpenAPI.
+FastAPI's validation and serialization would cost more than the write itself. The functions at the
+end of this module are never called: they only describe these endpoints to OpenAPI.
 """
 
 import logging
@@ -172,7 +172,7 @@ def bug_error(call: str) -> InternalError:
 
 
 def refusal(node: Node, error: StoreError, *, is_write: bool) -> Response:
-    """Returns an error as an answer; for a write, with its acknowledgments and the required k."""
+    """Returns an error response; for a write, with the acknowledgments and the required k."""
     if not is_write:
         return error_response(error)
     node.outcomes[error.code] += 1

@@ -38,7 +38,7 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def router(node: Node) -> APIRouter:
-    """Returns the call. It needs no token, because metrics have no keys or values."""
+    """Returns the route. It needs no token, because metrics contain no keys or values."""
     routes = APIRouter(tags=["operations"], responses=document_errors(InternalError))
     registry = CollectorRegistry()
     registry.register(NodeCollector(node))

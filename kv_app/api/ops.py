@@ -1,4 +1,4 @@
-"""Calls that every node answers: health, readiness, and the data that it shows."""
+"""The endpoints that every node serves: health, readiness, and its data."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -25,7 +25,7 @@ from kv_app.errors import (
 from kv_app.replica.state import BUCKETS, State
 from kv_app.roles.node import Node
 
-# A dump is made in chunks of this size. The next one is made when the client has read the last.
+# A dump is built in chunks of this size, each after the client has read the previous one.
 DUMP_KEYS_PER_CHUNK = 1000
 DUMP_CHARS_PER_CHUNK = 1 << 18
 DIGEST_KEYS_PER_TURN = 1000
@@ -36,7 +36,7 @@ _Bucket = Annotated[
 
 
 async def _one_bucket(request: Request, bucket: _Bucket = None) -> int | None:
-    """Returns the bucket that a call asks for; refuses two, of which FastAPI would ignore one."""
+    """Returns the requested bucket; rejects two values, of which FastAPI would ignore one."""
     if len(set(request.query_params.getlist("bucket"))) > 1:
         raise MalformedError("The parameter bucket has more than one value. Specify one bucket.")
     return bucket
@@ -125,7 +125,7 @@ def dump_json(state: State) -> Iterator[bytes]:
 
 
 def digest_json(node: Node, bucket: int | None) -> Iterator[bytes]:
-    """Yields a ``DigestAnswer`` as JSON, in parts; all show the moment of the first part."""
+    """Yields a ``DigestAnswer`` as JSON in parts, all as of the time of the first part."""
     epoch, contiguous, max_seq = node.position()
     state = node.state
     held = state.bucket(bucket).items() if bucket is not None else ()

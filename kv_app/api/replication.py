@@ -1,4 +1,4 @@
-"""The calls between nodes: the replication channel, and the questions of a promotion."""
+"""The endpoints for other nodes: the replication channel, and the requests of a promotion."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -72,7 +72,8 @@ class AsgiChannel:
     """The follower's end of a channel, under a server other than the node's own.
 
     Attributes:
-        is_congested: Always False: a message is read only once the last one's answers are sent.
+        is_congested: Always False, because a message is read only after the replies to the previous
+            one are sent.
         closed: Done when the channel has ended, with the reason.
     """
 
@@ -93,8 +94,12 @@ class AsgiChannel:
     def close(self, code: int, reason: str) -> None:
         """Ends the channel with a reason; does nothing if it has ended."""
         if not self.closed.done():
-            farewell = {"type": "websocket.close", "code": code, "reason": close_reason(reason)}
-            self._unsent.put_nowait(farewell)
+            close_message = {
+                "type": "websocket.close",
+                "code": code,
+                "reason": close_reason(reason),
+            }
+            self._unsent.put_nowait(close_message)
             self.closed.set_result(reason)
             self._may_read.set()
 
@@ -136,7 +141,7 @@ class AsgiChannel:
 
 
 class CallEndpoint:
-    """The ASGI application for the questions of a node that wants to lead."""
+    """The ASGI application for the requests of a promotion candidate."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

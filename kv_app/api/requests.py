@@ -20,8 +20,8 @@ PREFIX: Final = "/kv/"
 # Both numbers fit into 64 bits.
 AFTER_PATTERN: Final = r"^([1-9][0-9]{0,17})\.([1-9][0-9]{0,17})$"
 _AFTER: Final = re.compile(AFTER_PATTERN, re.ASCII)
-# Headers with which a write is not meant as a plain write (RFC 9110, 8.4, 13.1 and 14.5). If the
-# node ignored them, it would write something else than the client wants.
+# Headers that change the meaning of a write (RFC 9110, 8.4, 13.1 and 14.5). If the node ignored
+# them, it would write something other than what the client intends.
 _CHANGES_MEANING: Final = frozenset({
     b"content-encoding", b"content-range",
     b"if-match", b"if-none-match", b"if-modified-since", b"if-unmodified-since",
@@ -72,13 +72,13 @@ def read_options(query: bytes) -> tuple[Position | None, bool]:
                 f"The parameter {name[:80]!r} is unknown. A read accepts only after=EPOCH.SEQ and "
                 "consistency=linearizable."
             )
-        found = _AFTER.fullmatch(text)
-        if found is None or position is not None:
+        match = _AFTER.fullmatch(text)
+        if match is None or position is not None:
             raise MalformedError(
                 "The parameter after must appear once, with the EPOCH.SEQ of a write, such as "
                 "after=1.42."
             )
-        position = int(found[1]), int(found[2])
+        position = int(match[1]), int(match[2])
     return position, is_linearizable
 
 
@@ -130,19 +130,19 @@ def idempotency_key_of(scope: Scope) -> str | None:
         MalformedError: The key is invalid, or there are two that differ; or another header changes
             the meaning of the write, such as ``If-Match``.
     """
-    found: str | None = None
+    idempotency_key: str | None = None
     for name, value in scope["headers"]:
         if name == b"idempotency-key":
             key = checked_idempotency_key(value.decode("latin-1"))
-            if found is not None and found != key:
+            if idempotency_key is not None and idempotency_key != key:
                 raise MalformedError(
                     "The request has two different Idempotency-Key headers. Send only one."
                 )
-            found = key
+            idempotency_key = key
         elif name in _CHANGES_MEANING and value.lower() != b"identity":
             header = name.decode().title()
             raise MalformedError(f"The header {header} is not supported on a write. Remove it.")
-    return found
+    return idempotency_key
 
 
 def checked_idempotency_key(text: str) -> str:
@@ -157,7 +157,7 @@ def checked_idempotency_key(text: str) -> str:
 
 
 def declares_json(headers: Iterable[tuple[bytes, bytes]]) -> bool:
-    """Tells if a request declares its body as JSON, as a POST has to.
+    """Returns whether a request declares its body as JSON, as a POST has to.
 
     A browser lets any web page send forms and plain text to a server on this machine.
     """
@@ -192,9 +192,9 @@ def check_value(value: str, max_bytes: int) -> None:
         raise _too_large("value", size, max_bytes, "MAX_VALUE_BYTES")
 
 
-def _too_large(what: str, size: int, max_bytes: int, limit: str) -> TooLargeError:
+def _too_large(noun: str, size: int, max_bytes: int, limit: str) -> TooLargeError:
     return TooLargeError(
-        f"The {what} has {size} bytes, but the limit is {max_bytes}. Use a shorter {what}, or "
+        f"The {noun} has {size} bytes, but the limit is {max_bytes}. Use a shorter {noun}, or "
         f"increase {limit}.",
         limit=limit,
     )

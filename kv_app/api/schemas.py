@@ -1,4 +1,4 @@
-"""The requests and answers of the HTTP API, as OpenAPI describes them. No logic."""
+"""The requests and responses of the HTTP API, as OpenAPI describes them. No logic."""
 
 from enum import StrEnum
 from typing import Annotated, Literal
