@@ -1,1 +1,1 @@
-"""How a node becomes the leader of a new epoch, and what other nodes answer it."""
+"""How a node becomes the leader of a new epoch, and how the other nodes respond to it."""

@@ -1,4 +1,4 @@
-"""Cuts a node off from all other nodes, but not from clients: fault injection."""
+"""Fault injection that partitions a node from all other nodes, but not from clients."""
 
 import asyncio
 import contextlib
@@ -22,11 +22,11 @@ _GONE: Final = frozenset({"http.disconnect", "websocket.disconnect"})
 
 
 class Isolation(Peers):
-    """Passes calls on to other nodes, unless this node is isolated from them.
+    """Forwards calls to other nodes, unless this node is isolated from them.
 
-    Isolation looks like a cut cable: channels stay open but silent, and calls between this node and
-    others get no answer. So a leader accepts writes until it notices the silence. A restart of the
-    node ends the isolation.
+    Isolation looks like an unplugged cable: channels stay open but silent, and calls between this
+    node and others get no response. A leader therefore accepts writes until it notices the silence.
+    Restarting the node ends the isolation.
 
     Args:
         peers: Reaches the other nodes.
@@ -85,25 +85,25 @@ class Isolation(Peers):
             )
 
     def concerns(self, scope: Scope) -> bool:
-        """Tells if a request comes from another node while this one is isolated."""
+        """Returns whether a request comes from another node while this node is isolated."""
         return self.is_on and any(name == _NODE_HEADER for name, _ in scope["headers"])
 
     async def ignore(self, receive: Receive) -> None:
-        """Leaves a request without an answer; returns when the other node has disconnected.
+        """Leaves a request unanswered; returns when the other node has disconnected.
 
         Raises:
-            NotAttemptedError: The isolation has ended before.
+            NotAttemptedError: The isolation ended first.
         """
-        gone = asyncio.create_task(_until_gone(receive))
+        disconnected = asyncio.create_task(_until_gone(receive))
         ended = asyncio.create_task(self._ended.wait())
         try:
-            await asyncio.wait({gone, ended}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({disconnected, ended}, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for task in (gone, ended):
+            for task in (disconnected, ended):
                 task.cancel()
                 with contextlib.suppress(asyncio.CancelledError):
                     await task
-        if not gone.done() or gone.cancelled():
+        if not disconnected.done() or disconnected.cancelled():
             raise NotAttemptedError("This node was isolated when the request arrived. Try again.")
 
     async def call(self, url: str, question: Question, timeout_s: float) -> Answer:

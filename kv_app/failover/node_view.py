@@ -23,7 +23,7 @@ class EpochLeader(Protocol):
 
     @property
     def taught(self) -> int:
-        """A number that changes while followers receive the base."""
+        """A number that changes while followers are receiving the base."""
 
 
 class NodeView(Protocol):
@@ -34,7 +34,7 @@ class NodeView(Protocol):
 
     @property
     def leader(self) -> EpochLeader | None:
-        """Set while the node leads, or forms a cluster."""
+        """Set while the node is the leader, or is forming a cluster."""
 
     @property
     def leader_url(self) -> str | None:
@@ -46,7 +46,7 @@ class NodeView(Protocol):
 
     @property
     def is_leaderless(self) -> bool:
-        """True while the node follows no leader, does not lead, and does not try to."""
+        """True while the node has no leader, is not the leader, and is not a candidate."""
 
     def position(self) -> tuple[int, int, int]:
         """Returns the epoch, the contiguous position and the newest position of the node."""
@@ -55,7 +55,7 @@ class NodeView(Protocol):
         """Begins a new epoch, which opens once a majority holds its base."""
 
     async def withdraw(self, candidate: EpochLeader) -> None:
-        """Gives up an epoch that has not opened; does nothing if it is given up already."""
+        """Abandons an epoch that has not opened; does nothing if it is already abandoned."""
 
     def step_down(self, promised: int, cluster_id: str) -> None:
         """Stops leading or following in epochs older than ``promised``."""

@@ -14,9 +14,9 @@ class PromotionRequest:
 
     Attributes:
         urls: The nodes to ask; all members if empty.
-        write_quorum: The wanted k; if None, the k that was wanted last.
+        write_quorum: The k to use; if None, the k that was last configured.
         force: True to promote even if acknowledged writes may be lost.
-        is_own: True if the node promotes itself. Then it gives up if another node leads.
+        is_own: True if the node is promoting itself, in which case it yields to any other leader.
     """
 
     urls: tuple[str, ...] = ()
@@ -32,9 +32,10 @@ class Outlook:
     Attributes:
         epoch: The epoch that the node would lead.
         write_quorum: The k with which that epoch would begin.
-        leads_already: True if the node leads that epoch already, and nothing would change.
+        leads_already: True if the node is already the leader of that epoch, so nothing would
+            change.
         refusal: Why the promotion would be refused; empty if it would not.
-        judgement: Whether the nodes that answer are enough.
+        judgement: Whether the reachable nodes are enough.
         nodes: Their answers by URL, with this node's own.
     """
 
@@ -48,16 +49,16 @@ class Outlook:
 
 @dataclass(frozen=True, slots=True)
 class PromotionResult:
-    """What a promotion has done.
+    """The result of a promotion.
 
     Attributes:
         epoch: The epoch that this node leads now.
-        sealed: The URLs of the voters that were sealed; none if the node led already.
-        write_quorum: The k in force.
+        sealed: The URLs of the voters that were sealed; empty if the node was already the leader.
+        write_quorum: The k in effect.
         required: How many followers have to be sealed if the old leader is not.
         holes_filled: How many positions no node held.
         entries: The last position of the merged log.
-        may_have_lost: After a forced promotion, which writes may be lost; else empty.
+        may_have_lost: After a forced promotion, which writes may be lost; otherwise empty.
     """
 
     epoch: int
@@ -76,7 +77,7 @@ class NewEpoch:
     Attributes:
         base: The base.
         promise: The promise of the sealed nodes, and of this one.
-        is_blank: True if the node was no voter before, because it had started without its data.
+        is_blank: True if the node was not a voter before, because it had started without its data.
         result: Returned to the caller once the epoch is open.
     """
 

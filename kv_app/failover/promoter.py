@@ -14,10 +14,10 @@ from kv_app.failover.responder import Responder
 from kv_app.failover.survey import foresee
 from kv_app.replication.peers import Peers
 
-# A new epoch opens when a majority holds its base. The node gives the epoch up if no follower has
+# A new epoch opens when a majority holds its base. The node abandons the epoch if no follower has
 # received any part of the base for this long,
 OPEN_TIMEOUT_S: Final = 30.0
-# and after this time in any case: a follower may fail half-way again and again.
+# and after this time in any case, because a follower may repeatedly fail halfway.
 OPEN_LIMIT_S: Final = 600.0
 # Once the epoch is open, a promotion waits this long until k followers count and writes succeed.
 COUNT_TIMEOUT_S: Final = 5.0
@@ -28,7 +28,7 @@ class Promoter:
 
     Args:
         node: The node to promote.
-        responder: The same node, as it answers the questions of others.
+        responder: Handles the promotion requests that this node receives.
         peers: Asks other nodes.
         on_failure: Called if the disk fails.
     """
@@ -49,11 +49,11 @@ class Promoter:
 
     @property
     def is_under_way(self) -> bool:
-        """True while an attempt runs."""
+        """True while an attempt is running."""
         return self._attempt is not None and not self._attempt.done()
 
     async def stop(self) -> None:
-        """Ends the attempt."""
+        """Cancels the attempt."""
         if self._attempt is not None:
             self._attempt.cancel()
             await asyncio.gather(self._attempt, return_exceptions=True)
@@ -61,14 +61,14 @@ class Promoter:
     async def promote(self, request: PromotionRequest) -> PromotionResult:
         """Makes the node the leader of a new epoch.
 
-        If an attempt is under way that does what ``request`` asks, this call joins it. Otherwise it
-        first waits for the end of that attempt (rule 17).
+        If a running attempt satisfies ``request``, this call joins it. Otherwise it first waits for
+        that attempt to finish (rule 17).
 
         Raises:
-            NotEnoughSurvivorsError: The nodes that answer may lack an acknowledged write.
+            NotEnoughSurvivorsError: The reachable nodes may be missing an acknowledged write.
             OutbidError: A node has promised a newer epoch, or too few nodes received the base.
-            LedElsewhereError: The node promotes itself, and another node leads.
-            NotAttemptedError: The node forms a new cluster, or stops.
+            LedElsewhereError: The node is promoting itself, and another node is the leader.
+            NotAttemptedError: The node is forming a new cluster, or shutting down.
         """
         has_waited = False
         while True:
@@ -84,30 +84,30 @@ class Promoter:
                 has_waited = True
                 continue
             try:
-                # Shielded: the attempt goes on if one of its callers disconnects.
+                # Shielded, so that the attempt continues if one of its callers disconnects.
                 return await asyncio.shield(self._attempt)
             except LedElsewhereError:
                 if request.is_own:
                     raise
-                # This call had joined the node's attempt to promote itself, which gives up if
-                # another node leads. An operator's request does not: it makes its own attempt.
+                # This call had joined a self-promotion, which yields to any other leader. An
+                # operator's request does not yield, so it makes its own attempt.
 
     async def foresee(self, request: PromotionRequest) -> Outlook:
         """Returns what ``promote`` would do now; no node promises or changes anything.
 
         Raises:
-            StoreError: It would fail, and not only because too few nodes answer.
+            StoreError: It would fail for a reason other than too few reachable nodes.
         """
         self._check_not_draining()
         leader = self._node.leader
         if leader is None or _begins_anew(leader, request):
             return await foresee(self._responder, self._peers, request)
-        now = self._leads_already(leader)
+        current = self._leads_already(leader)
         outlook = await foresee(self._responder, self._peers, request)
         return replace(
             outlook,
-            epoch=now.epoch,
-            write_quorum=now.write_quorum,
+            epoch=current.epoch,
+            write_quorum=current.write_quorum,
             leads_already=True,
             refusal="",
         )
@@ -151,10 +151,10 @@ class Promoter:
 
     async def _wait_open(self, candidate: EpochLeader) -> None:
         loop = asyncio.get_running_loop()
-        taught, ends_s = -1, loop.time() + OPEN_LIMIT_S
+        last_progress, deadline_s = -1, loop.time() + OPEN_LIMIT_S
         # Any change of ``taught`` is progress, even if it falls because a follower starts again.
-        while (now := candidate.taught) != taught and loop.time() < ends_s:
-            taught = now
+        while (progress := candidate.taught) != last_progress and loop.time() < deadline_s:
+            last_progress = progress
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(OPEN_TIMEOUT_S):
                     await candidate.opened.wait()
@@ -166,18 +166,18 @@ class Promoter:
         )
 
 
-def _serves(made: PromotionRequest, request: PromotionRequest) -> bool:
-    """Tells if an attempt that was ``made`` for one request does all that another one asks."""
+def _serves(running: PromotionRequest, request: PromotionRequest) -> bool:
+    """Returns whether the attempt for the ``running`` request also satisfies another request."""
     if request.is_own:
         return True
-    is_forced = made.force or not request.force
+    is_forced = running.force or not request.force
     return (
         is_forced
-        and request.urls in {(), made.urls}
-        and request.write_quorum in {None, made.write_quorum}
+        and request.urls in {(), running.urls}
+        and request.write_quorum in {None, running.write_quorum}
     )
 
 
 def _begins_anew(leader: EpochLeader, request: PromotionRequest) -> bool:
-    """Tells if a request makes a leader begin another epoch, as only ``force`` does."""
+    """Returns whether a request makes a leader start another epoch, as only ``force`` does."""
     return request.force and leader.base is not None

@@ -1,7 +1,7 @@
 """One attempt to begin a new epoch, in four steps.
 
-1. Probe: ask all nodes where they stand. No node promises anything yet (rule 6).
-2. Seal: the nodes promise to accept nothing of older epochs, and say what they hold (rules 7, 8).
+1. Probe: ask all nodes for their state. No node promises anything yet (rule 6).
+2. Seal: the nodes promise to reject older epochs, and report what they hold (rules 7, 8).
 3. Check: ask the sealed nodes again whether they still keep the promise (rule 12).
 4. Merge: copy missing entries, and replace this node's log by the merged one (rules 13 to 15).
 
@@ -59,8 +59,8 @@ from kv_app.replication.peers import PeerError, Peers, ask, ask_all
 
 logger = logging.getLogger("kv_app.failover.promotion")
 
-# A seal waits this long for all nodes, even if enough have answered: the fewer are sealed, the
-# lower the new epoch's k may have to be.
+# A seal waits this long for all nodes, even if enough have responded: the fewer nodes are sealed,
+# the lower the new epoch's k may have to be.
 SEAL_TIMEOUT_S: Final = 2.0
 
 _NODES_WAIT: Final = (
@@ -69,7 +69,7 @@ _NODES_WAIT: Final = (
 
 
 class LedElsewhereError(Exception):
-    """A node gave up promoting itself: another node leads, or has begun a newer epoch."""
+    """A self-promotion was abandoned: another node is the leader, or has begun a newer epoch."""
 
 
 async def promote(node: Responder, peers: Peers, request: PromotionRequest) -> NewEpoch:
@@ -78,12 +78,12 @@ async def promote(node: Responder, peers: Peers, request: PromotionRequest) -> N
     Args:
         node: This node's responder. The node asks itself the same questions as the others.
         peers: Asks the other nodes.
-        request: Which nodes to ask, the wanted k, and so on.
+        request: The nodes to contact, the k to use, and other options.
 
     Raises:
-        NotEnoughSurvivorsError: The nodes that answer may lack an acknowledged write.
-        OutbidError: A node has promised a newer epoch, or did not hand over its entries.
-        LedElsewhereError: The node promotes itself, and another node leads.
+        NotEnoughSurvivorsError: The reachable nodes may be missing an acknowledged write.
+        OutbidError: A node has promised a newer epoch, or did not send its entries.
+        LedElsewhereError: The node is promoting itself, and another node is the leader.
         StorageError: The disk failed.
     """
     attempt = _Attempt(node, peers, request)
@@ -127,10 +127,10 @@ class _Attempt:
     # --- probe ----------------------------------------------------------------------------------
 
     async def probe(self) -> Survey:
-        """Asks the nodes where they stand; raises an error if too few answer, unless forced.
+        """Probes the nodes; raises an error if too few are reachable, unless forced.
 
-        A seal makes the old leader step down, even if the promotion fails afterwards. So an attempt
-        that cannot succeed must end before.
+        A seal makes the old leader step down even if the promotion fails afterward, so an attempt
+        that cannot succeed must stop before sealing.
         """
         survey = await take_survey(self._node, self._peers, self._request)
         if not (survey.judgement.is_sufficient or self._request.force):
@@ -151,7 +151,7 @@ class _Attempt:
         seal = Seal(survey.cluster_id, promise)
         is_other = replica.hard_state.cluster_id != survey.cluster_id
         if replica.hard_state.base is None and is_other and not replica.is_empty:
-            replica.forget_all()  # it was a learner of a cluster that is gone
+            replica.forget_all()  # it was a learner of a cluster that no longer exists
         # This node promises first: if it has promised a newer epoch meanwhile, it must not make
         # others promise this one (rule 7).
         own = await self._node.seal(seal)
@@ -214,9 +214,9 @@ class _Attempt:
         # Only logs that began with the newest base are merged: others may have a different entry at
         # the same seq.
         sources = {
-            url: one
-            for url, one in seals.nodes.items()
-            if one.base is not None and one.base.epoch == epoch
+            url: sealed
+            for url, sealed in seals.nodes.items()
+            if sealed.base is not None and sealed.base.epoch == epoch
         }
         staged = self._stage(seals.base)
         merged = plan_merge(sources, staged.held)
@@ -246,16 +246,16 @@ class _Attempt:
     def _check_holes(self, judgement: SealQuorum, merged: MergePlan) -> None:
         """Checks that the merged log does not need more than LOG_ENTRIES no-ops.
 
-        A leader's log holds at most so many uncommitted entries, so no more can be missing. But a
-        faulty node may name any position as its newest, and each no-op takes memory.
+        A leader's log holds at most that many uncommitted entries, so no more can be missing. But a
+        faulty node may report any position as its newest, and each no-op uses memory.
         """
-        most = self._replica.settings.log_entries
-        if merged.holes > most:
+        limit = self._replica.settings.log_entries
+        if merged.holes > limit:
             raise too_few(
                 judgement,
                 Shortfall.TOO_MANY_HOLES,
                 f"The reachable nodes are missing {merged.holes} of {merged.position} entries, "
-                f"which exceeds the limit of LOG_ENTRIES={most}. Restore "
+                f"which exceeds the limit of LOG_ENTRIES={limit}. Restore "
                 f"{', '.join(judgement.missing) or 'the data'}, or increase LOG_ENTRIES.",
             )
 
@@ -264,8 +264,9 @@ class _Attempt:
         replica = self._replica
         own = replica.hard_state.base
         if own is None or own.epoch < newest.forced:
-            # A forced epoch may lack entries that were committed before it, and this node's log is
-            # older than that epoch: none of its entries are sure to belong to the merged log.
+            # A forced epoch may be missing entries that were committed before it, and this node's
+            # log is older than that epoch. None of its entries is guaranteed to belong to the
+            # merged log.
             return replica.stage(0)
         # Committed entries are the same in every later epoch. Those above may differ, unless this
         # node's log began with the same base.
@@ -289,17 +290,17 @@ class _Attempt:
 
 
 def _check_not_led(survey: Survey) -> None:
-    """Checks that no other node leads, or has begun a newer epoch than this node's."""
+    """Checks that no other node is the leader, or has begun a newer epoch than this node's."""
     own = survey.nodes[survey.own_url]
-    for url, one in survey.nodes.items():
-        if one.is_leading and one.promised >= own.promised and url != survey.own_url:
-            raise LedElsewhereError(f"{url} is the leader of epoch {one.promised}.")
-        if one.base is not None and own.base is not None and one.base.epoch > own.base.epoch:
-            raise LedElsewhereError(f"{one.base.leader_id} has started epoch {one.base.epoch}.")
+    for url, node in survey.nodes.items():
+        if node.is_leading and node.promised >= own.promised and url != survey.own_url:
+            raise LedElsewhereError(f"{url} is the leader of epoch {node.promised}.")
+        if node.base is not None and own.base is not None and node.base.epoch > own.base.epoch:
+            raise LedElsewhereError(f"{node.base.leader_id} has started epoch {node.base.epoch}.")
 
 
 def _is_older(sealed: Sealed, promise: Promise) -> bool:
-    """Tells if a node's base is older than the epoch that the node has just promised."""
+    """Returns whether a node's base is older than the epoch that it has just promised."""
     return sealed.base is None or sealed.base.epoch < promise.epoch
 
 
@@ -335,11 +336,11 @@ def _result(seals: _Seals, base: BaseRecord, merged: MergePlan) -> PromotionResu
 
 
 # --------------------------------------------------------------------------------------------------
-# Copies the entries of the merged log that the promoted node lacks.
+# Copies the entries of the merged log that the promoted node is missing.
 
 FETCH_TIMEOUT_S: Final = 10.0
-# For a whole snapshot: with a timeout for each part alone, a slow node could hold up a promotion
-# for ever.
+# For an entire snapshot. With only a timeout per part, a slow node could delay a promotion
+# indefinitely.
 WHOLE_TIMEOUT_S: Final = 600.0
 
 _decode_message: Final = msgspec.msgpack.Decoder(LeaderMessage).decode
@@ -365,7 +366,7 @@ class Fetcher:
         """Copies what the plan names from the sealed nodes, ``sources``, to ``staged``.
 
         Raises:
-            OutbidError: A node did not hand over what it held.
+            OutbidError: A node did not send what it had reported.
         """
         if plan.whole_from is not None:
             await self._fetch_whole(plan.whole_from, sources[plan.whole_from], staged)

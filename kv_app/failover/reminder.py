@@ -16,11 +16,11 @@ REMINDER_TIMEOUT_S: Final = 1.0
 
 
 class LeaderReminder:
-    """While a follower has no leader, it reminds the last leader's node that it led.
+    """While a follower has no leader, it reminds the last leader of its role.
 
-    A node that lost its data cannot know that. The first leader of a cluster has the other nodes'
-    URLs in its settings, and asks them. But a node that was promoted later has no URLs: without the
-    reminder it would wait for a leader for ever, as all other nodes do.
+    A node that lost its data cannot know that it was the leader. The first leader of a cluster has
+    the other nodes' URLs in its settings, and asks them. A node that was promoted later has no
+    URLs: without the reminder it would wait for a leader forever, as all other nodes do.
     """
 
     def __init__(self, node: NodeView, peers: Peers) -> None:
@@ -29,11 +29,11 @@ class LeaderReminder:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Starts to check from time to time if the leader is missing."""
+        """Starts checking periodically whether the leader is missing."""
         self._task = asyncio.create_task(self._go_on())
 
     async def stop(self) -> None:
-        """Ends the checks."""
+        """Stops the checks."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -44,7 +44,7 @@ class LeaderReminder:
             try:
                 await self._remind()
             except Exception:
-                # The reminders must go on: perhaps no other node sends them.
+                # The reminders must continue, because this may be the only node that sends them.
                 logger.exception(
                     "An internal error occurred while contacting the missing leader. The node "
                     "will try again."
@@ -58,8 +58,8 @@ class LeaderReminder:
         urls = tuple(member.url for member in base.config.members)
         reminder = RemindLeader(self._node.replica.hard_state.cluster_id, base.leader_id, urls)
         for member in base.config.members:
-            # A member that was not connected when the cluster was made has no name here, and may be
-            # the leader. Any other node ignores the reminder.
+            # A member that was not connected when the cluster was formed has no name here, and may
+            # be the leader. Any other node ignores the reminder.
             if member.node_id in {"", base.leader_id}:
                 await self._send(member.url, reminder)
 

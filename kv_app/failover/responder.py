@@ -1,4 +1,4 @@
-"""Answers a node that wants to lead: where this node stands, and what it holds."""
+"""Responds to a promotion candidate with this node's state and log."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
@@ -29,12 +29,12 @@ from kv_app.replica.snapshot import snapshot_frames
 if TYPE_CHECKING:
     from kv_app.core.messages import Entry
 
-# About the size of one answer with entries. The other node asks again for the rest.
+# Approximate size of one response with entries. The other node requests the rest again.
 FETCH_BYTES: Final = 4 << 20
 
 
 class Responder:
-    """Answers for one node. A node that wants to lead also asks its own responder."""
+    """Responds on behalf of one node. A promotion candidate also queries its own responder."""
 
     def __init__(self, node: NodeView) -> None:
         self._node = node
@@ -58,7 +58,7 @@ class Responder:
                 return self.probed()
 
     def probed(self) -> Probed:
-        """Returns where the node stands."""
+        """Returns the node's state."""
         replica, leader = self.replica, self._node.leader
         config, (config_epoch, config_seq) = replica.config()
         _, contiguous, max_seq = self._node.position()
@@ -134,9 +134,9 @@ class Responder:
             yield frame
 
     def _on_reminder(self, reminder: RemindLeader) -> None:
-        """Promotes this node if it led the cluster, and has lost its data.
+        """Promotes this node if it was the leader and has lost its data.
 
-        With data, the node knows by itself whether it led.
+        A node that has its data knows whether it was the leader.
         """
         replica = self.replica
         is_meant = reminder.leader_id == replica.settings.node_id

@@ -21,14 +21,14 @@ logger = logging.getLogger("kv_app")
 # A superseded leader waits this long for the new leader, or up to twice as long, before it promotes
 # itself.
 SUPERSEDED_WAIT_S: Final = 3.0
-# Pauses between two attempts grow, and are random: two nodes that retry at the same moment would
-# disturb each other again and again.
+# Pauses between attempts grow and are randomized, because two nodes that retry at the same moment
+# would keep interfering with each other.
 FIRST_PAUSE_S: Final = 0.2
 MAX_PAUSE_S: Final = 2.0
 
 
 class SelfPromotion:
-    """Tries to promote its own node after a restart or a step-down, again and again.
+    """Repeatedly tries to promote its own node after a restart or a step-down.
 
     The attempts end when the node leads, or has followed a newer leader whose epoch was open.
 
@@ -50,7 +50,7 @@ class SelfPromotion:
         return self._task is not None and not self._task.done()
 
     def begin(self, after_s: float, urls: tuple[str, ...] = ()) -> None:
-        """Begins the attempts, unless they have begun already.
+        """Starts the attempts, unless they are already running.
 
         Args:
             after_s: How long to wait for another leader first; up to twice as long.
@@ -61,14 +61,14 @@ class SelfPromotion:
             self._task = asyncio.create_task(self._lead_again(after_s))
 
     def begin_anew(self) -> None:
-        """Begins the attempts again at once, if they had begun: the expected leader is gone."""
+        """Restarts the attempts immediately, if they had begun: the expected leader is down."""
         if self._task is not None:
             self._task.cancel()
             self._task = None
             self.begin(0, self._urls)
 
     async def stop(self) -> None:
-        """Ends the attempts."""
+        """Stops the attempts."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -80,17 +80,17 @@ class SelfPromotion:
         node = self._node
         while not node.is_draining and node.leader is None and not self._has_followed():
             # While another leader has a channel to this node, the node only waits. If that leader
-            # is lost before it has sent its base, the attempts go on.
+            # fails before it has sent its base, the attempts continue.
             if not node.has_leader and await self._try_to_lead():
                 return
             await self._pause()
         self._pause_s = FIRST_PAUSE_S
 
     def _has_followed(self) -> bool:
-        """Tells if this node has followed another leader whose epoch was open.
+        """Returns whether this node has followed another leader whose epoch was open.
 
-        Then it has entries above that leader's base, which are sent only in an open epoch. From now
-        on it is a follower like any other, even if that leader is lost too.
+        If so, it has entries above that leader's base, which are sent only in an open epoch. From
+        then on it is an ordinary follower, even if that leader fails too.
         """
         replica = self._node.replica
         base = replica.hard_state.base
@@ -117,9 +117,9 @@ class SelfPromotion:
                 logger.warning("This node cannot become the leader yet. %s", error)
                 self.last_failure = str(error)
         except StorageError:
-            return True  # the process ends
+            return True  # the process exits
         except Exception:
-            # Perhaps only this node can lead. So a bug must not end the attempts.
+            # This may be the only node that can lead, so a bug must not stop the attempts.
             logger.exception(
                 "This node cannot become the leader yet because of an internal error. It will try "
                 "again."

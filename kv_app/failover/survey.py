@@ -1,6 +1,6 @@
-"""Asks the nodes of a cluster where they stand, and if those that answer are enough to promote one.
+"""Probes the nodes of a cluster, and decides whether enough are reachable for a promotion.
 
-No node promises or changes anything here. So a dry run uses the same code.
+No node promises or changes anything here, so a dry run uses the same code.
 """
 
 from collections.abc import Mapping
@@ -23,12 +23,12 @@ NOTHING_CHANGED: Final = "Nothing was changed."
 
 
 class NobodyHoldsDataError(NotEnoughSurvivorsError):
-    """No node that answers holds the data of any cluster."""
+    """No reachable node holds the data of any cluster."""
 
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """Where the nodes stand, before any has promised anything.
+    """The state of the nodes, before any has promised anything.
 
     Attributes:
         cluster_id: The cluster whose data they hold.
@@ -47,7 +47,7 @@ class Survey:
     @property
     def promised(self) -> int:
         """The newest epoch that any of them has promised."""
-        return max(one.promised for one in self.nodes.values())
+        return max(node.promised for node in self.nodes.values())
 
 
 async def foresee(node: Responder, peers: Peers, request: PromotionRequest) -> Outlook:
@@ -73,10 +73,10 @@ async def foresee(node: Responder, peers: Peers, request: PromotionRequest) -> O
 
 
 async def take_survey(node: Responder, peers: Peers, request: PromotionRequest) -> Survey:
-    """Asks all nodes where they stand.
+    """Asks all nodes for their state.
 
     Raises:
-        NobodyHoldsDataError: No node that answers knows the members of the cluster.
+        NobodyHoldsDataError: No reachable node knows the members of the cluster.
         OutbidError: This node cannot tell to which cluster it belongs, or which member it is.
     """
     own, settings = node.probed(), node.replica.settings
@@ -85,10 +85,10 @@ async def take_survey(node: Responder, peers: Peers, request: PromotionRequest) 
     named = named_url(config.members, settings.node_id) if config else None
     others = [url for url in dict.fromkeys(request.urls or urls) if url != named]
     answers = await ask_all(peers, others, Probe(), PROBE_TIMEOUT_S)
-    probed = {url: one for url, one in answers.items() if isinstance(one, Probed)}
+    probed = {url: answer for url, answer in answers.items() if isinstance(answer, Probed)}
     if own.base is None:
         cluster_id = _learned_cluster(probed, settings.advertise_url) or cluster_id
-        config = next((one.config for one in probed.values() if one.config), None)
+        config = next((answer.config for answer in probed.values() if answer.config), None)
     if config is None:
         raise NobodyHoldsDataError(
             "No reachable node knows the members of the cluster. Start a node that has the "
@@ -99,15 +99,17 @@ async def take_survey(node: Responder, peers: Peers, request: PromotionRequest) 
             missing=list(urls),
         )
     _check_wanted(request.write_quorum, config)
-    probed = {recorded_url(config.members, url): one for url, one in probed.items()}
-    at = own_url(config.members, settings.node_id, settings.advertise_url)
+    probed = {recorded_url(config.members, url): answer for url, answer in probed.items()}
+    member_url = own_url(config.members, settings.node_id, settings.advertise_url)
     # A node without a cluster id may be a founder that has no base yet, so it may count as a voter.
     nodes = {
-        url: one
-        for url, one in _without_own(settings.node_id, probed, at).items()
-        if one.cluster_id in {"", cluster_id}
-    } | {at: own}
-    return Survey(cluster_id, config.members, at, nodes, check_seal_quorum(config.members, nodes))
+        url: answer
+        for url, answer in _without_own(settings.node_id, probed, member_url).items()
+        if answer.cluster_id in {"", cluster_id}
+    } | {member_url: own}
+    return Survey(
+        cluster_id, config.members, member_url, nodes, check_seal_quorum(config.members, nodes)
+    )
 
 
 def _check_wanted(wanted: int | None, config: Config) -> None:
@@ -119,20 +121,20 @@ def _check_wanted(wanted: int | None, config: Config) -> None:
         )
 
 
-def _without_own(node_id: str, probed: Mapping[str, Probed], at: str) -> dict[str, Probed]:
-    """Leaves out this node's own answer: the node may have asked itself at another URL."""
-    there = probed.get(at)
-    if there is not None and there.node_id != node_id:
+def _without_own(node_id: str, probed: Mapping[str, Probed], member_url: str) -> dict[str, Probed]:
+    """Omits this node's own response, since it may have probed itself at another URL."""
+    occupant = probed.get(member_url)
+    if occupant is not None and occupant.node_id != node_id:
         raise OutbidError(
-            f"This node expects to be at {at}, but {there.node_id!r} responds there. Set this "
-            "node's ADVERTISE_URL to the URL that the other nodes use for it."
+            f"This node expects to be at {member_url}, but {occupant.node_id!r} responds there. "
+            "Set this node's ADVERTISE_URL to the URL that the other nodes use for it."
         )
-    return {url: one for url, one in probed.items() if one.node_id != node_id}
+    return {url: answer for url, answer in probed.items() if answer.node_id != node_id}
 
 
 def _learned_cluster(probed: Mapping[str, Probed], url: str) -> str:
     """Returns the id of the cluster whose data the other nodes hold; empty if they hold none."""
-    clusters = {one.cluster_id for one in probed.values() if one.base is not None}
+    clusters = {node.cluster_id for node in probed.values() if node.base is not None}
     if not clusters:
         return ""
     if len(clusters) > 1:
@@ -140,8 +142,8 @@ def _learned_cluster(probed: Mapping[str, Probed], url: str) -> str:
             f"The reachable nodes belong to {len(clusters)} clusters, and this node has no data "
             "to tell which is its own. List only the nodes of one cluster in members."
         )
-    for one in probed.values():
-        members = one.config.members if one.config is not None else ()
+    for node in probed.values():
+        members = node.config.members if node.config is not None else ()
         if members and recorded_url(members, url) not in {member.url for member in members}:
             raise OutbidError(
                 f"{url} is not a member of the cluster that the other nodes belong to. Start this "
@@ -154,7 +156,7 @@ def require(judgement: SealQuorum, so_far: str, *, force: bool) -> tuple[BaseRec
     """Returns the base and the configuration that a new epoch continues (rules 11 and 18).
 
     Args:
-        judgement: Whether the nodes that answer are enough.
+        judgement: Whether the reachable nodes are enough.
         so_far: What the promotion has done so far, for the error's message.
         force: True to promote even if they are not enough.
 
