@@ -1,1 +1,1 @@
-"""What a node holds in any role, and how a new epoch replaces it."""
+"""The data that a node holds in any role, and how a new epoch replaces it."""

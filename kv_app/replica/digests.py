@@ -1,8 +1,8 @@
 """Digests of a replica's state, to compare replicas. Pure.
 
-A digest is the sum of a checksum of each key, so a change of one key costs one step. But most keys
-change again before a digest is read, and two checksums for each write took a third of a follower's
-time for an entry. So a key that changes is taken out of its sum, and added again at the next read.
+A digest is the sum of one checksum per key, so changing a key costs one step. But most keys change
+again before a digest is read, and two checksums per write took a third of a follower's time per
+entry. A key that changes is therefore removed from its sum, and added back at the next read.
 """
 
 from collections.abc import Sequence
@@ -12,14 +12,15 @@ from zlib import crc32
 from kv_app.core.messages import Version
 
 _DIGEST_MASK: Final = (1 << 64) - 1
-# How many keys may be out of their sums. For each further key, one is added again at once.
+# How many keys may be excluded from their sums. For each further key, one is added back
+# immediately.
 MAX_LEFT_OUT: Final = 16_384
 
 
 class Digests:
     """One digest for each bucket of keys.
 
-    Invariant: a bucket's sum is over all its keys but those in ``_left_out``.
+    Invariant: a bucket's sum covers all its keys except those in ``_left_out``.
     """
 
     def __init__(self, buckets: Sequence[dict[str, Version]]) -> None:
@@ -30,16 +31,16 @@ class Digests:
                 the CRC-32 of its UTF-8, modulo that number.
         """
         self._buckets = buckets
-        # Plain sums; they are cut to 64 bits where they are read.
+        # Plain sums, truncated to 64 bits when they are read.
         self._sums = [0] * len(buckets)
         self._left_out: set[str] = set()
 
     def leave_out(self, key: str, before: Version | None) -> None:
-        """Takes a key out of its sum: its bucket has another version of it now.
+        """Removes a key from its sum, because its bucket now has another version of it.
 
         Args:
             key: The key.
-            before: The version before; None if there was none.
+            before: The previous version; None if there was none.
         """
         left_out = self._left_out
         if key not in left_out:
@@ -51,7 +52,7 @@ class Digests:
                 self._add_one()
 
     def sum_up(self, keys: int) -> bool:
-        """Adds up to this many keys to their sums again; returns True if none is left out."""
+        """Adds up to this many keys back to their sums; returns True if none remains excluded."""
         for _ in range(min(keys, len(self._left_out))):
             self._add_one()
         return not self._left_out
@@ -73,11 +74,11 @@ class Digests:
 def _fingerprint(checksum: int, version: Version) -> int:
     """Returns a hash of 61 bits of a version and the CRC-32 of its key, or 0 for a deletion.
 
-    It is the same in every process: CPython salts the hashes of text, not those of numbers. The
-    hash of a number is its remainder by ``2**61 - 1``, that of a tuple is xxHash without its last
-    mixing step. That is why it is cubed: in a plain sum, 9% of all swaps of two values cancelled
-    out. Two values at one position look the same once in ``2**32``, and values can be made to
-    collide. It takes a third of the time of BLAKE2b.
+    It is the same in every process, because CPython salts the hashes of strings but not those of
+    numbers. The hash of a number is its remainder modulo ``2**61 - 1``, and that of a tuple is
+    xxHash without its last mixing step. That is why it is cubed: in a plain sum, 9% of all swaps of
+    two values canceled out. Two values at one position collide once in ``2**32``, and collisions
+    can be constructed. It takes a third of the time of BLAKE2b.
     """
     if version.value is None:
         return 0

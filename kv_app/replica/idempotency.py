@@ -1,4 +1,4 @@
-"""Idempotency keys: the writes that are remembered, and the answer to a retry. Pure."""
+"""Idempotency keys: the remembered writes, and the response to a retry. Pure."""
 
 from collections import OrderedDict
 from collections.abc import Iterator
@@ -40,8 +40,9 @@ class IdempotencyIndex:
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
-        # Ascending by position, as nearly all writes arrive. An OrderedDict, because a plain dict
-        # would scan all removed items at its front for each look at the oldest.
+        # Ascending by position, the order in which nearly all writes arrive. An OrderedDict,
+        # because a plain dict would scan all removed items at its front on each lookup of the
+        # oldest.
         self._writes: OrderedDict[str, IdempotentWrite] = OrderedDict()
         self._highest_seq = 0
         # Writes that arrived after one with a higher position, and a heap of their positions. The
@@ -67,9 +68,9 @@ class IdempotencyIndex:
             self._keep(entry.idempotency_key, write)
 
     def restore(self, write: RememberedWrite) -> None:
-        """Remembers a write whose entry is gone."""
-        kept = IdempotentWrite(write.fingerprint, write.epoch, write.seq)
-        self._keep(write.idempotency_key, kept)
+        """Remembers a write whose entry has been trimmed from the log."""
+        restored = IdempotentWrite(write.fingerprint, write.epoch, write.seq)
+        self._keep(write.idempotency_key, restored)
 
     def forget(self, entry: Entry) -> None:
         """Forgets an entry: a new epoch began without it."""
@@ -81,11 +82,11 @@ class IdempotencyIndex:
     def remembered(self, upto: int, since: int = 0) -> Iterator[RememberedWrite]:
         """Yields the writes above the position ``since``, up to ``upto``, oldest first.
 
-        They are made one by one: to make all 100,000 at once would delay other requests.
+        They are created lazily, because creating all 100,000 at once would delay other requests.
         """
         writes = list(self._writes.items())
         if self._late:
-            writes = sorted(chain(writes, self._late.items()), key=lambda one: one[1].seq)
+            writes = sorted(chain(writes, self._late.items()), key=lambda pair: pair[1].seq)
         return (
             RememberedWrite(key, write.fingerprint, write.epoch, write.seq)
             for key, write in writes
@@ -152,7 +153,7 @@ def record_of_first_write(
         first: The first write.
         retry: The retry, as an entry at the position of the first write.
         log: The leader's log.
-        delays: The link delays in force.
+        delays: The link delays in effect.
         write_quorum: k.
 
     Raises:

@@ -1,4 +1,4 @@
-"""Reads with ``?after=`` wait until the replica can show the write at a position."""
+"""Reads with ``?after=`` wait until the write at that position is visible on the replica."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -20,10 +20,11 @@ class ReadAfterWaits:
     def __init__(
         self, has_reached: Callable[[str, int, int], bool], timeout_s: float, limit: int
     ) -> None:
-        """Makes an empty set.
+        """Creates an empty set.
 
         Args:
-            has_reached: Tells if a read of a key can show the write at ``(epoch, seq)``.
+            has_reached: Returns whether the write at ``(epoch, seq)`` is visible to a read of a
+                key.
             timeout_s: How long a read waits.
             limit: How many reads may wait: ``MAX_IN_FLIGHT``.
         """
@@ -34,10 +35,10 @@ class ReadAfterWaits:
         self._waits: dict[int | str, set[_Wait]] = {}
 
     async def wait(self, key: str, epoch: int, seq: int) -> bool:
-        """Waits until a read of a key can show a position; returns False if it takes too long.
+        """Waits until a position is visible to a read of a key; returns False on timeout.
 
         Raises:
-            TooManyInFlightError: Too many reads wait already.
+            TooManyInFlightError: Too many reads are already waiting.
         """
         if self._has_reached(key, epoch, seq):
             return True
@@ -73,7 +74,7 @@ class ReadAfterWaits:
         self.check(tuple(self._waits))
 
     def end(self) -> None:
-        """Ends all waits without success: the node stops, or changes its role."""
+        """Fails all waiting reads, because the node is stopping or changing its role."""
         for waits in self._waits.values():
             for wait in waits:
                 wait.resolve(reached=False)
@@ -93,7 +94,7 @@ class ReadAfterWaits:
 
 
 class _Wait:
-    """One read that waits."""
+    """One waiting read."""
 
     __slots__ = ("answer", "epoch", "key", "seq")
 

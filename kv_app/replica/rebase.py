@@ -24,8 +24,8 @@ def rebase(
     """Replaces a replica's log by the staged one, durably and in one step.
 
     After a crash the disk has either the old log or the new base. A node with a mixture of both
-    would count as a voter without all entries of the base. Entries that the new log lacks go to the
-    quarantine first.
+    would count as a voter without having all entries of the base. Entries that are missing from the
+    new log are quarantined first.
 
     Args:
         replica: The replica whose contents are replaced.
@@ -38,8 +38,8 @@ def rebase(
     if cluster_id is not None:
         replica.hard_state = msgspec.structs.replace(replica.hard_state, cluster_id=cluster_id)
     if staged.whole is None and staged.keep < replica.settled_seq:
-        # None of the old contents can stay: an epoch that began by force may lack even committed
-        # entries, and a learner's log did not begin with a base.
+        # None of the old contents can stay: a forced epoch may be missing even committed entries,
+        # and a learner's log did not begin with a base.
         staged.begin_snapshot()
     dropped = _dropped(replica, staged, record)
     if dropped:
@@ -61,11 +61,11 @@ def rebase(
 
 
 def _dropped(replica: Replica, staged: StagedLog, record: BaseRecord) -> list[Entry]:
-    """Returns the replica's entries that the new log lacks, ascending.
+    """Returns the replica's entries that are missing from the new log, ascending.
 
     Committed entries are in every later epoch, so only those above ``settled_seq`` can be missing.
-    But an epoch that began by force may lack any entry. Then old versions, whose entries the log
-    has dropped, count too: an entry is made of each.
+    A forced epoch, however, may be missing any entry. Old versions whose entries the log has
+    dropped then count too, and an entry is reconstructed from each.
     """
     is_forced = replica.base_epoch < record.forced
     older: list[Entry] = []
@@ -88,10 +88,10 @@ def _replace_tail(
     """Replaces a replica's entries above a position, on the disk and in memory."""
     storage = replica.storage
     if storage is not None:
-        kept = storage.hard_state
-        stable = (kept.stable[0], min(kept.stable[1], keep))
+        stored = storage.hard_state
+        stable = (stored.stable[0], min(stored.stable[1], keep))
         hard_state = msgspec.structs.replace(
-            hard_state, checkpointed=kept.checkpointed, stable=stable
+            hard_state, checkpointed=stored.checkpointed, stable=stable
         )
         with replica.ending_on_failure():
             storage.replace_tail(hard_state, keep, _encoded(entries))
@@ -105,21 +105,21 @@ def _replace_tail(
 
 
 def _replace_whole(
-    replica: Replica, whole: StagedSnapshot, hard_state: HardState, entries: Sequence[Entry]
+    replica: Replica, snapshot: StagedSnapshot, hard_state: HardState, entries: Sequence[Entry]
 ) -> None:
     """Replaces everything that a replica holds by a snapshot and the entries after it."""
     storage, settings = replica.storage, replica.settings
     if storage is not None:
-        reached = (hard_state.base.epoch if hard_state.base is not None else 0, whole.position)
+        reached = (hard_state.base.epoch if hard_state.base is not None else 0, snapshot.position)
         hard_state = msgspec.structs.replace(hard_state, checkpointed=reached, stable=reached)
         with replica.ending_on_failure():
             storage.switch(hard_state, _encoded(entries))
         hard_state = storage.hard_state
     replica.hard_state = hard_state
-    replica.state, replica.idempotency = whole.state, whole.idempotency
+    replica.state, replica.idempotency = snapshot.state, snapshot.idempotency
     replica.log = EntryLog(settings.log_entries, settings.log_bytes)
-    replica.log.last_dropped_seq = whole.position
-    replica.held = HeldPositions(whole.position)
+    replica.log.last_dropped_seq = snapshot.position
+    replica.held = HeldPositions(snapshot.position)
 
 
 def _encoded(entries: Sequence[Entry]) -> list[tuple[int, int, bytes]]:

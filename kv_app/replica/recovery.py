@@ -1,4 +1,4 @@
-"""Opens and reads a node's disk at its start, and ends the process if the disk fails."""
+"""Opens and reads a node's disk at startup, and exits the process if the disk fails."""
 
 import logging
 import os
@@ -39,7 +39,7 @@ def open_disk(settings: Settings) -> Storage | None:
     """Opens or creates a node's database; returns None without a ``DATA_DIR``.
 
     Raises:
-        StorageError: What is in ``DATA_DIR`` cannot be used; the message says what to do.
+        StorageError: The contents of ``DATA_DIR`` cannot be used; the message says what to do.
     """
     if settings.data_dir is None:
         return None
@@ -52,10 +52,10 @@ def open_disk(settings: Settings) -> Storage | None:
 def recover(
     storage: Storage | None, idempotency_keys: int, log: EntryLog | None = None
 ) -> Recovered:
-    """Reads all that the disk holds; without a disk the result is empty.
+    """Reads the contents of the disk; without a disk the result is empty.
 
-    It syncs first (rule 32). After a crash of the process, writes that were never synced may still
-    be in the system's cache: a node could tell others about them, and lose them in a power cut.
+    It syncs first (rule 32). After a process crash, writes that were never synced may still be in
+    the page cache. A node could report them to others, and then lose them in a power failure.
 
     Args:
         storage: The node's database.
@@ -63,7 +63,7 @@ def recover(
         log: An empty log for the entries; a log without limits if not given.
 
     Raises:
-        StorageError: The disk failed, or is damaged.
+        StorageError: The disk failed, or its data is corrupt.
     """
     state, idempotency = State(), IdempotencyIndex(idempotency_keys)
     if log is None:
@@ -80,14 +80,14 @@ def recover(
     for entry in storage.entries():
         held.add(entry.seq)
         log.extend((entry,))
-        # The last entries may not be committed: a new epoch can take them back.
+        # The last entries may be uncommitted, so a new epoch can roll them back.
         state.apply_unsettled(entry)
         idempotency.remember(entry)
     return Recovered(state, held, idempotency, log)
 
 
 def kept_role(hard_state: HardState, settings: Settings) -> Role:
-    """Returns the role that a node had when it was new; another one in its settings is ignored."""
+    """Returns the role that a node was created with; another role in its settings is ignored."""
     if hard_state.role is not settings.role:
         logger.warning(
             "ROLE=%s is ignored, because DATA_DIR belongs to a %s.", settings.role, hard_state.role
@@ -96,7 +96,7 @@ def kept_role(hard_state: HardState, settings: Settings) -> Role:
 
 
 def has_led(hard_state: HardState, base: BaseRecord) -> bool:
-    """Tells if a node led the epoch of its base, and has kept its data since."""
+    """Returns whether a node was the leader of its base's epoch, and has kept its data since."""
     return (base.leader_id, base.leader_incarnation) == (hard_state.node_id, hard_state.incarnation)
 
 
@@ -118,16 +118,16 @@ def other_members(base: BaseRecord, settings: Settings) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# Ends the process when the disk fails.
+# Exits the process when the disk fails.
 
 EXIT_STORAGE = 74  # EX_IOERR of sysexits.h
 
 
 def end_process(error: StorageError) -> None:
-    """Ends the process at once: after a failed write it is not known what the disk holds.
+    """Exits immediately, because the contents of the disk are unknown after a failed write.
 
-    The sync is not repeated: the system may have dropped the data, and report the next sync as a
-    success. Clients that wait get no answer, and so an unknown outcome.
+    The sync is not retried: the kernel may have dropped the data, and report the next sync as a
+    success. Waiting clients get no response, so their outcome is unknown.
     """
     logger.critical(
         "The node is exiting: %s. It had synced every write that it acknowledged.", error

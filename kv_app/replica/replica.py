@@ -1,4 +1,4 @@
-"""What a node holds in any role: its log, its key versions, its promise and its base."""
+"""The data that a node holds in any role: its log, key versions, promise and base."""
 
 import contextlib
 import secrets
@@ -25,19 +25,19 @@ _decode_config: Final = msgspec.json.Decoder(Config).decode
 
 
 class Replica:
-    """What a node holds.
+    """The data that a node holds.
 
     Attributes:
         settings: The node's settings.
-        hard_state: The record about the node itself; also on its disk, if it has one.
+        hard_state: The node's metadata, which is also on its disk if it has one.
         state: The versions of all keys. A leader has committed ones only, a follower all that it
             has applied.
         idempotency: The idempotency keys of the writes that it holds.
-        held: The positions of the log that it holds. Not up to date while the node leads: then the
-            leader has the log, see ``lend_log``.
-        log: The newest entries. Empty while the node leads, for the same reason.
-        stable_seq: Everything at or below is committed, as the leader last said. The replica may
-            lack some of it.
+        held: The log positions that it holds. Stale while the node is the leader, because the
+            leader then owns the log; see ``lend_log``.
+        log: The newest entries. Empty while the node is the leader, for the same reason.
+        stable_seq: Everything at or below is committed, as the leader last reported. The replica
+            may be missing some of it.
         settled_seq: The replica holds everything at or below, and knows that it is committed. So
             these entries are the same in all later epochs.
         group_commit: Writes entries to disk and syncs many at once; None in memory mode.
@@ -55,13 +55,13 @@ class Replica:
 
         Args:
             settings: The node's settings.
-            hard_state: The record about the node, unless its disk has one.
-            storage: The node's database; without it all is in memory only.
-            on_failure: Called when the disk fails, and must end the process.
-            executor: Syncs large commits; a thread of its own if not given.
+            hard_state: The node's metadata, used unless the disk has its own.
+            storage: The node's database; without it, everything is kept in memory only.
+            on_failure: Called when the disk fails, and must exit the process.
+            executor: Syncs large commits; defaults to a dedicated thread.
 
         Raises:
-            StorageError: The disk failed, or is damaged.
+            StorageError: The disk failed, or its data is corrupt.
         """
         self.settings = settings
         self.hard_state = storage.hard_state if storage is not None else hard_state
@@ -81,7 +81,7 @@ class Replica:
         on_failure: Callable[[StorageError], None] | None = None,
         executor: Executor | None = None,
     ) -> "Replica":
-        """Returns what the node's disk holds, or an empty replica if it has no disk.
+        """Returns the replica stored on the node's disk, or an empty one if it has no disk.
 
         Args:
             settings: The node's settings.
@@ -89,7 +89,7 @@ class Replica:
             executor: As in the constructor.
 
         Raises:
-            StorageError: What is in ``DATA_DIR`` cannot be used; the message says what to do.
+            StorageError: The contents of ``DATA_DIR`` cannot be used; the message says what to do.
         """
         hard_state = HardState(settings.node_id, settings.role, secrets.token_hex(8))
         return cls(settings, hard_state, open_disk(settings), on_failure, executor)
@@ -103,9 +103,9 @@ class Replica:
     def _load(self, storage: Storage | None) -> None:
         settings = self.settings
         log = EntryLog(settings.log_entries, settings.log_bytes)
-        found = recover(storage, settings.idempotency_keys, log)
-        self.state, self.held = found.state, found.held
-        self.idempotency, self.log = found.idempotency, found.log
+        recovered = recover(storage, settings.idempotency_keys, log)
+        self.state, self.held = recovered.state, recovered.held
+        self.idempotency, self.log = recovered.idempotency, recovered.log
         self.stable_seq, self.settled_seq = 0, self.log.last_dropped_seq
         if storage is not None:
             self.note_stable(storage.hard_state.stable[1])
@@ -152,22 +152,22 @@ class Replica:
         self.hard_state = msgspec.structs.replace(self.hard_state, **changes)
         if self.storage is not None:
             # The storage advances these three fields by itself: their values here may be old.
-            kept = self.storage.hard_state
+            stored = self.storage.hard_state
             with self.ending_on_failure():
                 self.storage.save(
                     msgspec.structs.replace(
                         self.hard_state,
-                        checkpointed=kept.checkpointed,
-                        stable=kept.stable,
-                        generation=kept.generation,
+                        checkpointed=stored.checkpointed,
+                        stable=stored.stable,
+                        generation=stored.generation,
                     )
                 )
 
     def join(self, cluster_id: str, promise: Promise, **changes: Any) -> None:
-        """Gives a promise in a cluster, durably, along with other changes.
+        """Durably records a promise in a cluster, along with other changes.
 
-        If the node was in another cluster, it forgets its promise there, and so takes a new
-        incarnation: the other cluster must not count it as a founder any more.
+        If the node was in another cluster, it forgets its promise there, and therefore gets a new
+        incarnation: the other cluster must no longer count it as a founder.
         """
         if self.hard_state.cluster_id not in {"", cluster_id}:
             changes.setdefault("incarnation", secrets.token_hex(8))
@@ -176,17 +176,17 @@ class Replica:
         self.save(cluster_id=cluster_id, promise=promise, **changes)
 
     def leave(self) -> None:
-        """Leaves its cluster, durably. It forgets its promise, and so takes a new incarnation."""
+        """Leaves its cluster, durably. It forgets its promise, and so gets a new incarnation."""
         if self.hard_state.cluster_id:
             self.save(cluster_id="", promise=None, incarnation=secrets.token_hex(8))
 
     def fail(self, error: StorageError) -> None:
-        """Ends the process."""
+        """Exits the process."""
         self._on_failure(error)
 
     @contextlib.contextmanager
     def ending_on_failure(self) -> Iterator[None]:
-        """Ends the process if the disk fails in this block."""
+        """Exits the process if the disk fails in this block."""
         try:
             yield
         except StorageError as error:
@@ -207,7 +207,7 @@ class Replica:
         return taken
 
     def make_durable(self, entries: Sequence[Entry], done: Callable[[], None]) -> bool:
-        """Writes entries to the disk; returns True if there is none to wait for.
+        """Writes entries to disk; returns True if there is no disk to wait for.
 
         Args:
             entries: The new ones, from ``take``.
@@ -215,16 +215,16 @@ class Replica:
         """
         if self.group_commit is None:
             return True
-        self.group_commit.add([(one.epoch, one.seq, encode(one)) for one in entries], done)
+        self.group_commit.add([(entry.epoch, entry.seq, encode(entry)) for entry in entries], done)
         return False
 
     async def flush(self) -> None:
-        """Makes all entries durable that were taken so far."""
+        """Makes all entries received so far durable."""
         if self.group_commit is not None:
             await self.group_commit.flush()
 
     async def end_commits(self) -> None:
-        """Makes all entries durable that were taken, and takes no more; ``close`` may follow."""
+        """Makes all received entries durable, and accepts no more; ``close`` may follow."""
         if self.group_commit is not None:
             await self.group_commit.close()
 
@@ -255,10 +255,10 @@ class Replica:
         """Does nothing: the snapshot is merged into the existing contents."""
 
     def install(self, versions: dict[str, Version]) -> None:
-        """Takes a part of a snapshot.
+        """Installs a part of a snapshot.
 
-        The disk gets all versions, even those that the state already has from entries: there the
-        snapshot will replace these entries.
+        All versions are written to disk, even those that the state already has from entries,
+        because on disk the snapshot will replace those entries.
         """
         for key, version in versions.items():
             self.state.install_settled(key, version)
@@ -266,13 +266,13 @@ class Replica:
             self.storage.install(versions.items(), ())
 
     def drop_missing(self, bucket: int, present: set[str], position: int) -> None:
-        """Removes the keys from a bucket that a whole snapshot does not have."""
+        """Removes the keys from a bucket that a full snapshot does not have."""
         dropped = self.state.drop_missing(bucket, present, position)
         if self.storage is not None and dropped:
             self.storage.install((), dropped)
 
     def restore(self, writes: list[RememberedWrite]) -> None:
-        """Takes idempotency keys of a snapshot."""
+        """Restores idempotency keys from a snapshot."""
         for write in writes:
             self.idempotency.restore(write)
         if self.storage is not None:
@@ -290,7 +290,7 @@ class Replica:
     # --- entering an epoch ----------------------------------------------------------------------
 
     def forget_all(self) -> None:
-        """Drops all entries and versions of a learner, durably: they are of another epoch."""
+        """Durably drops all entries and versions of a learner, which belong to another epoch."""
         self._load(None)
         if self.group_commit is not None and self.storage is not None:
             self.group_commit.drop()
@@ -318,7 +318,7 @@ def _raise(error: StorageError) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
-# Moves a replica's entries into the leader's log when its node is promoted, and back afterwards.
+# Moves a replica's entries into the leader's log when its node is promoted, and back afterward.
 #
 # A leader needs more for each entry: its acknowledgments, and its encoded form. The entries move
 # from one log to the other, so that they are not in memory twice.
@@ -331,10 +331,10 @@ def lend_log(replica: Replica, log: Log, now_ns: int) -> None:
     """Moves the entries of a base into a leader's log; they get no link delays.
 
     Args:
-        replica: Its log is empty afterwards.
+        replica: Its log is empty afterward.
         log: The leader's log, still empty.
-        now_ns: The time now on the leader's monotonic clock. It stands for the time of the append,
-            which is known only on the clock of the leader that appended the entry.
+        now_ns: The current time on the leader's monotonic clock. It substitutes for the time of the
+            append, which is known only on the clock of the leader that appended the entry.
     """
     for entry in replica.log.above(log.last_seq):
         log.append(LogRecord(entry, _encode_entry(entry), now_ns, _NO_DELAYS, 0, 0))
@@ -355,7 +355,7 @@ def return_log(replica: Replica, log: Log, unwritten: Sequence[LogRecord], settl
     """
     if unwritten and replica.group_commit is not None:
         # The leader's flush would have written them, but it no longer does.
-        entries = [(one.entry.epoch, one.entry.seq, one.encoded) for one in unwritten]
+        entries = [(record.entry.epoch, record.entry.seq, record.encoded) for record in unwritten]
         replica.group_commit.add(entries, lambda: None)
     replica.held.advance(log.last_seq)
     replica.stable_seq = max(replica.stable_seq, settled)

@@ -1,9 +1,10 @@
 """Snapshots: a replica's state as a stream of messages, written and read.
 
-The state is sent bucket by bucket while writes go on. So a chunk may have versions that are newer
-than the snapshot's position. That is harmless, since a replica keeps the newest version of a key in
-any order. After the snapshot the same channel brings the entries above its position, or another
-snapshot with the newer versions. Either end needs extra memory for one bucket's keys only.
+The state is sent bucket by bucket while writes continue, so a chunk may have versions that are
+newer than the snapshot's position. That is harmless, because a replica keeps the newest version of
+a key whatever the order of arrival. After the snapshot, the same channel carries the entries above
+its position, or another snapshot with the newer versions. Each end needs extra memory for only one
+bucket's keys.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -31,7 +32,7 @@ from kv_app.errors import ProtocolViolationError
 from kv_app.replica.state import BUCKETS, CONFIG_KEY, State, bucket_of
 
 # --------------------------------------------------------------------------------------------------
-# What takes a leader's entries and snapshots.
+# The receiver of a leader's entries and snapshots.
 
 
 class EntrySink(Protocol):
@@ -42,7 +43,7 @@ class EntrySink(Protocol):
         """The positions that it holds."""
 
     def take(self, entries: Iterable[Entry]) -> Sequence[Entry]:
-        """Takes entries, in any order, some perhaps again; returns those that reads show now."""
+        """Accepts entries in any order, even duplicates; returns those now visible to reads."""
 
     def make_durable(self, entries: Sequence[Entry], done: Callable[[], None]) -> bool:
         """Writes the entries that ``take`` returned; returns True if there is no disk to wait for.
@@ -54,16 +55,16 @@ class EntrySink(Protocol):
         """Notes the leader's commit position."""
 
     def begin_snapshot(self) -> None:
-        """A whole snapshot follows."""
+        """Prepares for a full snapshot."""
 
     def install(self, versions: dict[str, Version]) -> None:
-        """Takes versions of a snapshot."""
+        """Installs versions from a snapshot."""
 
     def drop_missing(self, bucket: int, present: set[str], position: int) -> None:
-        """Removes the keys from a bucket that a whole snapshot does not have."""
+        """Removes the keys from a bucket that a full snapshot does not have."""
 
     def restore(self, writes: list[RememberedWrite]) -> None:
-        """Takes idempotency keys of a snapshot."""
+        """Restores idempotency keys from a snapshot."""
 
     def finish_snapshot(self, position: int) -> None:
         """Notes that the snapshot is complete: everything up to its position is held."""
@@ -101,8 +102,8 @@ def snapshot_frames(
         digest = _chain(digest, bucket, raw, ends_bucket=ends_bucket)
         yield encode(SnapshotChunk(bucket, ends_bucket, msgspec.Raw(raw), digest))
     writes = iter(remembered)
-    while some := list(islice(writes, WRITES_PER_MESSAGE)):
-        yield encode(SnapshotKeys(some))
+    while batch := list(islice(writes, WRITES_PER_MESSAGE)):
+        yield encode(SnapshotKeys(batch))
     yield encode(SnapshotEnd(digest))
 
 
@@ -111,7 +112,7 @@ class SnapshotReader:
 
     Attributes:
         stable_seq: The snapshot's position.
-        is_whole: False if it has only versions that are newer than the snapshot before it.
+        is_whole: False if it has only the versions that are newer than the previous snapshot.
         has_ended: True once it is complete.
     """
 
@@ -120,7 +121,7 @@ class SnapshotReader:
 
         Args:
             begin: The snapshot's first message.
-            epoch: The epoch of the log; nothing in the snapshot may be of a later one.
+            epoch: The epoch of the log; nothing in the snapshot may belong to a later one.
             known_seq: The position of the snapshot before this one; 0 if there was none.
 
         Raises:
@@ -144,8 +145,8 @@ class SnapshotReader:
         """Checks the next part and passes it to the sink; returns the keys of its versions.
 
         Raises:
-            ProtocolViolationError: The part is damaged, not the next one, or no part of a snapshot;
-                none of it was passed on.
+            ProtocolViolationError: The part is corrupt, out of order, or not part of a snapshot.
+                None of it was passed on.
         """
         if self.has_ended:
             raise ProtocolViolationError("a message arrived after the end of the snapshot")
@@ -174,7 +175,7 @@ class SnapshotReader:
         """Returns a chunk's versions.
 
         Raises:
-            ProtocolViolationError: The chunk is damaged, or not the next one.
+            ProtocolViolationError: The chunk is corrupt or out of order.
         """
         raw = bytes(chunk.versions)
         digest = _chain(self._digest, chunk.bucket, raw, ends_bucket=chunk.ends_bucket)
@@ -196,7 +197,7 @@ class SnapshotReader:
         return versions
 
     def _is_sound(self, key: str, version: Version) -> bool:
-        """Tells if a version may be in the bucket that is being read, once."""
+        """Returns whether a version is valid, new, and belongs in the bucket being read."""
         return (
             bucket_of(key) == self._bucket
             and 1 <= version.epoch <= self._epoch
@@ -215,7 +216,8 @@ class SnapshotReader:
         """Checks the positions of some idempotency keys.
 
         Raises:
-            ProtocolViolationError: One is not within the snapshot; none of them may be taken.
+            ProtocolViolationError: A position is outside the snapshot, so none of the keys may be
+                restored.
         """
         for write in writes:
             if write.epoch > self._epoch or write.seq > self.stable_seq:

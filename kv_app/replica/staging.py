@@ -31,13 +31,13 @@ class StagedSnapshot:
 
 
 class StagedLog:
-    """Received entries, and perhaps a snapshot. Reads do not show them until ``rebase``.
+    """Received entries, and perhaps a snapshot. They are invisible to reads until ``rebase``.
 
     Attributes:
         keep: The replica's own entries up to here stay, or are covered by the snapshot.
         entries: The received entries above ``keep``, by seq.
         held: The positions that the replica will hold.
-        stable_seq: Everything at or below is committed, as the leader last said.
+        stable_seq: Everything at or below is committed, as the leader last reported.
         whole: The snapshot, if one was needed.
     """
 
@@ -51,15 +51,15 @@ class StagedLog:
         self._storage = storage
 
     def has(self, entry: Entry) -> bool:
-        """Tells if this entry was received; another one at its position does not count."""
+        """Returns whether this entry was received; another at its position does not count."""
         other = self.entries.get(entry.seq)
         return other is not None and other.epoch == entry.epoch
 
     def shows(self, entry: Entry, base: BaseRecord) -> bool:
-        """Tells if the new log has an entry, or newer versions of all keys that the entry changed.
+        """Returns whether the new log has an entry, or newer versions of all keys it changed.
 
-        The answer may be False for an entry that the new log once had: a snapshot does not name its
-        entries, and lacks keys that were deleted long ago.
+        The result may be False for an entry that the new log once had: a snapshot does not list its
+        entries, and omits keys that were deleted long ago.
 
         Args:
             entry: An entry that the replica holds.
@@ -83,7 +83,7 @@ class StagedLog:
         return True
 
     def take(self, entries: Iterable[Entry]) -> Sequence[Entry]:
-        """Takes entries, in any order, some perhaps again; returns none, as reads show none yet."""
+        """Accepts entries in any order, even duplicates; returns none, as none is visible yet."""
         for entry in entries:
             if entry.seq > self.keep and self.held.add(entry.seq):
                 self.entries[entry.seq] = entry
@@ -112,7 +112,7 @@ class StagedLog:
         return self.whole
 
     def install(self, versions: dict[str, Version]) -> None:
-        """Takes a part of the snapshot."""
+        """Installs a part of the snapshot."""
         whole = self.whole or self._begin_whole()
         for key, version in versions.items():
             whole.state.install(key, version)
@@ -123,7 +123,7 @@ class StagedLog:
         """Does nothing: the staged state has no other keys than the snapshot."""
 
     def restore(self, writes: list[RememberedWrite]) -> None:
-        """Takes idempotency keys of the snapshot."""
+        """Restores idempotency keys from the snapshot."""
         whole = self.whole or self._begin_whole()
         for write in writes:
             whole.idempotency.restore(write)

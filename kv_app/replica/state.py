@@ -4,9 +4,9 @@ The version with the highest position ``(epoch, seq)`` wins. So entries may arri
 more than once: replicas that hold the same entries have the same state.
 
 An entry is *settled* on a replica once the replica holds it and all entries before it, and knows
-that they are committed. The next epoch may lack entries that are not settled. So a replica also
-keeps the newest settled version of each key that such an entry has changed: when an epoch begins,
-the key goes back to that version (rule 30). At no other time does a key get an older version.
+that they are committed. The next epoch may be missing entries that are not settled, so a replica
+also keeps the newest settled version of each key that such an entry has changed. When an epoch
+begins, the key reverts to that version (rule 30). At no other time does a key get an older version.
 
 Keys live in a fixed number of buckets, the same on every replica, so that replicas can be compared
 and copied bucket by bucket.
@@ -30,7 +30,7 @@ _CHANGES_A_KEY: Final = frozenset(
     {int(Operation.PUT), int(Operation.DELETE), int(Operation.CONFIG)}
 )
 
-# Returned by ``_put`` if it did not take a version; None means that the key had none before.
+# Returned by ``_put`` if it rejected a version; None means that the key had none before.
 _NOT_NEWER: Final = Version(None, 0, 0)
 
 
@@ -60,7 +60,7 @@ class State:
         self._digests = Digests(self._buckets)
         self._tombstones = 0
         # All deletions in order of arrival. One that a newer version has replaced is removed only
-        # when it is at the front: to remove it earlier would cost a search for each write.
+        # when it reaches the front, because removing it earlier would cost a search per write.
         self._deletions: deque[tuple[str, Version]] = deque()
         self.forgotten_seq = 0
         # For keys whose newest version is uncommitted: (newest committed version or None, newest
@@ -72,7 +72,7 @@ class State:
 
     @property
     def has_unsettled(self) -> bool:
-        """True if some keys have versions that the next epoch may take back."""
+        """True if some keys have versions that the next epoch may roll back."""
         return bool(self._committed_below)
 
     @property
@@ -86,7 +86,7 @@ class State:
         return self._tombstones
 
     def apply(self, entry: Entry) -> None:
-        """Applies a committed entry; keys that have a newer version already keep it."""
+        """Applies a committed entry; keys that already have a newer version keep it."""
         if entry.operation in _CHANGES_A_KEY:
             self.install(entry.key, Version(entry.value, entry.epoch, entry.seq))
         else:
@@ -118,13 +118,15 @@ class State:
                     if change.key in beneath:
                         self._settle(change.key, Version(change.value, entry.epoch, entry.seq))
             elif (covered := beneath.get(entry.key)) is not None:
-                if covered[1].seq == entry.seq and covered[1].epoch == entry.epoch:  # mostly
+                if (
+                    covered[1].seq == entry.seq and covered[1].epoch == entry.epoch
+                ):  # the usual case
                     del beneath[entry.key]
                 else:
                     self._settle(entry.key, Version(entry.value, entry.epoch, entry.seq))
 
     def install_settled(self, key: str, version: Version) -> None:
-        """Takes a settled version of a key, from a snapshot."""
+        """Installs a settled version of a key, from a snapshot."""
         self._put(key, version)
         if key in self._committed_below:
             self._settle(key, version)
@@ -138,7 +140,7 @@ class State:
             self._committed_below[key] = (version, newest)
 
     def revert_uncommitted(self) -> None:
-        """Takes back all versions that are not settled: each key gets its newest settled one."""
+        """Rolls back all versions that are not settled: each key gets its newest settled one."""
         for key, (below, _) in self._committed_below.items():
             self._remove(key)
             if below is not None:
@@ -146,11 +148,11 @@ class State:
         self._committed_below.clear()
 
     def install(self, key: str, version: Version) -> bool:
-        """Takes a version of a key; returns False if the key has this or a newer one already."""
+        """Installs a version of a key; returns False if the key already has it or a newer one."""
         return self._put(key, version) is not _NOT_NEWER
 
     def _put(self, key: str, version: Version) -> Version | None:
-        """Takes a version; returns the one before it, or ``_NOT_NEWER`` if it was not taken."""
+        """Stores a version; returns the previous one, or ``_NOT_NEWER`` if it was rejected."""
         versions = self._buckets[crc32(key.encode()) % BUCKETS]
         held = versions.get(key)
         if held is not None:
@@ -222,7 +224,7 @@ class State:
         """Yields parts like ``bucket_chunks``, but only settled versions, and the configuration.
 
         Args:
-            max_keys: Keys per part at most.
+            max_keys: The maximum number of keys per part.
             max_chars: Characters per part, which only a single larger key may exceed.
             since: Only versions above this position.
         """
@@ -231,12 +233,12 @@ class State:
             settled = {
                 key: beneath[key][0] if key in beneath else version for key, version in part.items()
             }
-            kept = {
+            to_send = {
                 key: version
                 for key, version in settled.items()
                 if version is not None and version.seq > since
             }
-            yield bucket, kept, ends_bucket
+            yield bucket, to_send, ends_bucket
 
     def bucket_chunks(
         self, max_keys: int, max_chars: int
@@ -245,11 +247,11 @@ class State:
 
         A part is a bucket's number, some versions, and True in the bucket's last part. The buckets
         come in ascending order; an empty bucket has one empty part. The state may change meanwhile:
-        each part has the versions of its own moment, and may lack keys that are newer than the
-        bucket's first part.
+        each part has the versions current when it is yielded, and may omit keys that were added
+        after the bucket's first part.
 
         Args:
-            max_keys: Keys per part at most.
+            max_keys: The maximum number of keys per part.
             max_chars: Characters per part, which only a single larger key may exceed.
         """
         for bucket, part, ends_bucket in self._chunks(max_keys, max_chars):
@@ -272,7 +274,7 @@ class State:
                 start = stop
 
     def drop_missing(self, bucket: int, present: set[str], seq: int) -> list[str]:
-        """Removes the keys from a bucket that a whole snapshot does not have.
+        """Removes the keys from a bucket that a full snapshot does not have.
 
         Args:
             bucket: Its number.
@@ -284,29 +286,29 @@ class State:
             version that is not settled.
         """
         beneath = self._committed_below
-        gone: list[str] = []
+        removed: list[str] = []
         dropped: list[str] = []
         for key, version in self._buckets[bucket].items():
             if key in present:
                 continue
             if version.seq <= seq:
-                gone.append(key)
+                removed.append(key)
                 continue
             below, _ = beneath.get(key, (None, version))
             if below is not None and below.seq <= seq:
                 beneath[key] = (None, version)
                 dropped.append(key)
-        for key in gone:
+        for key in removed:
             self._remove(key)
             beneath.pop(key, None)
-        return gone + dropped
+        return removed + dropped
 
     def forget_deletions(self, seq: int) -> list[str]:
         """Drops the deletions at or below a position.
 
-        Call it only if no older version of their keys can arrive any more: it would bring the key
-        back. Deletions are dropped in the order of their arrival. The first one above the position
-        ends that: the others stay for a later call.
+        Call it only if no older version of their keys can still arrive, which would resurrect the
+        key. Deletions are dropped in order of arrival, up to the first one above the position. The
+        rest stay for a later call.
 
         Returns:
             The keys that were dropped.
