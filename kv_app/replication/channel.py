@@ -1,7 +1,7 @@
 """A channel between two nodes: a WebSocket, with the same code at both ends.
 
-There is no task or queue between the socket and the listener. Each message is handled in the turn
-of the event loop in which its bytes were read: every further hop would cost time with each batch.
+There is no task or queue between the socket and the listener. Each message is handled in the event
+loop iteration in which its bytes were read, because every further hop would add time per batch.
 """
 
 import asyncio
@@ -20,15 +20,15 @@ from kv_app.errors import ChannelError, ProtocolViolationError, UnknownHostError
 # --------------------------------------------------------------------------------------------------
 # The frames of a WebSocket (RFC 6455, section 5), as channels between nodes need them. No I/O.
 #
-# A node sends each message as one binary frame. This is code of our own, because the objects and
-# generators of a library cost more than the message itself.
+# A node sends each message as one binary frame. The framing is implemented here, because the
+# objects and generators of a library cost more than the message itself.
 #
 # The leader is the client, and so has to mask what it sends. It masks with zeros, which changes no
 # byte. (Random masks protect proxies from scripts of web pages, and no script writes here.)
 
 
 class Frame(NamedTuple):
-    """A whole message, or a control frame."""
+    """A complete message, or a control frame."""
 
     opcode: Opcode
     payload: bytes
@@ -38,8 +38,8 @@ class Frame(NamedTuple):
 _FIN: Final = 0x80
 _OPCODE: Final = 0x0F
 _RESERVED: Final = 0x70
-# In the second byte: whether the payload is masked, and its length. For longer payloads 126 or 127
-# stands there, and the length follows in 2 or 8 bytes.
+# In the second byte: whether the payload is masked, and its length. For longer payloads the field
+# is 126 or 127, and the length follows in 2 or 8 bytes.
 _MASKED: Final = 0x80
 _LENGTH: Final = 0x7F
 _LENGTH_IN_2, _LENGTH_IN_8 = 126, 127
@@ -68,7 +68,7 @@ def frame_of(payload: bytes, opcode: int = Opcode.BINARY, *, masks: bool) -> byt
 
 
 class FrameReader:
-    """Cuts the bytes of a connection into messages.
+    """Splits the bytes of a connection into messages.
 
     Attributes:
         max_bytes: A longer message is an error. May be changed at any time.
@@ -109,7 +109,7 @@ class FrameReader:
         """Returns the next message or control frame, or None if it is not complete yet.
 
         Raises:
-            ProtocolViolationError: The bytes are no frame, or the message is too long.
+            ProtocolViolationError: The bytes are not a valid frame, or the message is too long.
         """
         while (head := self._read_head()) is not None:
             first, start, size = head
@@ -145,7 +145,7 @@ class FrameReader:
         return first, start + 4 if self._mask else start, size
 
     def _check(self, first: int, second: int, size: int) -> None:
-        """Checks the head of a frame that is not simply one whole message of allowed length."""
+        """Checks the header of a frame that is not just one complete message of allowed length."""
         opcode = first & _OPCODE
         if first & _RESERVED or opcode not in _OPCODES:
             raise ProtocolViolationError("a frame uses an extension that was not negotiated")
@@ -183,7 +183,7 @@ class FrameReader:
 # --------------------------------------------------------------------------------------------------
 # One end of an open channel.
 
-# After a longer message other tasks get their turn, since a follower needs some time for it.
+# After a longer message other tasks get to run, because a follower needs some time for it.
 LONG_MESSAGE_BYTES: Final = 4 * 1024
 # With more unsent bytes than this, four of the largest batches, the peer counts as slow.
 MAX_UNSENT_BYTES: Final = 4 << 20
@@ -192,20 +192,20 @@ LINGER_S: Final = 2.0
 
 
 class Listener(Protocol):
-    """Takes the messages of a channel, and hears of its state."""
+    """Receives the messages and state changes of a channel."""
 
     def on_message(self, payload: bytes) -> None:
         """A message has arrived."""
 
     def on_writable(self) -> None:
-        """The peer reads again, after ``Channel.is_congested`` was true."""
+        """The peer has resumed reading, after ``Channel.is_congested`` was true."""
 
     def on_cut(self) -> None:
-        """The connection is about to be muted; messages that are on their way are lost too."""
+        """The connection is about to be muted; messages in transit are lost too."""
 
 
 class _LossyTransport(asyncio.Transport):
-    """The transport of a muted channel: all that is written to it is lost."""
+    """The transport of a muted channel, which discards everything written to it."""
 
     def write(self, data: object) -> None:
         """Drops the data."""
@@ -234,7 +234,7 @@ class Channel(asyncio.Protocol):
     """One end of an open channel.
 
     Attributes:
-        is_congested: The peer reads more slowly than this node writes, and much is buffered.
+        is_congested: The peer reads more slowly than this node writes, and the send buffer is full.
         last_received_s: The loop's time of the last bytes from the peer.
         closed: Done when the channel has ended, with the reason.
     """
@@ -246,8 +246,8 @@ class Channel(asyncio.Protocol):
 
         Args:
             transport: The connection.
-            listener: Takes the messages.
-            max_bytes: A longer message ends the channel.
+            listener: Receives the messages.
+            max_bytes: A longer message closes the channel.
             is_leader: True at the end that opened the connection.
         """
         loop = asyncio.get_running_loop()
@@ -275,39 +275,39 @@ class Channel(asyncio.Protocol):
             self._transport.write(frame_of(payload, masks=self._is_leader))
 
     def close(self, code: int, reason: str) -> None:
-        """Ends the channel at once; the peer gets the reason if it still reads."""
+        """Closes the channel immediately; the peer gets the reason if it is still reading."""
         if self.closed.done():
             return
         self.closed.set_result(reason)
         if self.is_congested or self._transport.is_closing():  # the peer may never read again
             self._transport.abort()
             return
-        # Closing a socket with unread bytes resets the connection, and the peer might never see
-        # the reason. So this end reads on, and drops what it reads, until the peer closes too.
+        # Closing a socket with unread bytes resets the connection, and the peer might never see the
+        # reason. This end therefore keeps reading and discarding until the peer closes too.
         self._linger = self._loop.call_later(LINGER_S, self._transport.abort)
-        farewell = code.to_bytes(2) + close_reason(reason).encode()
-        self._transport.write(frame_of(farewell, Opcode.CLOSE, masks=self._is_leader))
+        close_payload = code.to_bytes(2) + close_reason(reason).encode()
+        self._transport.write(frame_of(close_payload, Opcode.CLOSE, masks=self._is_leader))
         self._transport.write_eof()
         self._transport.resume_reading()
 
     def mute(self) -> None:
-        """Loses all messages of both ends from now on; neither is told (fault injection)."""
+        """Silently drops all further messages in both directions (fault injection)."""
         if self._muted is None:
             self._listener.on_cut()
             self._muted, self._transport = self._transport, _LossyTransport()
             self._muted.pause_reading()
 
     def unmute(self) -> None:
-        """Ends a muted connection: it cannot be used again, since messages were lost on it."""
+        """Aborts a muted connection, which cannot be reused because messages were lost on it."""
         if self._muted is not None:
             self._muted.abort()
 
     def pause(self) -> None:
-        """Hands over no message until ``resume``, and soon reads no more from the peer."""
+        """Delivers no messages until ``resume``, and soon stops reading from the peer."""
         self._is_paused = True
 
     def resume(self) -> None:
-        """Hands over messages again, from the next turn of the loop on."""
+        """Resumes delivering messages, in the next iteration of the event loop."""
         self._is_paused = False
         if self._next is None:
             self._next = self._loop.call_soon(self._go_on)
@@ -315,7 +315,7 @@ class Channel(asyncio.Protocol):
     # --- for asyncio --------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Hands over every message that is complete."""
+        """Delivers every complete message."""
         if not self.closed.done():
             self.last_received_s = self._loop.time()
             self._frames.feed(data)
@@ -345,7 +345,7 @@ class Channel(asyncio.Protocol):
     # --- inside -------------------------------------------------------------------------------
 
     def _hand_over(self) -> None:
-        """Hands over messages until none is left, the listener pauses, or others have a turn."""
+        """Delivers messages until none is left, the listener pauses, or other tasks are due."""
         while not (self._is_paused or self._next is not None or self.closed.done()):
             try:
                 frame = self._frames.read()
@@ -372,7 +372,7 @@ class Channel(asyncio.Protocol):
         self._hand_over()
 
     def _on_other(self, frame: Frame) -> None:
-        """Takes a frame that is no message of the replication protocol."""
+        """Handles a frame that is not a message of the replication protocol."""
         match frame.opcode:
             case Opcode.PING:  # nodes send none, but other servers do
                 self._transport.write(frame_of(frame.payload, Opcode.PONG, masks=self._is_leader))
@@ -385,7 +385,7 @@ class Channel(asyncio.Protocol):
                 )
 
     def _end(self, reason: str) -> None:
-        """Ends the channel without telling the peer, which has closed it or is gone."""
+        """Closes the channel without notifying the peer, which has closed it or is down."""
         if not self.closed.done():
             self.closed.set_result(reason)
         self._transport.close()
@@ -396,7 +396,7 @@ class Channel(asyncio.Protocol):
 
 _HTTP: Final = b"HTTP/1.1 "
 _HEAD_END: Final = b"\r\n\r\n"
-# The head of a node's answer is far shorter.
+# The response headers of a node are far shorter.
 _MAX_HEAD_BYTES: Final = 16 * 1024
 
 
@@ -426,8 +426,8 @@ class _Handshake(asyncio.Protocol):
         self._transport.write(b"".join(self._websocket.data_to_send()))
 
     def data_received(self, data: bytes) -> None:
-        """Takes the answer; if the node accepts, a ``Channel`` takes over the connection."""
-        if self.opened.done():  # the caller gave up before the answer came
+        """Reads the response; if the node accepts, a ``Channel`` takes over the connection."""
+        if self.opened.done():  # the caller gave up before the response arrived
             return
         self._answer += data
         head, end, rest = self._answer.partition(_HEAD_END)
@@ -476,8 +476,8 @@ async def connect(
     Args:
         url: ``ws://HOST:PORT/PATH``.
         headers: Further headers of the request.
-        listener: Takes the messages.
-        max_bytes: A longer message ends the channel.
+        listener: Receives the messages.
+        max_bytes: A longer message closes the channel.
 
     Raises:
         ChannelError: The other node refused the channel, or closed the connection.
@@ -503,8 +503,8 @@ CHECKS_PER_TIMEOUT: Final = 4
 class Silence:
     """Counts the checks since the last message of a peer.
 
-    It does not read a clock. If this process was stopped for a while, the peer was not silent: its
-    messages wait to be read. So a pause of any length counts as one check.
+    It does not read a clock. If this process was suspended for a while, the peer was not silent:
+    its messages are waiting to be read. A pause of any length therefore counts as one check.
 
     Attributes:
         interval_s: Time between two checks.

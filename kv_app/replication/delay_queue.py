@@ -1,7 +1,7 @@
 """The queues between two nodes: entries to be sent, and messages with a link delay.
 
-Link delays are injected at the receiving end: messages are sent at once, and held back there until
-they are due. So they arrive even if their sender dies meanwhile, as on a real network.
+Link delays are injected at the receiving end: messages are sent immediately, and held there until
+they are due. They therefore arrive even if their sender crashes meanwhile, as on a real network.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ class Outbox:
 
     Attributes:
         node_id: The follower's name.
-        send: Sends one message at once, ahead of the entries that wait.
+        send: Sends one message immediately, ahead of the queued entries.
     """
 
     def __init__(
@@ -39,12 +39,12 @@ class Outbox:
         stable_seq: Callable[[], int],
         wait_ns: Callable[[LogRecord], int],
     ) -> None:
-        """Makes an empty outbox.
+        """Creates an empty outbox.
 
         Args:
             node_id: The follower's name.
             send: Sends one message.
-            is_congested: Tells if the follower reads too slowly to send more now.
+            is_congested: Returns whether the follower reads too slowly to send more now.
             stable_seq: Returns the leader's commit position.
             wait_ns: Returns how much of an entry's link delay is left.
         """
@@ -84,7 +84,7 @@ class Outbox:
                 self._records.popleft()
 
     def clear(self) -> None:
-        """Drops all entries that wait."""
+        """Drops all queued entries."""
         self._records.clear()
 
 
@@ -126,13 +126,13 @@ def _frame_of(
 
 
 class Wire(Generic[Item]):
-    """Messages that are on their way to this node, with one timer for all of them."""
+    """Messages in transit to this node, with one timer for all of them."""
 
     def __init__(self, arrive: Callable[[list[Item]], None], now_ns: Callable[[], int]) -> None:
-        """Makes an empty wire.
+        """Creates an empty wire.
 
         Args:
-            arrive: Takes the items that are due, at most ``MAX_BATCH_ENTRIES`` at once.
+            arrive: Receives the items that are due, at most ``MAX_BATCH_ENTRIES`` per call.
             now_ns: A monotonic clock.
         """
         self._arrive = arrive
@@ -169,13 +169,13 @@ class Wire(Generic[Item]):
         await self._empty.wait()
 
     def close(self) -> None:
-        """Drops all items, and ends the timer."""
+        """Drops all items, and stops the timer."""
         self.lose()
         if self._timer is not None:
             self._timer.close()
 
     def _deliver(self, early_ns: int = 0) -> None:
-        """Hands over the items that are due within ``early_ns``, and sets the timer for the rest.
+        """Delivers the items that are due within ``early_ns``, and sets the timer for the rest.
 
         The clock decides what is due, since a timer may fire early: uvloop's by more than 1 ms.
         """

@@ -1,7 +1,7 @@
 """The leader's end of the channel to one follower.
 
-A link reconnects for ever. It sends entries, and reports acknowledgments to its owner, the leader.
-It knows nothing of quorums or of the meaning of entries.
+A link reconnects indefinitely. It sends entries, and reports acknowledgments to its owner, the
+leader. It knows nothing of quorums or of the meaning of entries.
 """
 
 import asyncio
@@ -58,15 +58,15 @@ class Link(Reconnecting):
 
     Attributes:
         index: The follower's number, from 0; its bit in the quorum's masks.
-        progress: What the follower holds and lacks.
-        parts: How many parts of the log or the state were sent to let the follower catch up.
+        progress: Which entries the follower has.
+        parts: How many parts of the log or of a snapshot were sent to let the follower catch up.
         ack_ns: The injected delay of each acknowledgment.
     """
 
     def __init__(
         self, index: int, url: str, settings: Settings, hello: Hello, owner: "LinkOwner"
     ) -> None:
-        """Makes a link that connects once ``run`` is called.
+        """Creates a link that connects once ``run`` is called.
 
         Args:
             index: The follower's number, from 0.
@@ -90,20 +90,20 @@ class Link(Reconnecting):
         self._catch_up: CatchUp | None = None
         # True if this channel's hello said that the cluster is still to be formed.
         self._was_forming = False
-        # The newest round of questions that was sent on this channel.
+        # The newest leadership check that was sent on this channel.
         self._asked = 0
         self._last_sent_s = 0.0
         self._writable = asyncio.Event()
 
     @property
     def counts(self) -> bool:
-        """True while the follower's acknowledgments count for the quorum."""
+        """True while the follower's acknowledgments count toward the quorum."""
         catch_up = self._catch_up
         return catch_up is not None and not (self.progress.is_learner or catch_up.gets_state)
 
     @property
     def gets_state(self) -> bool:
-        """True while the follower is sent the state instead of entries. It does not count then."""
+        """True while the follower receives a snapshot instead of entries, and does not count."""
         return self._catch_up is not None and self._catch_up.gets_state
 
     @property
@@ -131,7 +131,7 @@ class Link(Reconnecting):
         if frames and outbox.send_at_once(frames):
             return
         outbox.push(records)
-        # The follower may not have acknowledged a state yet that it was sent.
+        # The follower may not yet have acknowledged a snapshot that it was sent.
         if max(self.progress.held.contiguous, catch_up.known_seq) + 1 < log.first_seq:
             self._disconnect(
                 CLOSE_TOO_SLOW,
@@ -142,7 +142,7 @@ class Link(Reconnecting):
 
     @property
     def waiting(self) -> int:
-        """How many entries wait for the follower to read."""
+        """How many entries are queued until the follower reads them."""
         return len(self._outbox) if self._outbox is not None else 0
 
     def _wait_ns(self, record: LogRecord) -> int:
@@ -161,7 +161,7 @@ class Link(Reconnecting):
     # --- receiving ----------------------------------------------------------------------------
 
     def on_message(self, payload: bytes) -> None:
-        """Takes a message of the follower; a message that breaks the protocol ends the channel."""
+        """Handles a message from the follower; a protocol violation closes the channel."""
         try:
             self._on(_decode(payload))
         except (*DECODE_ERRORS, ProtocolViolationError) as error:
@@ -170,13 +170,13 @@ class Link(Reconnecting):
             self._disconnect(CLOSE_REFUSED, str(error))
 
     def on_writable(self) -> None:
-        """Sends on: the follower reads again."""
+        """Resumes sending, because the follower is reading again."""
         self._writable.set()
         if self._outbox is not None:
             self._outbox.flush()
 
     def on_cut(self) -> None:
-        """Loses all that is on its way, in both directions."""
+        """Drops everything in transit, in both directions."""
         self._acks.lose()
         self._send(_encode(Lost()))
 
@@ -198,10 +198,10 @@ class Link(Reconnecting):
                 self._on_refusal(message)
 
     def _on_refusal(self, refusal: Refusal) -> None:
-        """Ends the channel, and perhaps the epoch, if the follower has promised a newer one.
+        """Closes the channel, and may end the epoch if the follower has promised a newer one.
 
-        Only a follower of the same cluster can end an epoch. A leader that still forms its cluster
-        heeds any promise: it proves that a cluster exists.
+        Only a follower of the same cluster can end an epoch. A leader that is still forming its
+        cluster respects any promise, which proves that a cluster exists.
         """
         is_same_cluster = refusal.cluster_id == self._hello.cluster_id
         if refusal.promised and (is_same_cluster or self._owner.base is None):
@@ -209,7 +209,7 @@ class Link(Reconnecting):
         raise ChannelError(f"the follower refused the channel: {refusal.reason}")
 
     def _on_acks(self, due: Sequence[Ack]) -> None:
-        """Takes acknowledgments whose link delay is over."""
+        """Handles acknowledgments whose link delay has elapsed."""
         try:
             for ack in due:
                 self._on_ack(ack.ranges)
@@ -320,7 +320,7 @@ class Link(Reconnecting):
             raise ChannelError(channel.closed.result())
 
     def _check_allowed(self) -> None:
-        """Ends an attempt to connect if the link was cut or muted meanwhile."""
+        """Aborts a connection attempt if the link was cut or muted meanwhile."""
         if not self.may_connect:
             raise ChannelError(CUT if self.is_cut else ISOLATED)
 
@@ -339,7 +339,7 @@ class Link(Reconnecting):
         return channel
 
     async def _serve(self) -> None:
-        """Sends what the follower lacks, then keeps the channel alive until it ends."""
+        """Sends what the follower is missing, then keeps the channel alive until it closes."""
         channel = self._channel
         if channel is None:
             raise ChannelError("the channel was closed")
@@ -403,7 +403,7 @@ class Link(Reconnecting):
             self._disconnect(CLOSE_NORMAL, "the leader had an internal error (see its log)")
 
     async def _give_way(self, channel: Channel) -> None:
-        """Lets the writes of clients go first, and waits while the follower does not read."""
+        """Yields to client writes, and waits while the follower is not reading."""
         self.parts += 1
         self._writable.clear()
         if channel.is_congested:
@@ -418,8 +418,8 @@ class Link(Reconnecting):
                 CLOSE_SILENT,
                 f"the follower sent nothing for {self._settings.heartbeat_timeout_s:g} s",
             )
-        # A follower does not answer the parts of a snapshot: even while these are sent, a heartbeat
-        # has to ask for a sign of life.
+        # A follower does not reply to the parts of a snapshot, so heartbeats are needed even while
+        # those are being sent.
         elif now_s - min(self._last_sent_s, channel.last_received_s) > silence.interval_s / 2:
             self._send(_encode(Heartbeat(self._owner.log.last_seq, self._owner.stable_seq)))
 
@@ -429,7 +429,7 @@ class Link(Reconnecting):
             self._channel.close(code, reason)
 
     def _down(self) -> None:
-        """Forgets the channel; the log still has all that was not acknowledged."""
+        """Forgets the channel; the log still has everything that was not acknowledged."""
         was_connected, self.is_connected = self.is_connected, False
         if self._channel is not None:
             self._channel.close(CLOSE_NORMAL, "the leader closed the channel")
@@ -437,7 +437,7 @@ class Link(Reconnecting):
         self._acks.close()
         self._outbox = self._catch_up = None
         if self._owner.base is None and self.progress.has_data is False:
-            # It may come back with data: until it is heard again, no cluster is formed with it.
+            # It may return with data, so no cluster is formed with it until it reports again.
             self.progress.has_data = None
         if was_connected:
             why = self.detail or "this node closed the channel"
@@ -454,12 +454,12 @@ class Link(Reconnecting):
 
 
 class CatchUp(Protocol):
-    """Sends one follower what it lacks; see ``roles/catch_up.py``.
+    """Sends one follower what it is missing; see ``roles/catch_up.py``.
 
     Attributes:
-        is_live: True once the whole log was handed on, and new entries follow by ``Link.offer``.
-        gets_state: True while the state is sent, and no entries.
-        known_seq: The position of the last state that was sent to its end; 0 if none was.
+        is_live: True once the entire log has been queued, and new entries follow by ``Link.offer``.
+        gets_state: True while a snapshot is being sent instead of entries.
+        known_seq: The position of the last snapshot that was sent completely; 0 if none was.
     """
 
     is_live: bool
@@ -471,10 +471,10 @@ class CatchUp(Protocol):
         """The leader must remember deletions above this position for the follower, if any."""
 
     def go_on(self) -> bool:
-        """Hands on the next part of the log; returns True if that was the last."""
+        """Queues the next part of the log; returns True if that was the last."""
 
     async def run(self) -> None:
-        """Sends what the follower lacks, no faster than it reads, until it is live."""
+        """Sends what the follower is missing, no faster than it reads, until it is live."""
 
 
 class LinkOwner(Protocol):
@@ -483,8 +483,9 @@ class LinkOwner(Protocol):
     Attributes:
         log: Its newest entries.
         now_ns: Its monotonic clock.
-        on_acknowledged: Called with the positions that a follower has acknowledged. An attribute,
-            so that it can be the counting function itself: each write calls it for each follower.
+        on_acknowledged: Called with the positions that a follower has acknowledged. It is an
+            attribute so that it can be the counting function itself, which runs once per write and
+            follower.
     """
 
     log: Log
@@ -511,31 +512,31 @@ class LinkOwner(Protocol):
         Args:
             held: The positions that the follower holds.
             outbox: Sends to the follower.
-            give_way: Lets other tasks go first, and waits while the follower does not read.
-            on_state_sent: Called when entries follow again after a state was sent.
+            give_way: Yields to other tasks, and waits while the follower is not reading.
+            on_state_sent: Called when entries resume after a snapshot.
         """
 
     def on_tried(self) -> None:
         """The first attempt to reach a follower has failed."""
 
     def on_welcome(self, link: Link, welcome: Welcome) -> None:
-        """A follower has said what it holds.
+        """A follower has reported what it holds.
 
         Raises:
             ChannelError: The follower may not follow; the message says why.
         """
 
     def on_connected(self, link: Link) -> None:
-        """A follower takes entries from now on."""
+        """A follower is now receiving entries."""
 
     def may_admit(self, link: Link) -> bool:
-        """Tells if a learner that has caught up may be given the base."""
+        """Returns whether a learner that has caught up may be given the base."""
 
     def on_base_held(self, link: Link) -> None:
-        """A follower holds the base: it has just got it, or has come back with it."""
+        """A follower holds the base: it has just received it, or has reconnected with it."""
 
     def on_confirmed(self, link: Link, number: int) -> None:
-        """A follower has answered a question: it still follows this leader."""
+        """A follower has answered a leadership check: it still follows this leader."""
 
     def on_superseded(self, link: Link, promised: int) -> None:
         """A follower has promised a newer epoch, or another attempt at this one."""

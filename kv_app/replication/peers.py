@@ -28,7 +28,7 @@ MEDIA_TYPE: Final = "application/msgpack"
 # Every request from a node to another one has this header.
 NODE_HEADER: Final = "Quorumeter-Node"
 LENGTH_BYTES: Final = 4
-# A longer answer or message of a snapshot is refused. An entry with the largest value fits.
+# A longer response or snapshot message is rejected. An entry with the largest value fits.
 MAX_FRAME_BYTES: Final = 1 << 28
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -36,37 +36,37 @@ _decode_answer: Final = msgspec.msgpack.Decoder(Answer).decode
 
 
 class PeerError(Exception):
-    """A node did not answer, or its answer is invalid."""
+    """A node is unreachable, or its response is invalid."""
 
 
 class PeerStatusError(PeerError):
-    """A node answered with another status than 200."""
+    """A node responded with a status other than 200."""
 
 
 class PeerAnswerTooLongError(PeerError):
-    """A node's answer is longer than allowed."""
+    """A node's response is longer than allowed."""
 
 
 class Peers(Protocol):
     """Calls other nodes."""
 
     async def call(self, url: str, question: Question, timeout_s: float) -> Answer:
-        """Asks a node; the whole answer has to arrive within the timeout.
+        """Sends a request to a node; the complete response must arrive within the timeout.
 
         Raises:
-            PeerError: The node did not answer in time.
+            PeerError: The node did not respond in time.
         """
 
     def fetch_snapshot(self, url: str, question: FetchSnapshot) -> AsyncIterator[bytes]:
         """Yields the messages of a node's snapshot.
 
         Raises:
-            PeerError: The node did not answer, or stopped before the end.
+            PeerError: The node did not respond, or stopped before the end.
         """
 
 
 async def ask(peers: Peers, url: str, question: Question, timeout_s: float) -> Answer | None:
-    """Returns a node's answer; None if it does not arrive in time, or is invalid."""
+    """Returns a node's response; None if it does not arrive in time, or is invalid."""
     try:
         answer = await peers.call(url, question, timeout_s)
         check_answer(answer)
@@ -82,9 +82,9 @@ async def ask(peers: Peers, url: str, question: Question, timeout_s: float) -> A
 async def ask_all(
     peers: Peers, urls: Sequence[str], question: Question, timeout_s: float
 ) -> dict[str, Answer]:
-    """Asks some nodes at the same time; returns the answers that arrived in time, by URL."""
+    """Asks nodes concurrently; returns the responses that arrived in time, by URL."""
     answers = await asyncio.gather(*(ask(peers, url, question, timeout_s) for url in urls))
-    return {url: one for url, one in zip(urls, answers, strict=True) if one is not None}
+    return {url: answer for url, answer in zip(urls, answers, strict=True) if answer is not None}
 
 
 class HttpPeers:
@@ -113,7 +113,7 @@ class HttpPeers:
         """Returns the body of a GET of a node's HTTP API.
 
         Raises:
-            PeerError: The node did not answer in time, or not with status 200, or too much.
+            PeerError: The response was late or too long, or its status was not 200.
         """
         return bytes(await self._body(url, path, None, timeout_s, max_bytes))
 
@@ -134,11 +134,11 @@ class HttpPeers:
         timeout_s: float,
         max_bytes: int,
     ) -> bytearray:
-        """Returns a whole answer, which has to arrive within the timeout."""
+        """Returns a complete response, which has to arrive within the timeout."""
         body = bytearray()
         try:
             async with (
-                # The client's own timeouts begin anew with each byte that arrives.
+                # The client's own timeouts restart with each byte that arrives.
                 asyncio.timeout(timeout_s),
                 self._answer(url, path, question, timeout_s) as response,
             ):
@@ -199,7 +199,7 @@ def _request(
 
 @functools.cache
 def _no_certificates() -> ssl.SSLContext:
-    """Returns a context without certificates: to read these would block the loop for 25 ms."""
+    """Returns a context without certificates, since loading them blocks the loop for 25 ms."""
     return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 

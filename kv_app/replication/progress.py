@@ -1,4 +1,4 @@
-"""What a follower holds and lacks, as far as its leader knows. Pure."""
+"""Which entries a follower has, as far as its leader knows. Pure."""
 
 from collections.abc import Sequence
 
@@ -23,8 +23,8 @@ class Progress:
         has_data: True if it holds another cluster's entries, False if it is empty or holds this
             cluster's. None if that is unknown: it has not answered yet, or has disconnected before
             the cluster was formed.
-        truncate_to: Its entries above this position are of another epoch, and have to be replaced;
-            None if there are none.
+        truncate_to: Its entries above this position belong to another epoch, and have to be
+            replaced; None if there are none.
     """
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class Progress:
     def welcomed(
         self, welcome: Welcome, epoch: int, base: BaseRecord | None, last_seq: int
     ) -> None:
-        """Begins anew with the positions in a follower's welcome.
+        """Resets the progress to the positions in a follower's welcome.
 
         Args:
             welcome: The welcome.
@@ -107,14 +107,14 @@ class Progress:
         """Returns the positions that the follower holds above ``seq``, as ascending ranges."""
         first = seq + 1
         held = [SeqRange(1, self.held.contiguous), *self.held.ranges_above()]
-        return [SeqRange(max(first, one.first), one.last) for one in held if one.last >= first]
+        return [SeqRange(max(first, span.first), span.last) for span in held if span.last >= first]
 
 
 def common_prefix(welcome: Welcome, base: BaseRecord) -> int:
     """Returns the position up to which a follower's log of an older epoch agrees with a base.
 
-    The follower knows these entries to be committed, so every later base has them. If an epoch has
-    begun by force since, there are none (rule 23).
+    The follower knows that these entries are committed, so every later base has them. If there has
+    been a forced promotion since, no entries are sure to agree (rule 23).
     """
     if welcome.base_epoch == 0 or base.forced > welcome.base_epoch:
         return 0

@@ -1,4 +1,4 @@
-"""A channel that reconnects whenever it has ended, unless it is cut on purpose."""
+"""A channel that reconnects whenever it closes, unless fault injection has cut it."""
 
 import asyncio
 import logging
@@ -26,13 +26,13 @@ class Reconnecting(ABC):
     Attributes:
         url: The other node's URL.
         is_connected: True while the channel is open and the other node has accepted it.
-        is_tried: True once the first attempt to connect has ended, with success or without.
+        is_tried: True once the first connection attempt has succeeded or failed.
         is_cut: True while the channel is kept closed on purpose (fault injection).
         detail: Why it is not connected.
     """
 
     def __init__(self, url: str, reconnect_max_s: float) -> None:
-        """Makes a link that connects once ``run`` is called.
+        """Creates a link that connects once ``run`` is called.
 
         Args:
             url: The other node's URL.
@@ -51,12 +51,12 @@ class Reconnecting(ABC):
         self._may_connect.set()
 
     def cut(self) -> None:
-        """Ends the channel and keeps it closed until ``mend`` (fault injection)."""
+        """Closes the channel and keeps it closed until ``restore`` (fault injection)."""
         self.is_cut = True
         self._may_connect.clear()
         self.on_cut()
         self._disconnect(CLOSE_NORMAL, CUT)
-        self._down()  # at once: the link must neither count nor send any more
+        self._down()  # immediately, because the link must no longer count or send
 
     def mend(self) -> None:
         """Lets a link that was cut connect again."""
@@ -76,7 +76,7 @@ class Reconnecting(ABC):
         return self._may_connect.is_set()
 
     def mute(self) -> None:
-        """Loses all messages of both nodes until ``unmute``; neither is told (fault injection)."""
+        """Silently drops all messages in both directions until ``unmute`` (fault injection)."""
         self._is_muted = True
         self._may_connect.clear()
         self._muted = self._channel
@@ -92,7 +92,7 @@ class Reconnecting(ABC):
         self._allow()
 
     async def run(self) -> None:
-        """Connects, again and again, until it is cancelled."""
+        """Keeps reconnecting until it is canceled."""
         failures = 0
         while True:
             await self._may_connect.wait()
@@ -103,7 +103,7 @@ class Reconnecting(ABC):
             except (ChannelError, OSError) as error:
                 self._note(str(error))
             except Exception:
-                # A bug must not end the link for good.
+                # A bug must not disable the link permanently.
                 logger.exception("An internal error occurred on the link to %s.", self.url)
                 self._note("the leader had an internal error (see its log)")
             finally:
@@ -132,11 +132,11 @@ class Reconnecting(ABC):
 
     @abstractmethod
     def on_cut(self) -> None:
-        """Loses all messages that are on their way."""
+        """Drops all messages in transit."""
 
     @abstractmethod
     def _disconnect(self, code: int, reason: str) -> None:
-        """Ends the channel, if it is open, and notes why."""
+        """Closes the channel, if it is open, and records why."""
 
     @abstractmethod
     def _down(self) -> None:

@@ -55,7 +55,7 @@ class OpenChannel(Protocol):
     """The follower's end of a channel, as its session uses it.
 
     Attributes:
-        is_congested: The leader reads too slowly, and much is buffered.
+        is_congested: The leader reads too slowly, and the send buffer is full.
         closed: Done when the channel has ended, with the reason.
     """
 
@@ -66,16 +66,16 @@ class OpenChannel(Protocol):
         """Sends one message; does nothing if the channel has ended."""
 
     def close(self, code: int, reason: str) -> None:
-        """Ends the channel with a reason, unless it has ended."""
+        """Closes the channel with a reason, unless it is already closed."""
 
     def pause(self) -> None:
-        """Hands over no message until ``resume``."""
+        """Delivers no messages until ``resume``."""
 
     def resume(self) -> None:
-        """Hands over messages again."""
+        """Resumes delivering messages."""
 
     def trust(self) -> None:
-        """Allows longer messages than a hello, which was accepted."""
+        """Raises the message size limit, because the hello was accepted."""
 
 
 class SessionOwner(Protocol):
@@ -88,16 +88,16 @@ class SessionOwner(Protocol):
         """Decides whether to follow a leader."""
 
     async def flush(self) -> None:
-        """Makes all entries durable that were taken."""
+        """Makes all received entries durable."""
 
     def welcome(self) -> Welcome:
         """Returns the answer to a hello."""
 
     def fail(self, error: StorageError) -> None:
-        """Ends the process: its disk failed."""
+        """Exits the process, because its disk failed."""
 
     def is_followed(self, session: "Session") -> bool:
-        """Tells if a channel is the one whose entries the replica takes."""
+        """Returns whether the replica accepts entries from this channel."""
 
     def replace(self, keep: int) -> None:
         """Prepares to replace all entries above a position."""
@@ -110,7 +110,7 @@ class SessionOwner(Protocol):
 
     @property
     def is_behind(self) -> bool:
-        """True while too many entries wait for the disk to take more."""
+        """True while too many entries are waiting for the disk to accept more of them."""
 
     def note_stable(self, stable_seq: int) -> None:
         """Notes the leader's commit position."""
@@ -119,17 +119,17 @@ class SessionOwner(Protocol):
         """A snapshot follows."""
 
     def install(self, part: SnapshotChunk | SnapshotKeys) -> None:
-        """Takes the next part of a snapshot."""
+        """Installs the next part of a snapshot."""
 
     def finish_snapshot(self, end: SnapshotEnd, done: Callable[[], None]) -> bool:
-        """Takes the end of a snapshot."""
+        """Handles the end of a snapshot."""
 
 
 class Session:
     """One replication channel on the follower's side, from hello to its end.
 
-    Each message is handled in the turn of the event loop in which it arrived. Only the welcome
-    waits, for the disk, and entries with a link delay.
+    Each message is handled in the event loop iteration in which it arrived. The exceptions are the
+    welcome, which waits for the disk, and entries with a link delay.
     """
 
     def __init__(
@@ -138,11 +138,12 @@ class Session:
         silence_s: float,
         now_ns: Callable[[], int] = time.perf_counter_ns,
     ) -> None:
-        """Makes a session; ``serve`` gives it a channel.
+        """Creates a session; ``serve`` gives it a channel.
 
         Args:
-            accept: Returns the follower that takes a leader's entries, or raises ``ChannelError``.
-            silence_s: A leader that sends nothing for so long is taken for dead.
+            accept: Returns the follower that receives a leader's entries, or raises
+                ``ChannelError``.
+            silence_s: A leader that sends nothing for this long is presumed dead.
             now_ns: A monotonic clock.
         """
         self._accept = accept
@@ -185,12 +186,12 @@ class Session:
 
     @property
     def is_open(self) -> bool:
-        """False once the channel has ended, though entries may still be on their way."""
+        """False once the channel has closed, though entries may still be in transit."""
         return not self._channel.closed.done()
 
     @property
     def _follower(self) -> SessionOwner:
-        """The follower that takes the leader's messages; there is none before the hello."""
+        """The follower that receives the leader's messages; there is none before the hello."""
         if self._accepted is None:
             raise ProtocolViolationError("the first message on a channel must be a hello")
         return self._accepted
@@ -204,7 +205,7 @@ class Session:
     # --- events of the channel ----------------------------------------------------------------
 
     def on_message(self, payload: bytes) -> None:
-        """Takes a message of the leader; a message that breaks the protocol ends the channel."""
+        """Handles a message from the leader; a protocol violation closes the channel."""
         self._silence.heard()
         try:
             self._on(self._read(payload))
@@ -216,15 +217,15 @@ class Session:
         self._pause_or_resume()
 
     def on_cut(self) -> None:
-        """Loses all that is on its way: this node is isolated."""
+        """Drops everything in transit, because this node is isolated."""
         self._wire.lose()
 
     def on_writable(self) -> None:
-        """The leader reads its answers again, and so may ask for more."""
+        """The leader is reading replies again, so more of its messages can be handled."""
         self._pause_or_resume()
 
     def _end_for(self, error: Exception) -> None:
-        """Ends the channel and tells the leader why; a failed disk ends the process."""
+        """Closes the channel and tells the leader why; exits the process if the disk failed."""
         match error:
             case SupersededError():
                 refusal = self._refusal(str(error), error.promised, error.cluster_id)
@@ -236,15 +237,15 @@ class Session:
             case StorageError() if self._accepted is not None:
                 self._accepted.fail(error)
             case _:
-                # If the channel stayed open, heartbeats would go on, and the leader would wait for
-                # acknowledgments that never come.
+                # If the channel stayed open, heartbeats would continue, and the leader would wait
+                # for acknowledgments that never come.
                 logger.error("An internal error occurred on a replication channel.", exc_info=error)
                 self.close(
                     CLOSE_NORMAL, Refusal("this node had an internal error (see its log)", 0, "")
                 )
 
     def _pause_or_resume(self) -> None:
-        """Takes messages only while the disk keeps up and the leader reads the answers."""
+        """Reads messages only while the disk keeps up and the leader reads the replies."""
         is_paused = self._channel.is_congested or self._waits_for_disk
         if is_paused != self._is_paused:
             self._is_paused = is_paused
@@ -311,7 +312,7 @@ class Session:
     # --- taking -------------------------------------------------------------------------------
 
     def _on_entries(self, message: Entries | Delayed) -> None:
-        """Takes entries, or holds them back until their link delays are over."""
+        """Applies entries, or holds them back until their link delays have elapsed."""
         wait_ns = [0] * len(message.entries)
         if isinstance(message, Delayed):
             wait_ns, self._is_fifo = message.wait_ns, message.is_fifo
@@ -326,17 +327,17 @@ class Session:
         self._wire.carry(zip(sent, wait_ns, strict=True), is_fifo=self._is_fifo)
 
     def _on_arrived(self, due: list[tuple[Entry, int]]) -> None:
-        """Takes entries whose link delays are over."""
+        """Applies entries whose link delays have elapsed."""
         try:
             self._take([entry for entry, _ in due], max(stable_seq for _, stable_seq in due))
         except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
             self._end_for(error)
 
     def _take(self, entries: list[Entry], stable_seq: int) -> None:
-        """Takes entries, but ignores them while a snapshot is under way.
+        """Applies entries, but ignores them while a snapshot is in progress.
 
-        None could be settled before its end, so they would only fill the memory. The leader sends
-        them again, since they are not acknowledged.
+        None could be settled before the snapshot ends, so they would only fill memory. The leader
+        sends them again, since they are not acknowledged.
         """
         if self._is_installing:
             return
@@ -354,7 +355,7 @@ class Session:
     ) -> None:
         match message:
             case SnapshotBegin():
-                # The leader sends entries again that the snapshot does not have.
+                # The leader resends the entries that the snapshot does not include.
                 self._wire.lose()
                 self._follower.begin_snapshot(message)
                 self._is_installing, self._snapshot_seq = True, message.stable_seq
@@ -401,20 +402,20 @@ class Session:
     # --- the end ------------------------------------------------------------------------------
 
     def replace(self) -> None:
-        """Ends this channel because the leader has opened another one."""
+        """Closes this channel because the leader has opened another one."""
         self.close(CLOSE_REPLACED, Refusal("the leader opened another channel", 0, ""))
 
     def supersede(self, promised: int, cluster_id: str) -> None:
-        """Ends this channel because this node has promised another epoch in a cluster."""
+        """Closes this channel because this node has promised another epoch in a cluster."""
         reason = f"this node has promised epoch {promised}"
         self.close(CLOSE_REFUSED, self._refusal(reason, promised, cluster_id))
 
     def _refusal(self, reason: str, promised: int, cluster_id: str) -> Refusal:
         """Returns a refusal, which names the promise only to a leader of the same cluster.
 
-        Epochs of another cluster mean nothing to a leader, and a cluster's id is a secret of its
-        nodes. But a leader that still forms its cluster gets the epoch: it has to know that a
-        cluster exists.
+        Epochs of another cluster mean nothing to a leader, and a cluster's ID is a secret of its
+        nodes. But a leader that is still forming its cluster gets the epoch, because it has to know
+        that a cluster exists.
         """
         hello = self._hello
         if hello is not None and hello.cluster_id == cluster_id:
@@ -423,7 +424,7 @@ class Session:
         return Refusal(reason, promised if is_forming else 0, "")
 
     def close(self, code: int, refusal: Refusal) -> None:
-        """Sends a refusal, and ends the channel."""
+        """Sends a refusal, and closes the channel."""
         self._wire.lose()
         if self._channel.closed.done():
             return
@@ -432,7 +433,7 @@ class Session:
         self._channel.close(code, refusal.reason)
 
     def _watch(self) -> None:
-        """Ends the channel if the leader was silent for too long, else checks again later."""
+        """Closes the channel if the leader has been silent too long, or checks again later."""
         if self._waits_for_disk:
             self._silence.heard()
         if self._channel.closed.done():

@@ -1,4 +1,4 @@
-"""Timers that are exact enough for link delays.
+"""Timers that are precise enough for link delays.
 
 The timers of an event loop count whole milliseconds. uvloop's fire up to 1 ms early or late, and
 each measurement would count that error as a cost of the system. Linux has timers with a descriptor
@@ -33,7 +33,7 @@ class Timer(Protocol):
         """Sets the time, on ``time.perf_counter_ns``; an earlier setting is forgotten."""
 
     def close(self) -> None:
-        """Ends the timer: it does not call back any more."""
+        """Stops the timer, which then no longer calls back."""
 
 
 @cache
@@ -66,7 +66,7 @@ class LoopTimer:
         self._handle = self._loop.call_later((wait_ms - 0.25) / 1000, self._on_due)
 
     def close(self) -> None:
-        """Ends the timer."""
+        """Stops the timer."""
         if self._handle is not None:
             self._handle.cancel()
 
@@ -80,7 +80,7 @@ class _TimerSpec(ctypes.Structure):
 
 
 class DescriptorTimer:
-    """A Linux timer with a descriptor, exact to tens of microseconds.
+    """A Linux timer with a descriptor, precise to tens of microseconds.
 
     Raises:
         OSError: The system has no such timer, or no free descriptor.
@@ -111,7 +111,7 @@ class DescriptorTimer:
             raise OSError(ctypes.get_errno(), "timerfd_settime")
 
     def close(self) -> None:
-        """Ends the timer."""
+        """Stops the timer."""
         if self._fd >= 0:
             self._loop.remove_reader(self._fd)
             os.close(self._fd)
@@ -120,13 +120,13 @@ class DescriptorTimer:
     def _on_readable(self) -> None:
         try:
             os.read(self._fd, 8)
-        except BlockingIOError:  # armed anew since it fired
+        except BlockingIOError:  # rearmed since it fired
             return
         self._on_due()
 
 
 def make_timer(loop: asyncio.AbstractEventLoop, on_due: Callable[[], None]) -> Timer:
-    """Returns the most exact timer that this system has."""
+    """Returns the most precise timer that this system has."""
     if sys.platform == "linux":
         with contextlib.suppress(OSError, AttributeError):
             return DescriptorTimer(loop, on_due)
