@@ -1,12 +1,12 @@
 """Brings one follower up to the end of the leader's log, over one open channel.
 
-The leader sends the entries that the follower lacks, part by part. If its log has dropped one of
-them, it sends its committed state instead. It sends no entries meanwhile, so that neither end has
-to keep in memory what is written in that time.
+The leader sends the entries that the follower is missing, part by part. If its log has dropped one
+of them, it sends a snapshot of its committed state instead. It sends no entries meanwhile, so that
+neither end has to buffer the writes made during the transfer.
 
-If more is written meanwhile than the log holds, the follower gets a second state with only the
-versions that are newer than the first state, and so on. Each one is smaller than the one before,
-until the log still has all that the follower lacks.
+If more is written meanwhile than the log holds, the follower gets a second snapshot with only the
+versions that are newer than the first, and so on. Each is smaller than the one before, until the
+log has everything that the follower is missing.
 """
 
 import logging
@@ -21,22 +21,23 @@ from kv_app.roles.write_path import WritePath
 
 logger = logging.getLogger("kv_app.replication.link")
 
-# After so many entries, which take some milliseconds, other requests get their turn.
+# After this many entries, which take a few milliseconds, other requests get to run.
 RECORDS_PER_STEP: Final = 1024
-# The same for a state, after this many keys or bytes, which take a millisecond or two. One message
-# per turn would be too slow: a state has hundreds, and with only changes most are nearly empty.
+# The same for a snapshot, after this many keys or bytes, which take a millisecond or two. One
+# message per loop iteration would be too slow: a snapshot has hundreds, and in an incremental one
+# most are nearly empty.
 KEYS_PER_STEP: Final = 2048
 BYTES_PER_STEP: Final = 1 << 16
 
 
 class CatchUp:
-    """Sends one follower what it lacks, until it has the whole log.
+    """Sends one follower what it is missing, until it has the entire log.
 
     Attributes:
-        is_live: True once the whole log was handed on. From then on ``Link.offer`` sends new
+        is_live: True once the entire log has been queued. From then on ``Link.offer`` sends new
             entries as they are appended.
-        gets_state: True while the state is sent, and no entries.
-        known_seq: The position of the last state that was sent to its end; 0 if none was.
+        gets_state: True while a snapshot is being sent instead of entries.
+        known_seq: The position of the last snapshot that was sent completely; 0 if none was.
     """
 
     def __init__(
@@ -53,8 +54,8 @@ class CatchUp:
             source: The leader's log and state.
             held: The positions that the follower holds.
             outbox: Sends to the follower.
-            give_way: Lets other tasks go first, and waits while the follower does not read.
-            on_state_sent: Called when entries follow again after a state was sent.
+            give_way: Yields to other tasks, and waits while the follower is not reading.
+            on_state_sent: Called when entries resume after a snapshot.
         """
         self.is_live = False
         self._source = source
@@ -74,7 +75,7 @@ class CatchUp:
         return None if self.is_live else self._needs_deletions_above
 
     def go_on(self) -> bool:
-        """Hands on the next part of the log; returns True if that was the last.
+        """Queues the next part of the log; returns True if that was the last.
 
         There must be no ``await`` between reading the end of the log and setting ``is_live``: an
         entry appended in between would be sent neither here nor by ``Link.offer``.
@@ -85,18 +86,18 @@ class CatchUp:
             return False
         last = min(self._next_seq + RECORDS_PER_STEP - 1, log.last_seq)
         missing = log.between(self._next_seq, last)
-        self._outbox.push(one for one in missing if not self._held.holds(one.entry.seq))
+        self._outbox.push(record for record in missing if not self._held.holds(record.entry.seq))
         self._next_seq = last + 1
         self.is_live = last == log.last_seq
         self._outbox.flush()
         return self.is_live
 
     async def run(self) -> None:
-        """Sends what the follower lacks, no faster than it reads, until it is live."""
+        """Sends what the follower is missing, no faster than it reads, until it is live."""
         while True:
-            had_state = self.gets_state
+            was_receiving_snapshot = self.gets_state
             is_live = self.go_on()
-            if had_state and not self.gets_state:
+            if was_receiving_snapshot and not self.gets_state:
                 self._on_state_sent()
             if is_live:
                 return
@@ -107,23 +108,23 @@ class CatchUp:
     async def _send_state(self) -> None:
         source = self._source
         position = source.tracker.stable_seq
-        # If a deletion was forgotten, the follower gets the whole state instead of the changes, and
+        # If a deletion was forgotten, the follower gets a full snapshot instead of the changes, and
         # drops all keys that are not in it.
         since = self.known_seq if source.state.forgotten_seq <= self.known_seq else 0
         self._needs_deletions_above = since or position
         self._log_start(since, position)
-        # The state has the entries that still wait, and no entry may be sent while it is.
+        # The snapshot covers the queued entries, and no entry may be sent during the transfer.
         self._outbox.clear()
         remembered = source.idempotency.remembered(position, since)
         frames = snapshot_frames(source.state, remembered, position, since)
-        most = max(1, KEYS_PER_STEP * BUCKETS // max(len(source.state), 1))
+        frames_per_step = max(1, KEYS_PER_STEP * BUCKETS // max(len(source.state), 1))
         sent = sent_bytes = 0
         for frame in frames:
             if since and source.state.forgotten_seq > since:
-                return  # these changes lack a deletion: the whole state follows
+                return  # these changes would miss a deletion, so a full snapshot follows
             self._outbox.send(frame)
             sent, sent_bytes = sent + 1, sent_bytes + len(frame)
-            if sent >= most or sent_bytes >= BYTES_PER_STEP:
+            if sent >= frames_per_step or sent_bytes >= BYTES_PER_STEP:
                 sent = sent_bytes = 0
                 await self._give_way()
         self.known_seq = self._needs_deletions_above = position

@@ -14,7 +14,7 @@ class Waiter(Protocol):
     """Waits for a commit: a future, or another object with these three methods."""
 
     def done(self) -> bool:
-        """Tells if the wait is over."""
+        """Returns whether the wait is over."""
 
     def set_result(self, result: None, /) -> None:
         """The entry is committed."""
@@ -24,14 +24,14 @@ class Waiter(Protocol):
 
 
 class CommitWaits:
-    """The requests that wait until their write is committed, retries too.
+    """The requests, including retries, that are waiting for their write to commit.
 
     All have the same timeout, so they expire in the order in which they came: one timer for the
     oldest is enough.
     """
 
     def __init__(self, timeout_s: float, limit: int, now_ns: Callable[[], int]) -> None:
-        """Makes an empty set.
+        """Creates an empty set.
 
         Args:
             timeout_s: How long a request waits.
@@ -55,8 +55,8 @@ class CommitWaits:
         """Waits until a record is committed.
 
         Raises:
-            OutcomeUnknownError: Its quorum did not answer within ``REQUEST_TIMEOUT``, or all waits
-                were ended.
+            OutcomeUnknownError: Its quorum did not acknowledge it within ``REQUEST_TIMEOUT``, or
+                all waits were ended.
         """
         if record.committed:
             return
@@ -71,20 +71,20 @@ class CommitWaits:
             raise
 
     def add(self, record: LogRecord, waiter: "Waiter") -> None:
-        """Tells a waiter when a record is committed, or that its outcome is unknown.
+        """Notifies a waiter when a record is committed, or when its outcome is unknown.
 
         Args:
             record: Not committed yet.
             waiter: The waiter.
 
         Raises:
-            OutcomeUnknownError: Too many requests wait already, or all waits were ended.
+            OutcomeUnknownError: Too many requests are already waiting, or all waits were ended.
         """
         if self._over:
             raise unknown(record, self._over)
         if self._waiting >= self._limit:
             raise unknown(record, "too many requests are already waiting")
-        if len(self._deadlines) >= 2 * self._limit:  # most are over, after one that is not
+        if len(self._deadlines) >= 2 * self._limit:  # most are done, behind one that is not
             self._deadlines = deque(wait for wait in self._deadlines if not wait[2].done())
         while self._deadlines and self._deadlines[0][2].done():
             self._deadlines.popleft()

@@ -26,7 +26,7 @@ from kv_app.replica.snapshot import SnapshotReader
 from kv_app.replica.staging import StagedLog
 from kv_app.replication.session import Session
 
-# If more bytes of entries wait for the disk, the follower reads no more until a sync has ended.
+# With more unsynced bytes than this, the follower stops reading until a sync has finished.
 MAX_UNSYNCED_BYTES = 8 << 20
 
 
@@ -34,7 +34,7 @@ class Follower:
     """A replica that follows one leader at a time, or waits for one.
 
     Attributes:
-        replica: What the node holds.
+        replica: The node's data.
         leader_url: The URL for clients that the leader gave in its hello.
         reads: The reads that wait for a position.
         batch_entries: How many entries came in one message.
@@ -50,12 +50,12 @@ class Follower:
         self.batch_entries = Histogram(SIZE_BOUNDS)
         self._settings = settings
         self._session: Session | None = None
-        # The hello of a leader that still forms its cluster. It gets no promise (rule 4): it may
-        # die before the cluster is formed, and another leader may come.
+        # The hello of a leader that is still forming its cluster. It gets no promise (rule 4),
+        # because it may crash before the cluster is formed, and another leader may connect.
         self._forming: Hello | None = None
-        # The incarnation that this node takes if it joins that cluster.
+        # The incarnation that this node gets if it joins that cluster.
         self._next_incarnation = ""
-        # Takes the leader's entries: the replica, or a new log that is staged beside it.
+        # Receives the leader's entries: the replica, or a new log that is staged beside it.
         self._sink: Replica | StagedLog = replica
         self._snapshot: SnapshotReader | None = None
         # The position of the last complete snapshot on this channel; the next one may build on it.
@@ -73,7 +73,7 @@ class Follower:
         return self._session is not None and self._session.is_open
 
     async def stop(self) -> None:
-        """Makes all entries durable that were taken."""
+        """Makes all received entries durable."""
         await self.replica.end_commits()
 
     def leave(self, session: Session) -> None:
@@ -82,7 +82,7 @@ class Follower:
             self._session = self._forming = self._snapshot = None
 
     def release(self, promised: int, cluster_id: str) -> None:
-        """Ends the leader's channel: this node has promised another epoch in a cluster."""
+        """Closes the leader's channel: this node has promised another epoch in a cluster."""
         if self._session is not None:
             self._session.supersede(promised, cluster_id)
             self._session = None
@@ -100,8 +100,8 @@ class Follower:
         check_hello(hello)
         hard_state, forming = self.replica.hard_state, self._forming
         is_member = hello.cluster_id == hard_state.cluster_id
-        # A leader that still forms its cluster has to give way to its own next channel, and to the
-        # leader of any formed cluster.
+        # The channel of a leader that is still forming its cluster is replaced by that leader's
+        # next channel, or by the leader of any formed cluster.
         gives_way = forming is not None and (
             hello.is_formed or hello.cluster_id == forming.cluster_id
         )
@@ -146,11 +146,11 @@ class Follower:
             self.replica.join(hello.cluster_id, wanted, learned=learned, **changes)
 
     async def flush(self) -> None:
-        """Makes all entries durable that were taken so far."""
+        """Makes all entries received so far durable."""
         await self.replica.flush()
 
     def fail(self, error: StorageError) -> None:
-        """Ends the process: after an error nobody knows what the disk holds."""
+        """Exits the process, because the contents of the disk are unknown after an error."""
         self.replica.fail(error)
 
     def welcome(self) -> Welcome:
@@ -196,8 +196,9 @@ class Follower:
         """Becomes a voter, durably; returns False if the base is for an earlier incarnation.
 
         Raises:
-            ProtocolViolationError: It is the base of another epoch, or entries of it are missing.
-            ChannelError: The node was empty when the cluster was formed, and is not any more.
+            ProtocolViolationError: The base belongs to another epoch, or some of its entries are
+                missing.
+            ChannelError: The node was empty when the cluster was formed, and no longer is.
         """
         if self._forming is not None:
             self._join(self._forming, base)
@@ -237,7 +238,7 @@ class Follower:
         self._adopt(hello, promise_of(hello), incarnation=self._next_incarnation)
 
     def is_followed(self, session: Session) -> bool:
-        """Tells if a channel is the one whose entries this replica takes."""
+        """Returns whether this replica accepts entries from this channel."""
         return self._session is session
 
     # --- taking -------------------------------------------------------------------------------
@@ -246,12 +247,12 @@ class Follower:
         """Applies entries; returns True if they may be acknowledged at once.
 
         Args:
-            entries: Entries of this epoch or of its base, in any order, some perhaps again.
+            entries: Entries of this epoch or of its base, in any order, possibly with duplicates.
             stable_seq: Everything at or below is committed.
             done: Called when the entries are durable, if this returned False.
 
         Raises:
-            ProtocolViolationError: An entry cannot be of this epoch's log; none of them is applied.
+            ProtocolViolationError: An entry cannot belong to this epoch's log; none is applied.
         """
         replica, sink = self.replica, self._sink
         check_entries(entries, replica.promised, replica.hard_state.base)
@@ -265,12 +266,12 @@ class Follower:
 
     @property
     def is_behind(self) -> bool:
-        """True while too many entries wait for the disk to take more."""
+        """True while too many entries are waiting for the disk to accept more of them."""
         commits = self.replica.group_commit
         return commits is not None and commits.unsynced_bytes > MAX_UNSYNCED_BYTES
 
     def note_stable(self, stable_seq: int) -> None:
-        """Notes the leader's commit position, unless the leader still forms its cluster."""
+        """Notes the leader's commit position, unless the leader is still forming its cluster."""
         if self._forming is None:
             self._sink.note_stable(stable_seq)
 
@@ -278,8 +279,8 @@ class Follower:
         """A snapshot follows.
 
         Raises:
-            ProtocolViolationError: It builds on a snapshot that did not arrive, or the leader still
-                forms its cluster.
+            ProtocolViolationError: It builds on a snapshot that did not arrive, or the leader is
+                still forming its cluster.
         """
         self._snapshot = SnapshotReader(begin, self.replica.promised, self._installed_seq)
         if self._snapshot.is_whole:
@@ -290,10 +291,10 @@ class Follower:
             self._sink.begin_snapshot()
 
     def install(self, part: SnapshotChunk | SnapshotKeys) -> None:
-        """Takes the next part of a snapshot.
+        """Installs the next part of a snapshot.
 
         Raises:
-            ProtocolViolationError: The part is damaged or not the next one; none of it is taken.
+            ProtocolViolationError: The part is corrupt or out of order; none of it is installed.
         """
         keys = self._reader().install(part, self._sink)
         if self.reads.waiting:
@@ -305,7 +306,7 @@ class Follower:
         return self._snapshot
 
     def finish_snapshot(self, end: SnapshotEnd, done: Callable[[], None]) -> bool:
-        """Takes the end of a snapshot; returns and calls ``done`` like ``take``.
+        """Handles the end of a snapshot; returns and calls ``done`` like ``take``.
 
         Raises:
             ProtocolViolationError: A part of the snapshot is missing.
@@ -317,10 +318,10 @@ class Follower:
         return self._sink.make_durable((), done)
 
     def _has_reached(self, key: str, epoch: int, seq: int) -> bool:
-        """Tells if a read of a key can show the write at a position, or a newer one.
+        """Returns whether the write at a position, or a newer one, is visible to a read of a key.
 
-        A base has all that was committed in earlier epochs. Without the base of an epoch, the entry
-        held at a position may be of another epoch.
+        A base has everything that was committed in earlier epochs. Without the base of an epoch,
+        the entry held at a position may belong to another epoch.
         """
         replica = self.replica
         version = replica.state.read(key)
@@ -330,7 +331,7 @@ class Follower:
         return base_epoch > epoch or (base_epoch == epoch and replica.held.holds(seq))
 
     def readiness(self) -> Readiness:
-        """Returns ``OPEN`` if it holds all that its leader's log had when it began to follow."""
+        """Returns ``OPEN`` if it has every entry that its leader had when it began to follow."""
         if not self.has_leader:
             return Readiness(Condition.NO_LEADER, "no leader is connected to this node")
         contiguous = self.replica.held.contiguous

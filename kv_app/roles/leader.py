@@ -1,4 +1,4 @@
-"""A leader: makes its parts, starts and ends them, and passes on what the links report."""
+"""A leader: creates, starts and stops its components, and forwards events from the links."""
 
 import asyncio
 import logging
@@ -31,7 +31,7 @@ class Leader(LeaderView):
     """The leader of one epoch. A process leads only epochs that it began itself (rule 5).
 
     Attributes:
-        writes: The path of its writes, from append to answer.
+        writes: The path of its writes, from append to response.
         log, state, reads: The attributes of ``writes``.
         quorum_changes: Changes k and f.
         voters: Decides which followers count.
@@ -53,18 +53,18 @@ class Leader(LeaderView):
         on_recovering: Callable[[], None] = lambda: None,
         now_ns: Callable[[], int] = time.perf_counter_ns,
     ) -> None:
-        """Makes a leader that connects to its followers with ``start``.
+        """Creates a leader that connects to its followers when ``start`` is called.
 
         Args:
-            replica: What the node holds: all of the base.
+            replica: The node's data, including the entire base.
             promise: The node's promise for the epoch that it is to lead.
             base: The base; without one the leader forms a new cluster.
-            is_blank: True if the node held no base before. Then it does not count for the majority
-                that opens the epoch.
+            is_blank: True if the node held no base before. It then does not count toward the
+                majority that opens the epoch.
             needed: The URLs of the nodes that have to hold the base before the epoch opens; if not
                 given, any majority of the electors is enough.
             delays: The link delays; those of the settings if not given.
-            on_open: Called once the leader takes writes.
+            on_open: Called once the leader accepts writes.
             on_superseded: Called with the newer epoch that a follower has promised.
             on_recovering: Called if followers hold data that this node has lost.
             now_ns: A monotonic clock.
@@ -119,20 +119,20 @@ class Leader(LeaderView):
         self.decision = Readiness(Condition.DRAINING, "the node is shutting down")
 
     async def stop(self) -> None:
-        """Ends all links. The outcome of writes that still wait is unknown."""
+        """Closes all links. The outcome of writes that are still waiting is unknown."""
         self.drain()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        # The last sync may still commit writes; only then the rest is answered as unknown.
+        # The last sync may still commit writes. Only then are the rest answered as unknown.
         if self.writes.group_commit is not None:
             await self.writes.group_commit.close()
         self.writes.end_waits()
 
     def abdicate(self, promised: int) -> list[asyncio.Task[None]]:
-        """Steps down at once: nothing is committed, shown or sent from now on (rule 9).
+        """Steps down immediately: nothing more is committed, made visible or sent (rule 9).
 
-        The log goes back to the replica. The outcome of writes that wait is unknown.
+        The log returns to the replica. The outcome of waiting writes is unknown.
 
         Args:
             promised: The newer epoch that has been promised; 0 if there is none.
@@ -160,7 +160,7 @@ class Leader(LeaderView):
         return self._tasks
 
     def end_waits(self) -> None:
-        """Ends all waits for followers, now and later, because the node stops.
+        """Ends all current and future waits for followers, because the node is stopping.
 
         The outcome of writes and changes of k is unknown; reads are refused.
         """
@@ -210,15 +210,15 @@ class Leader(LeaderView):
             )
 
     def on_connected(self, link: Link) -> None:
-        """A follower takes entries from now on."""
+        """A follower is now receiving entries."""
         self.voters.on_connected(link)
 
     def may_admit(self, link: Link) -> bool:
-        """Tells if a learner that has caught up may be given the base."""
+        """Returns whether a learner that has caught up may be given the base."""
         return self.voters.may_admit(link)
 
     def on_base_held(self, link: Link) -> None:
-        """A follower holds the base: it has just got it, or has come back with it."""
+        """A follower holds the base: it has just received it, or has reconnected with it."""
         self.opening.on_base_held(link)
 
     def on_confirmed(self, link: Link, number: int) -> None:
@@ -227,7 +227,7 @@ class Leader(LeaderView):
 
     def on_superseded(self, link: Link, promised: int) -> None:
         """Steps down: a follower has promised a newer epoch, or another attempt at this one."""
-        if self.base is None:  # this node still forms a cluster, and the follower already has one
+        if self.base is None:  # this node is still forming a cluster, and the follower has one
             link.progress.has_data = True
             self._try_form()
         else:
@@ -269,14 +269,14 @@ def _quorums_of(replica: Replica, base: BaseRecord | None) -> Quorums:
 
 
 def _delays_of(settings: Settings, own_url: str) -> DelayModel:
-    """Returns the link delays of the settings; a link of two followers has the longer of theirs."""
+    """Returns the configured link delays; between two followers, the longer one applies."""
     links = settings.link_delays
     own = links.get(own_url, NO_DELAY)
     return DelayModel(
         LinkDelay.of([settings.min_delay_ms, settings.max_delay_ms]),
         settings.delay_seed,
         settings.delay_kind,
-        {url: max(own, link, key=lambda one: one.at(0.5)) for url, link in links.items()},
+        {url: max(own, link, key=lambda delay: delay.at(0.5)) for url, link in links.items()},
     )
 
 
@@ -287,7 +287,7 @@ def _urls_of(replica: Replica, base: BaseRecord | None) -> tuple[str, Sequence[s
         return settings.advertise_url, settings.follower_urls
     members = base.config.members
     own = own_url(members, settings.node_id, settings.advertise_url)
-    return own, [one.url for one in members if one.url != own]
+    return own, [member.url for member in members if member.url != own]
 
 
 def _hello_of(replica: Replica, promise: Promise) -> Hello:

@@ -11,23 +11,23 @@ from kv_app.core.membership import BaseRecord
 from kv_app.core.reconfiguration import Quorums
 from kv_app.replication.link import Link
 
-# How many different reasons an error names; ``GET /admin/links`` has all.
+# How many different reasons an error lists; ``GET /admin/links`` has them all.
 MAX_REASONS: Final = 2
 
 
 class LeaderView:
-    """The state of one leader: its epoch, whether it takes writes, and its followers.
+    """The state of one leader: its epoch, whether it accepts writes, and its followers.
 
     Attributes:
         epoch: The epoch that it leads.
         base: The base of the epoch; None before the cluster is formed.
-        decision: Whether it takes writes, or else why not.
+        decision: Whether it accepts writes and, if not, why.
         is_open: True once the epoch is open, even while the node drains.
-        quorums: k and f, and the change that is under way.
+        quorums: k and f, and the change in progress.
         links: One per follower, in the order of the members.
         opened: Set once the epoch is open, or never will be.
         counted: Set once enough followers count for a write, and when the leader steps down or
-            stops, so that no request waits for ever.
+            stops, so that no request waits forever.
     """
 
     def __init__(self, epoch: int, base: BaseRecord | None, quorums: Quorums) -> None:
@@ -36,7 +36,7 @@ class LeaderView:
         Args:
             epoch: The epoch that it leads.
             base: The base of the epoch; None if the cluster is still to be formed.
-            quorums: k and f in force.
+            quorums: k and f in effect.
         """
         self.epoch = epoch
         self.base = base
@@ -51,7 +51,7 @@ class LeaderView:
         self.opened, self.counted = asyncio.Event(), asyncio.Event()
 
     async def formed(self, timeout_s: float) -> None:
-        """Waits while a new cluster forms, at most for a timeout.
+        """Waits up to a timeout while a new cluster is forming.
 
         It does not wait if k exceeds n: such a cluster cannot form before k is lowered.
         """
@@ -62,7 +62,7 @@ class LeaderView:
                     await self.counted.wait()
 
     def readiness(self) -> Readiness:
-        """Returns ``OPEN`` if a write would be tried now, else why not, with missing followers."""
+        """Returns ``OPEN`` if a write would be attempted, or why not, with missing followers."""
         decision = self.decision
         if decision.standing is Condition.OPEN:
             counting, k = sum(link.counts for link in self.links), self.quorums.write_quorum

@@ -41,7 +41,7 @@ logger = logging.getLogger("kv_app")
 class Node:
     """One process of the cluster.
 
-    Its state shows in which of ``leader``, ``pending_leader`` and ``follower`` are set:
+    Its state is determined by which of ``leader``, ``pending_leader`` and ``follower`` are set:
 
     ========= ====== ======= ======== ======================================================
     state     leader pending follower next state
@@ -56,15 +56,15 @@ class Node:
     ========= ====== ======= ======== ======================================================
 
     Attributes:
-        settings: The node's settings, read at its start.
-        replica: What the node holds.
-        leader: Set while the node leads, or forms a cluster.
+        settings: The node's settings, read at startup.
+        replica: The node's data.
+        leader: Set while the node is the leader, or is forming a cluster.
         pending_leader: Set while the node holds the base of a new epoch that is not open yet.
-        follower: Set while the node does not lead.
+        follower: Set while the node is not the leader.
         is_draining: True once the node is about to stop: it begins no new epoch.
-        responder: Answers the questions of other nodes.
+        responder: Handles the promotion requests of other nodes.
         promoter: Makes the node the leader of a new epoch.
-        isolation: Cuts the node off from the others (fault injection).
+        isolation: Partitions the node from the others (fault injection).
         outcomes: Number of writes by outcome: acknowledged, or the code of an error.
         connections: All open connections, as the server keeps them.
     """
@@ -78,13 +78,13 @@ class Node:
         executor: Executor | None = None,
         now_ns: Callable[[], int] = time.perf_counter_ns,
     ) -> None:
-        """Makes a node that begins its work with ``start``.
+        """Creates a node that begins its work when ``start`` is called.
 
         Args:
             settings: Its settings.
             peers: Calls other nodes; over HTTP if not given.
-            on_failure: Called when the disk fails; must end the process, as ``end_process`` does.
-            executor: Syncs large commits; a thread of its own if not given.
+            on_failure: Called when the disk fails; must exit, as ``exit_process`` does.
+            executor: Syncs large commits; defaults to a dedicated thread.
             now_ns: A monotonic clock.
         """
         self.settings = settings
@@ -110,10 +110,10 @@ class Node:
     # --- life ---------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Takes up its role, in the running event loop.
+        """Assumes its role, in the running event loop.
 
         Raises:
-            StorageError: What is in ``DATA_DIR`` cannot be used; the message says what to do.
+            StorageError: The contents of ``DATA_DIR`` cannot be used; the message says what to do.
         """
         self.replica = Replica.open(self.settings, self._on_failure, self._executor)
         self._take_up_role()
@@ -146,7 +146,8 @@ class Node:
                 )
                 self._self_promotion.begin(after_s=0)
         elif kept_role(hard_state, settings) is Role.LEADER:
-            # It led once, lost its data, and was a learner of its old cluster when it stopped.
+            # It was once the leader, lost its data, and was a learner of its old cluster when it
+            # stopped.
             self._self_promotion.begin(after_s=SUPERSEDED_WAIT_S)
 
     def _form(self) -> None:
@@ -177,19 +178,21 @@ class Node:
         return is_blank
 
     def isolate(self) -> None:
-        """Cuts this node off from all others: fault injection."""
+        """Partitions this node from all others (fault injection)."""
         leaders = (self.leader, self.pending_leader)
-        self.isolation.begin(link for one in leaders if one is not None for link in one.links)
+        self.isolation.begin(
+            link for leader in leaders if leader is not None for link in leader.links
+        )
 
     def drain(self) -> None:
         """Refuses new writes and new epochs from now on; writes in the log may still commit."""
         self.is_draining = True
-        for one in (self.leader, self.pending_leader):
-            if one is not None:
-                one.drain()
+        for leader in (self.leader, self.pending_leader):
+            if leader is not None:
+                leader.drain()
 
     def end_waits(self) -> None:
-        """Ends all waits, and a promotion under way.
+        """Ends all waits, and any promotion in progress.
 
         The outcome of writes and changes of k is unknown; reads are refused.
         """
@@ -205,7 +208,7 @@ class Node:
         task.add_done_callback(self._ending.discard)
 
     async def stop(self) -> None:
-        """Ends its role's work."""
+        """Stops the work of its role."""
         await self._reminder.stop()
         await self._self_promotion.stop()
         await self.promoter.stop()
@@ -254,18 +257,18 @@ class Node:
             self._self_promotion.begin(0, urls)
 
     def _stop_leading(self, promised: int) -> None:
-        """Gives up the node's epoch, open or not, because a newer one was promised."""
+        """Abandons the node's epoch, open or not, because a newer one was promised."""
         candidate, self.pending_leader = self.pending_leader, None
         leader, self.leader = self.leader, None
-        for one in (candidate, leader):
-            if one is None:
+        for deposed in (candidate, leader):
+            if deposed is None:
                 continue
-            self._delays = one.delays
-            self._retire(one, promised)
+            self._delays = deposed.delays
+            self._retire(deposed, promised)
             logger.warning(
                 "This node is no longer the leader of epoch %d, because epoch %d has been "
                 "promised.",
-                one.epoch,
+                deposed.epoch,
                 promised,
             )
         if self.follower is None:
@@ -274,7 +277,7 @@ class Node:
             self._self_promotion.begin(after_s=SUPERSEDED_WAIT_S)
 
     def _retire(self, leader: Leader, promised: int) -> None:
-        """Ends a leader; its log goes back to the replica, and ``stop`` waits for its tasks."""
+        """Stops a leader; its log returns to the replica, and ``stop`` waits for its tasks."""
         for task in leader.abdicate(promised):
             self._await_in_stop(task)
 
@@ -289,7 +292,7 @@ class Node:
             self._self_promotion.begin_anew()
 
     def _on_recovering(self) -> None:
-        """Promotes this node, to get back the data that it has lost and others still hold."""
+        """Promotes this node, to recover the data that it has lost and others still hold."""
         leader, self.leader = self.leader, None
         if leader is None:
             return
@@ -305,14 +308,14 @@ class Node:
 
     @property
     def is_leaderless(self) -> bool:
-        """True while the node follows no leader, does not lead, and does not try to."""
+        """True while the node has no leader, is not the leader, and is not a candidate."""
         is_busy = self._self_promotion.is_under_way or self.promoter.is_under_way
         return not (self.has_leader or is_busy or self.leader or self.pending_leader)
 
     def start_leading(self, promotion: NewEpoch) -> Leader:
         """Begins to lead a new epoch, which opens once enough other nodes hold its base."""
         recorded = other_members(promotion.base, self.settings)
-        if recorded:  # the node had lost its data, else its start would have been refused
+        if recorded:  # the node had lost its data, or it would have refused to start
             logger.warning("FOLLOWER_URLS is ignored, because %s.", recorded)
         candidate = Leader(
             self.replica,
@@ -330,7 +333,7 @@ class Node:
         return candidate
 
     async def withdraw(self, candidate: EpochLeader) -> None:
-        """Gives up an epoch that has not opened, unless it has done so already."""
+        """Abandons an epoch that has not opened, unless it is already abandoned."""
         leader = self.pending_leader
         if leader is not None and leader is candidate:
             self.pending_leader = None
@@ -365,7 +368,8 @@ class Node:
     def position(self) -> tuple[int, int, int]:
         """Returns the node's epoch, contiguous position and highest position.
 
-        For a leader the contiguous position is the commit position: reads show no more than that.
+        For a leader the contiguous position is the commit position, since reads see nothing beyond
+        it.
         """
         if self.leader is not None:
             return self.epoch, self.leader.stable_seq, self.leader.log.last_seq
@@ -374,7 +378,7 @@ class Node:
 
     @property
     def state(self) -> State:
-        """What reads show: on the leader committed versions only."""
+        """The state visible to reads; on the leader, only committed versions."""
         return self.replica.state
 
     def _role(self) -> Leader | Follower:
@@ -384,11 +388,11 @@ class Node:
         return role
 
     def require_leader(self) -> Leader:
-        """Returns this node's leader, with which it takes writes.
+        """Returns this node's leader role, which accepts writes.
 
         Raises:
             NotLeaderError: The node is a follower; the error names the leader if it is known.
-            NotAttemptedError: The node has led, and is about to lead again.
+            NotAttemptedError: The node was the leader, and is promoting itself again.
         """
         if self.leader is None:
             if self._self_promotion.is_under_way and not self.has_leader:
@@ -397,22 +401,22 @@ class Node:
         return self.leader
 
     def read(self, key: str) -> Version | None:
-        """Returns what this replica shows of a key; a deletion has the value None."""
+        """Returns the visible version of a key; a deletion has the value None."""
         return self.state.read(key)
 
     async def wait_reached(self, key: str, position: Position) -> None:
-        """Waits until a read of a key can show the write at a position, or a newer one.
+        """Waits until the write at a position, or a newer one, is visible to a read of a key.
 
         Raises:
-            PositionNotReachedError: No read could within ``REQUEST_TIMEOUT``.
-            TooManyInFlightError: Too many reads wait already.
+            PositionNotReachedError: It did not become visible within ``REQUEST_TIMEOUT``.
+            TooManyInFlightError: Too many reads are already waiting.
         """
         if not await self._role().reads.wait(key, *position):
             epoch, contiguous, _ = self.position()
             raise not_reached(position, (epoch, contiguous), self.role)
 
     def readiness(self) -> Readiness:
-        """Returns whether the node can do its role's work now, and else why not."""
+        """Returns whether the node is ready for its role and, if not, why."""
         return self._role().readiness()
 
 
@@ -431,7 +435,7 @@ def not_leader(leader_url: str | None) -> NotLeaderError:
 
 
 def leads_soon(last_failure: str) -> NotAttemptedError:
-    """Returns the error of a node that has led, and is about to lead again.
+    """Returns the error of a former leader that is promoting itself again.
 
     Args:
         last_failure: Why its last attempt failed; empty if none did.
@@ -444,7 +448,7 @@ def leads_soon(last_failure: str) -> NotAttemptedError:
 
 
 def not_reached(asked: Position, held: Position, role: Role) -> PositionNotReachedError:
-    """Returns the error of a read that has waited for a position in vain.
+    """Returns the error of a read that timed out waiting for a position.
 
     Args:
         asked: The position.

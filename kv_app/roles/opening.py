@@ -1,7 +1,7 @@
 """How an epoch begins: the first one with a new cluster, any later one with a merged log.
 
-An epoch opens once a majority of the electors hold its base durably (rule 16). Before that its
-leader takes no writes, answers no reads as a leader, and commits nothing.
+An epoch opens once a majority of the electors hold its base durably (rule 16). Before that, its
+leader accepts no writes, serves no reads as a leader, and commits nothing.
 """
 
 import logging
@@ -40,12 +40,12 @@ class Opening:
 
         Args:
             leader: The leader of the epoch.
-            replica: What the leader's node holds.
+            replica: The data of the leader's node.
             promise: The node's promise for the epoch.
             writes: Commits the base when the epoch opens.
             voters: Knows which followers hold the base.
             quorum_changes: Appends the configuration to the log of a new epoch.
-            on_open: Called once the leader takes writes.
+            on_open: Called once the leader accepts writes.
             on_recovering: Called if followers hold data that this node has lost.
         """
         self._leader = leader
@@ -76,13 +76,13 @@ class Opening:
             self._form()
 
     def _form(self) -> None:
-        """Makes the base of the first epoch, and sends it to the followers."""
+        """Creates the base of the first epoch, and sends it to the followers."""
         leader, replica = self._leader, self._replica
         settings, k = replica.settings, leader.quorums.write_quorum
         members = [Member(settings.node_id, settings.advertise_url)]
         members += [Member(link.progress.node_id or "", link.url) for link in leader.links]
-        # Only followers that have said that they are empty: a founder counts as a voter at once,
-        # which is safe only if it had no promise to forget.
+        # Only followers that have reported that they are empty: a founder counts as a voter
+        # immediately, which is safe only if it had no promise to forget.
         founders = {
             link.url: link.progress.incarnation
             for link in leader.links
@@ -96,8 +96,8 @@ class Opening:
             self._writes.log.last_seq,
             founders=founders,
         )
-        # Durable before any follower hears of it: else this node could crash, start again without
-        # knowing of the cluster, and form a second one.
+        # This must be durable before any follower learns of it. Otherwise this node could crash,
+        # restart without knowing of the cluster, and form a second one.
         replica.save(promise=self._promise, base=leader.base)
         leader.decision = Readiness(
             Condition.FORMING, f"a majority of the nodes has not joined epoch {leader.epoch} yet"
@@ -116,9 +116,9 @@ class Opening:
             self._open()
 
     def _open(self) -> None:
-        """Opens the epoch: the base is committed, and the leader takes writes and answers reads."""
+        """Opens the epoch: the base is committed, and the leader serves writes and reads."""
         leader = self._leader
-        # The base is committed before ``on_open``, from which on the node answers as a leader: a
+        # The base is committed before ``on_open``, after which the node responds as a leader: a
         # read must not miss a write that an earlier leader acknowledged.
         leader.is_open = True
         leader.decision = Readiness(Condition.OPEN)

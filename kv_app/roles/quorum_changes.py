@@ -1,7 +1,7 @@
-"""Changes the write quorum of a leader while writes go on.
+"""Changes the write quorum of a leader without interrupting writes.
 
-``core/reconfiguration.py`` decides which change may come into force when. This module appends the
-config records, and applies the changes.
+``core/reconfiguration.py`` decides when a change may take effect. This module appends the config
+records, and applies the changes.
 """
 
 import asyncio
@@ -30,13 +30,13 @@ class QuorumChanges:
         try_form: Callable[[], None],
         request_timeout_s: float,
     ) -> None:
-        """Begins without a change under way.
+        """Begins with no change in progress.
 
         Args:
             leader: The leader.
             writes: Appends the config records, and counts acknowledgments with k.
             try_form: Forms a cluster if its followers and the write quorum allow it.
-            request_timeout_s: How long a request waits until a lowering comes into force.
+            request_timeout_s: How long a request waits for a lowering to take effect.
         """
         self._leader = leader
         self._writes = writes
@@ -50,7 +50,7 @@ class QuorumChanges:
 
     @property
     def now(self) -> Quorums:
-        """The k and f in force, and the change under way. The tracker counts with the same k."""
+        """The current k and f, and the change in progress. The tracker counts with the same k."""
         return self._leader.quorums
 
     def _set(self, now: Quorums) -> None:
@@ -61,13 +61,13 @@ class QuorumChanges:
         """Begins to change k.
 
         Returns:
-            The config record with this k: a new one, or the existing one if k has that value
-            already. None if the epoch began with this k, or no cluster is formed yet.
+            The config record with this k: a new one, or the existing one if k already has that
+            value. None if the epoch began with this k, or no cluster is formed yet.
 
         Raises:
             MalformedError: The new k is not from 0 to the number of followers.
-            NotAttemptedError: The epoch is not open, or the node stops.
-            ChangeUnderWayError: k is being lowered, which cannot be taken back.
+            NotAttemptedError: The epoch is not open, or the node is stopping.
+            ChangeUnderWayError: k is being lowered, which cannot be undone.
         """
         leader = self._leader
         if not 0 <= write_quorum <= len(leader.links):
@@ -100,14 +100,14 @@ class QuorumChanges:
         return appended
 
     async def change(self, write_quorum: int) -> None:
-        """Changes k, and waits until the change is in force and committed.
+        """Changes k, and waits until the change is in effect and committed.
 
         Raises:
             MalformedError: The new k is not from 0 to the number of followers.
-            NotAttemptedError: The epoch is not open, or the node stops.
+            NotAttemptedError: The epoch is not open, or the node is stopping.
             ChangeUnderWayError: k is being lowered.
-            OutcomeUnknownError: Too few followers answered in time, or before the node stopped: the
-                change may come into force later.
+            OutcomeUnknownError: Too few followers acknowledged the change in time, or before the
+                node stopped. It may still take effect later.
         """
         if self._leader.base is not None:  # else the cluster will be formed with the new k
             await self._leader.formed(self._request_timeout_s)
@@ -128,12 +128,12 @@ class QuorumChanges:
         await self._writes.wait_committed(record)
 
     def restate(self) -> None:
-        """Appends the configuration in force again, to the log of a new epoch."""
+        """Appends the current configuration again, to the log of a new epoch."""
         now = self.now
         self._writes.append_config(QuorumConfig(now.write_quorum, now.floor, now.wanted))
 
     def raise_again(self) -> None:
-        """Raises k towards the wanted one, but not above the followers that count (rule 14)."""
+        """Raises k toward the configured value, up to the followers that count (rule 14)."""
         counting = sum(link.counts for link in self._leader.links)
         k = min(self.now.wanted, counting)
         if k > self.now.write_quorum and self.now.lowering is None:
@@ -149,7 +149,7 @@ class QuorumChanges:
             )
 
     def go_on(self) -> None:
-        """Completes the change under way if enough followers hold its record."""
+        """Completes the change in progress if enough followers hold its record."""
         if not self._leader.is_open:
             return
         if self.now.lowering is not None:
@@ -181,6 +181,6 @@ class QuorumChanges:
             self._writes.append_config(raised)
 
     def end(self) -> None:
-        """Ends the wait for a lowering: it is in force, or the leader steps down or stops."""
+        """Ends the wait for a lowering: it is in effect, or the leader steps down or stops."""
         if self._lowered is not None and not self._lowered.done():
             self._lowered.set_result(None)

@@ -16,7 +16,7 @@ from kv_app.roles.leader_view import LeaderView
 
 
 class Voters:
-    """Decides which followers of a leader count, and asks them whether the leader still leads."""
+    """Decides which followers count, and asks them to confirm that the leader is current."""
 
     def __init__(
         self,
@@ -32,11 +32,11 @@ class Voters:
 
         Args:
             leader: The leader.
-            replica: What the leader's node holds.
+            replica: The data of the leader's node.
             tracker: Counts the followers' acknowledgments.
             own_url: The leader's URL in the list of members.
-            is_blank: True if the leader held no base before, because it had lost its data. Then it
-                does not count for the majority that opens the epoch.
+            is_blank: True if the leader held no base before, because it had lost its data. It then
+                does not count toward the majority that opens the epoch.
             needed: The URLs of the nodes that have to hold the base before the epoch opens; if not
                 given, any majority of the electors is enough.
         """
@@ -47,7 +47,7 @@ class Voters:
         self._urls = set() if is_blank else {own_url}
         self._needed = frozenset(needed) if needed is not None else None
         self._confirmations = ReadIndex(self._ask_all, replica.settings.max_in_flight)
-        # The round of questions whose answers a learner has to wait for, by the index of its link.
+        # The leadership check whose replies a learner has to wait for, by the index of its link.
         self._admissions: dict[int, int] = {}
 
     # --- opening ------------------------------------------------------------------------------
@@ -57,10 +57,10 @@ class Voters:
         self._urls.add(link.url)
 
     def may_open(self, base: BaseRecord) -> bool:
-        """Tells if enough nodes hold the base (rule 16): a majority of the electors.
+        """Returns whether enough nodes hold the base (rule 16): a majority of the electors.
 
-        After a promotion by force there may be no majority left. Then the nodes that were sealed
-        are enough: they are in ``needed``.
+        After a forced promotion there may be no majority left. The sealed nodes, which are in
+        ``needed``, are then enough.
         """
         if self._needed is not None:
             return self._needed <= self._urls | {self._own_url}
@@ -93,7 +93,7 @@ class Voters:
         link.progress.has_data = holds_any and welcome.cluster_id != cluster_id
 
     def _forget(self, node_id: str) -> None:
-        """Takes back a node's acknowledgments: its new welcome says what it holds.
+        """Retracts a node's acknowledgments, because its new welcome reports what it holds.
 
         It may have lost entries in a restart, or have acknowledged them on the link of another URL.
         """
@@ -103,20 +103,20 @@ class Voters:
                 self._confirmations.forget(link.index)
 
     def on_connected(self, link: Link) -> None:
-        """Asks all followers whether this node still leads, if a learner waits for the base.
+        """Starts a leadership check if a learner is waiting for the base.
 
         The answer of each follower that connects may be the one that the learner needs.
         """
         leader = self._leader
         is_forming = leader.base is not None and leader.decision.standing is Condition.FORMING
         may_ask = leader.is_open or is_forming
-        if may_ask and any(one.progress.is_learner for one in leader.links):
+        if may_ask and any(other.progress.is_learner for other in leader.links):
             number = self._confirmations.begin()
             if link.progress.is_learner and not link.progress.is_older_voter:
                 self._admissions[link.index] = number
 
     def may_admit(self, link: Link) -> bool:
-        """Tells if a learner that has caught up may be given the base, and count (rule 22).
+        """Returns whether a caught-up learner may be given the base, and count (rule 22).
 
         A learner has lost its data, and perhaps a promise to a newer epoch. So other followers have
         to confirm first that no newer epoch had begun when the learner connected. Before the first
@@ -136,7 +136,7 @@ class Voters:
         return leader.is_open and confirmations.voters(number) >= needed
 
     def on_confirmed(self, link: Link, number: int) -> None:
-        """Counts a follower's answer that this node still leads; learners may wait for it."""
+        """Counts a follower's reply to a leadership check; learners may be waiting for it."""
         self._confirmations.note(link.index, number, is_voter=not link.progress.is_learner)
         for other in self._leader.links:
             if other.progress.is_learner:
@@ -149,7 +149,7 @@ class Voters:
 
         Raises:
             NotConfirmedError: Too few followers confirmed it in time, or f is 0.
-            TooManyInFlightError: Too many reads wait for a confirmation already.
+            TooManyInFlightError: Too many reads are already waiting for confirmation.
         """
         leader, request_timeout_s = self._leader, self._replica.settings.request_timeout_s
         await leader.formed(request_timeout_s)
@@ -175,19 +175,19 @@ class Voters:
             link.ask(number)
 
     def end(self) -> None:
-        """Refuses all reads that wait for a confirmation: this node has stepped down, or stops."""
+        """Fails all reads that await confirmation: this node has stepped down, or is stopping."""
         self._confirmations.end()
 
 
 # --------------------------------------------------------------------------------------------------
-# Asks the followers whether they still follow: Raft's ReadIndex (Ongaro's thesis, section 6.4). A
-# leader that was paused cannot know by itself that another node has taken its place.
+# Leadership checks, as in Raft's ReadIndex (Ongaro's thesis, section 6.4). A leader that was paused
+# cannot know by itself that another node has replaced it.
 
 
 class ReadIndex:
-    """Rounds of questions to all followers, and the reads that wait for the answers.
+    """Rounds of leadership checks with all followers, and the reads that wait for the replies.
 
-    Reads that arrive in the same turn of the event loop share a round. A follower's answer to a
+    Reads that arrive in the same iteration of the event loop share a round. A follower's reply to a
     round also answers all earlier rounds.
     """
 
@@ -264,7 +264,7 @@ class ReadIndex:
             False if they did not answer in time, or all waits were ended.
 
         Raises:
-            TooManyInFlightError: Too many wait already.
+            TooManyInFlightError: Too many reads are already waiting.
         """
         if needed <= 0:
             return True

@@ -1,4 +1,4 @@
-"""The path of a write on the leader, from its append to the client's answer."""
+"""The path of a write on the leader, from its append to the client's response."""
 
 import asyncio
 from collections import Counter, defaultdict
@@ -28,8 +28,8 @@ from kv_app.storage.group_commit import GroupCommit
 # MAX_IN_FLIGHT limits uncommitted writes. A retry adds no write, but waits for the first one. So
 # waiting requests have a limit of their own: this many times MAX_IN_FLIGHT.
 MAX_WAITERS_PER_WRITE = 4
-# The acknowledgments of at most one write in this time are timed: all writes of a calm leader, and
-# work that a busy one does not notice.
+# Acknowledgments are timed for at most one write per this interval. That covers all writes on a
+# lightly loaded leader, and is negligible work for a busy one.
 SAMPLE_EVERY_NS = 1_000_000
 
 _encode_entry = msgspec.msgpack.Encoder().encode
@@ -38,14 +38,15 @@ _encode_entry = msgspec.msgpack.Encoder().encode
 class WritePath:
     """Appends writes to the log, sends them to followers, commits them, and answers their clients.
 
-    A write is appended at once. At the end of the event loop's turn all new writes go to the links
-    together, then to the disk. A write commits when enough followers have acknowledged it and the
-    leader's own disk has it. Then reads show its value, and its client gets the answer.
+    A write is appended immediately. At the end of the event loop iteration, all new writes go to
+    the links together, then to the disk. A write commits when enough followers have acknowledged it
+    and the leader's own disk has it. Its value then becomes visible to reads, and its client gets
+    the response.
 
     Attributes:
         log: The newest entries.
         tracker: Counts acknowledgments, and decides what is committed.
-        state: Committed versions only: reads show a value once k followers have it.
+        state: Committed versions only: a value is visible to reads once k followers have it.
         idempotency: The idempotency keys of the log's entries, and of older ones.
         group_commit: Writes entries to disk and syncs many at once; None in memory mode.
         delays: The link delays of new entries.
@@ -54,10 +55,10 @@ class WritePath:
         wait_committed: ``CommitWaits.wait``: waits until a record is committed.
         tell_committed: ``CommitWaits.add``: the same with a callback.
         on_progress: Called after each acknowledgment and sync while a change of k waits for them;
-            None if no change is under way.
+            None if no change is in progress.
         quorum_wait_ns: How long entries took from their append to their commit.
-        ack_waits_ns: By k, how much longer than at k=0 entries take, whatever k is in force. They
-            are a sample, which k=0 has whole.
+        ack_waits_ns: For each k, the added latency over k=0, whatever the current k. It covers a
+            sample of the entries, and the histogram for k=0 counts the entire sample.
         ack_ranks: By follower and k, how often it was the k-th to acknowledge in that sample.
         batch_entries: How many entries were sent together.
     """
@@ -72,9 +73,9 @@ class WritePath:
         """Takes over the log of a replica.
 
         Args:
-            leader: The leader that takes the writes.
-            replica: What its node holds.
-            delays: The link delays in force.
+            leader: The leader that accepts the writes.
+            replica: The data of its node.
+            delays: The link delays in effect.
             now_ns: A monotonic clock.
         """
         settings = replica.settings
@@ -200,11 +201,11 @@ class WritePath:
         )
 
     def check_may_write(self) -> None:
-        """Refuses a write that cannot be tried now.
+        """Refuses a write that cannot be attempted now.
 
         Raises:
             NotAttemptedError: Too few followers count, or the leader is not open.
-            TooManyInFlightError: Too many writes wait already.
+            TooManyInFlightError: Too many writes are already waiting.
         """
         leader, tracker = self._leader, self.tracker
         if leader.decision.standing is not Condition.OPEN:
@@ -237,13 +238,13 @@ class WritePath:
     def _what_helps(self, counting: int) -> str:
         """Returns advice: a lower k helps only if enough followers are left to hold its record."""
         enough = confirmations_of(self._leader.quorums.floor, len(self._leader.links))
-        back = "Restore the missing followers"
-        return f"{back}, or lower the write quorum" if counting >= enough else back
+        restore = "Restore the missing followers"
+        return f"{restore}, or lower the write quorum" if counting >= enough else restore
 
     # --- to the followers and the disk --------------------------------------------------------
 
     def _flush_soon(self) -> None:
-        """Sends a single write at once; several wait one more turn, so that more can join them.
+        """Sends a single write immediately; several wait one more loop iteration for others.
 
         A message costs a follower about the same with one entry as with two.
         """
@@ -279,7 +280,7 @@ class WritePath:
             # Until the deletion is checkpointed, the disk still has the value that it deletes.
             forgotten = min(forgotten, self.group_commit.storage.hard_state.checkpointed[1])
         # A follower that gets a snapshot with only the changes needs the deletions too. If too many
-        # would stay in memory, they are forgotten, and the follower gets the whole state again.
+        # would stay in memory, they are forgotten, and the follower gets a full snapshot again.
         if self.state.noted_deletions <= self.log.capacity:
             for link in self._leader.links:
                 if (needed := link.needs_deletions_above) is not None:
@@ -288,7 +289,7 @@ class WritePath:
 
     def _make_durable(self, commits: GroupCommit, records: list[LogRecord]) -> None:
         last_seq = records[-1].entry.seq
-        # Only committed entries: a new epoch may take back the others, and a checkpoint cannot be
+        # Only committed entries: a new epoch may roll back the others, and a checkpoint cannot be
         # undone (rule 21).
         commits.checkpoint_to = (self._epoch, self.tracker.stable_seq)
         entries = [(record.entry.epoch, record.entry.seq, record.encoded) for record in records]
@@ -340,7 +341,7 @@ class WritePath:
         entry = record.entry
         state = self.state
         if entry.seq != self.tracker.stable_seq + 1:
-            # An earlier entry is not committed yet. When a new epoch begins, this node takes back
+            # An earlier entry is not committed yet. When a new epoch begins, this node rolls back
             # all entries after that one, and gets this entry again with the base.
             state.apply_unsettled(entry)
         elif state.has_unsettled:
@@ -356,9 +357,9 @@ class WritePath:
             self.reads.arrived(entry)
 
     def _has_reached(self, key: str, epoch: int, seq: int) -> bool:
-        """Tells if a read of a key can show the write at a position, or a newer one.
+        """Returns whether the write at a position, or a newer one, is visible to a read of a key.
 
-        The base of this epoch has all that was committed in earlier ones.
+        The base of this epoch has everything that was committed in earlier ones.
         """
         version = self.state.read(key)
         if version is not None and (version.epoch, version.seq) >= (epoch, seq):
@@ -375,7 +376,7 @@ class WritePath:
         self._waits.close(why)
 
     def return_log(self) -> None:
-        """Moves the log back to the replica; nothing is committed, shown or sent from now on."""
+        """Returns the log to the replica; nothing more is committed, made visible or sent."""
         # The tracker is closed first: the replica may get other entries at these positions, and a
         # late acknowledgment must not commit the old ones.
         self.tracker.close()
