@@ -1,1 +1,1 @@
-"""The disk: one database, what may be cut off its log, one sync for many entries."""
+"""The disk: one database, recovery from torn writes, and group commit."""

@@ -1,13 +1,14 @@
 """What a node keeps on its disk: one RocksDB database in ``DATA_DIR/store``.
 
-It holds the log's entries above the checkpoint, the version of each key at the checkpoint, the
-idempotency keys of entries below it, and one record about the node itself. An append is one write
-to RocksDB's own log, whose records have checksums; a sync makes all earlier writes durable.
+It holds the log entries above the checkpoint, the version of each key at the checkpoint, the
+idempotency keys of entries below it, and the node's metadata. An append is one write to RocksDB's
+write-ahead log, whose records have checksums; a sync makes all earlier writes durable.
 Checkpointing turns entries into versions, so that the disk does not grow with the number of writes.
 ``docs/store/protocol.md`` describes the format.
 
-RocksDB commits as fast as a bare file, and verifies the checksum of all that it reads. SQLite and
-LMDB read fewer entries or wrong ones from damaged files (``nox -s bench -- --parts damage``).
+RocksDB commits as fast as a bare file, and verifies the checksum of everything that it reads.
+SQLite and LMDB return too few entries, or wrong ones, from corrupt files (``nox -s bench -- --parts
+damage``).
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -38,12 +39,12 @@ from kv_app.storage.records import (
 # --------------------------------------------------------------------------------------------------
 # The next checkpoint, collected in memory from the log's oldest entries.
 #
-# It takes entries in small steps, between which requests are served. Then one batch writes it: a
-# key that was written a hundred times meanwhile goes to the disk once.
+# It collects entries in small steps, between which requests are served. One batch then writes it,
+# so a key that was written a hundred times meanwhile goes to the disk once.
 
-# Keys after which a checkpoint is written. Requests wait for that.
+# A checkpoint is written once it has this many keys. Requests wait during the write.
 MAX_KEYS: Final = 1024
-# Total size of its entries after which it is written too: it takes memory.
+# It is also written once its entries have this total size, to bound its memory use.
 MAX_BYTES: Final = 1 << 20
 
 
@@ -62,7 +63,7 @@ class Checkpoint:
 
     @property
     def is_full(self) -> bool:
-        """Tells if the checkpoint has to be written before it takes more entries."""
+        """True if the checkpoint has to be written before it accepts more entries."""
         return len(self._versions) >= MAX_KEYS or self._size_bytes >= MAX_BYTES
 
     def take(self, entry: Entry, size_bytes: int) -> None:
@@ -94,20 +95,20 @@ class Checkpoint:
 # --------------------------------------------------------------------------------------------------
 # The database.
 
-# A step of a checkpoint ends after the entry with which it has this many operations. Requests wait
-# for each step.
+# A checkpoint step ends with the entry that brings it to this many operations. Requests wait during
+# each step.
 CHECKPOINT_STEP: Final = 512
-# Changes that may wait for the next batch. Writing one takes 2 µs, and holds up requests.
+# How many changes may wait for the next batch. Writing one takes 2 µs, and delays requests.
 MAX_POSTPONED: Final = 8_192
-# Their size: they take memory.
+# The limit on their size, to bound memory use.
 MAX_POSTPONED_BYTES: Final = 4 << 20
 
 
 class Storage:
     """A node's database. All methods but ``sync`` are called in one thread.
 
-    Every method raises ``StorageError`` if the disk fails. The node must end then, since it cannot
-    know what the disk holds after a failed write.
+    Every method raises ``StorageError`` if the disk fails. The node must then exit, because the
+    contents of the disk are unknown after a failed write.
 
     Each call below is atomic: after a crash the disk has all of its changes or none. Calls become
     durable in their order. If a call need not be durable at once, its changes wait for the next
@@ -132,7 +133,7 @@ class Storage:
     ===================== =========================================== ============================
 
     Attributes:
-        hard_state: The newest record about the node.
+        hard_state: The node's current metadata.
         notice: What was repaired when the database was opened; empty if nothing was.
     """
 
@@ -183,10 +184,10 @@ class Storage:
     # --- writing ------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Lets the engine merge its files from now on, which changes its list of them.
+        """Enables RocksDB's compactions, which change its manifest (the list of its files).
 
-        A power cut may cut off the end of that list. That does no harm if the log continues where
-        the list ends (``wal_check``). So the new log needs a record first.
+        A power failure may truncate the manifest. That is harmless if the write-ahead log continues
+        where the manifest ends (``wal_check``), so the new log needs a record first.
         """
         self.save(self.hard_state)
         with failing("write"):
@@ -213,9 +214,9 @@ class Storage:
         self._synced = max(self._synced, written)
 
     def save(self, hard_state: HardState) -> None:
-        """Replaces the record about the node, and syncs.
+        """Replaces the node's metadata, and syncs.
 
-        The record may have a promise, which must be durable before other nodes are told of it.
+        The metadata may contain a promise, which must be durable before other nodes learn of it.
         """
         self._put_hard_state(hard_state)
         self._write()
@@ -224,8 +225,8 @@ class Storage:
     def checkpoint(self, upto: Position, stable: Position, entries: int) -> int:
         """Turns the oldest entries into versions, one step at a time.
 
-        Each step collects entries in memory. The checkpoint is written when it has many, or all.
-        Nothing happens while a snapshot is received, which has newer versions.
+        Each step collects entries in memory. The checkpoint is written when it is full, or has all
+        entries. Nothing happens while a snapshot is being received, since it has newer versions.
 
         Args:
             upto: The last entry to take. All entries up to there must be committed, because a
@@ -334,7 +335,7 @@ class Storage:
         """Replaces the log's entries above a position, durably and in one step.
 
         Args:
-            hard_state: The new record about the node; its generation is ignored.
+            hard_state: The node's new metadata; its generation is ignored.
             above: Entries above this position are removed.
             entries: The new entries, as (epoch, seq, encoded).
         """
@@ -345,7 +346,7 @@ class Storage:
         """Replaces the whole contents by what was staged, durably and in one step.
 
         Args:
-            hard_state: The new record about the node; its generation is ignored.
+            hard_state: The node's new metadata; its generation is ignored.
             entries: The log's entries above the staged snapshot, as (epoch, seq, encoded).
         """
         generation = 1 - self.hard_state.generation
@@ -356,8 +357,8 @@ class Storage:
         self, hard_state: HardState, above: int, entries: Iterable[tuple[int, int, bytes]]
     ) -> None:
         self._is_installing, self._checkpoint = False, None
-        # Entries and record go into one batch: after a crash the record must not name a base whose
-        # entries are missing.
+        # Entries and metadata go into one batch: after a crash, the metadata must not name a base
+        # whose entries are missing.
         self._next.delete_range(log_key_after(above), end_of(LOG))
         self._put_hard_state(hard_state)
         self.append(entries)
@@ -385,8 +386,9 @@ class Storage:
         """Writes all changes, as one batch."""
         batch, self._next = self._next, WriteBatch(raw_mode=True)
         if self._synced < self._written:
-            # The previous batch must be durable first. So a power cut damages only the last batch,
-            # and the engine begins no new log while the end of the old one may still be lost.
+            # The previous batch must be durable first. A power failure can then corrupt only the
+            # last batch, and RocksDB starts no new log while the end of the old one may still be
+            # lost.
             self.sync()
         with failing("write"):
             self._database.write(batch, self._unsynced)

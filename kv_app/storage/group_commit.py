@@ -1,9 +1,9 @@
 """Group commit: one sync makes many entries durable.
 
-Entries that are added in one turn of the event loop, or while a sync runs, share the next sync. A
-small commit is synced in the event loop itself, because a change to a thread and back takes half as
-long as the sync. A large one is synced in a thread, so that the loop can serve requests meanwhile;
-so is any commit after a slow sync.
+Entries that are added in one iteration of the event loop, or during a sync, share the next sync. A
+small commit is synced in the event loop itself, because switching to a thread and back takes half
+as long as the sync. A large commit, or any commit after a slow sync, is synced in a thread so that
+the loop can serve requests meanwhile.
 """
 
 import asyncio
@@ -43,8 +43,8 @@ class GroupCommit:
         storage: The database to which entries go.
         oldest_remembered: Returns the position below which idempotency keys are forgotten, and may
             be deleted on the disk; None if all are remembered.
-        on_failure: Called if the disk fails; must end the process.
-        executor: Where large commits are synced; a thread of its own if not given.
+        on_failure: Called if the disk fails; must exit the process.
+        executor: Where large commits are synced; defaults to a dedicated thread.
     """
 
     def __init__(
@@ -74,16 +74,16 @@ class GroupCommit:
         self._checkpointing: asyncio.Handle | None = None
 
     def slow_down(self, delay_s: float) -> None:
-        """Delays each sync from now on, as a slow disk would: fault injection.
+        """Delays each subsequent sync, as a slow disk would (fault injection).
 
-        A sync that is being delayed at the moment goes on at once.
+        A sync that is currently being delayed continues immediately.
         """
         self._delay_s = delay_s
         self._changed.set()
         self._changed = threading.Event()
 
     def add(self, entries: Sequence[EncodedEntry], done: Done) -> None:
-        """Takes entries, and calls ``done`` when they and all before them are durable."""
+        """Queues entries, and calls ``done`` when they and all earlier ones are durable."""
         self._entries += entries
         self.unsynced_bytes += _size_bytes(entries)
         self._waiting.append(done)
@@ -109,7 +109,7 @@ class GroupCommit:
             self._on_failure(error)
 
     async def flush(self) -> None:
-        """Commits all that was added so far."""
+        """Commits everything that was added so far."""
         while self._waiting or self._syncing is not None:
             self.commit()
             if self._syncing is not None:
@@ -127,7 +127,7 @@ class GroupCommit:
         self._end_checkpointing()
 
     async def close(self) -> None:
-        """Commits all added entries, and ends."""
+        """Commits all added entries, and shuts down."""
         self.slow_down(0)
         await self.flush()
         self._end_checkpointing()
@@ -175,7 +175,7 @@ class GroupCommit:
         self._checkpointing = None
         before = self.storage.hard_state.checkpointed
         try:
-            taken = self.storage.checkpoint(
+            collected = self.storage.checkpoint(
                 self.checkpoint_to, self.checkpoint_to, self._to_checkpoint
             )
             # Old idempotency keys are deleted only after a checkpoint, which alone adds new ones.
@@ -186,7 +186,7 @@ class GroupCommit:
         except StorageError as error:
             self._on_failure(error)
             return
-        self._to_checkpoint = max(0, self._to_checkpoint - taken) if taken else 0
+        self._to_checkpoint = max(0, self._to_checkpoint - collected) if collected else 0
         if self._to_checkpoint:
             self._checkpointing = self._loop.call_soon(self._checkpoint_step)
 

@@ -1,4 +1,4 @@
-"""Opens or creates the database of a node; refuses one that is damaged, or another node's."""
+"""Opens or creates a node's database; refuses one that is corrupt, or another node's."""
 
 import re
 import secrets
@@ -25,7 +25,7 @@ BACKGROUND_JOBS: Final = 2
 KEPT_ENGINE_LOGS: Final = 2
 # Above this size RocksDB begins a new manifest, which the node reads at every start.
 MAX_MANIFEST_BYTES: Final = MIB
-# The names of all files that RocksDB makes. The node deletes no others.
+# The names of all files that RocksDB creates. The node deletes no others.
 _ENGINE_FILE: Final = re.compile(
     r"CURRENT|IDENTITY|LOCK|LOG(\.old\.[0-9]+)?|(MANIFEST|OPTIONS)-[0-9]+(\.dbtmp)?"
     r"|[0-9]+\.(log|sst|dbtmp)|rocksdict-config\.json"
@@ -41,8 +41,8 @@ def open_storage(data_dir: Path, node_id: str, role: Role) -> Storage:
         role: The role of a new node; an existing database has the node's role.
 
     Raises:
-        StorageError: The database is in use, damaged, of another format, or another node's; the
-            message says which, and what to do.
+        StorageError: The database is in use, is corrupt, has another format, or belongs to another
+            node. The message says which, and what to do.
     """
     folder = data_dir / FOLDER
     try:
@@ -65,7 +65,7 @@ def open_storage(data_dir: Path, node_id: str, role: Role) -> Storage:
 def _create(data_dir: Path, hard_state: HardState) -> None:
     """Creates a database under another name, then renames it.
 
-    So after a crash in between, the next start does not open an unfinished one.
+    After a crash in between, the next start therefore does not open an incomplete database.
     """
     make_private_folder(data_dir)
     unfinished = data_dir / f"{FOLDER}.new"
@@ -97,7 +97,7 @@ def _remove_unfinished(folder: Path) -> None:
 
 
 def _open(folder: Path) -> Storage:
-    """Opens an existing database; cuts off an unfinished write, and refuses damage."""
+    """Opens an existing database; truncates a torn write, and refuses corrupt data."""
     database, notice = _open_database(folder)
     try:
         with failing("read"):
@@ -107,11 +107,11 @@ def _open(folder: Path) -> Storage:
         database.close()
         raise
     if hard_state is None or hard_state.format != FORMAT:
-        found = "no node metadata" if hard_state is None else f"format {hard_state.format}"
+        contents = "no node metadata" if hard_state is None else f"format {hard_state.format}"
         database.close()
         raise StorageError(
-            f"{folder} has {found}, but this version reads format {FORMAT}. Use the version that "
-            "wrote the data, or choose another DATA_DIR."
+            f"{folder} has {contents}, but this version reads format {FORMAT}. Use the version "
+            "that wrote the data, or choose another DATA_DIR."
         )
     return Storage(database, hard_state, notice)
 
@@ -140,7 +140,7 @@ def _open_database(folder: Path) -> tuple[Rdict, str]:
 
 
 def _torn_end(folder: Path, error: Exception) -> wal_check.TornEnd:
-    """Returns the unfinished write because of which RocksDB did not open.
+    """Returns the torn write that prevented RocksDB from opening.
 
     Raises:
         StorageError: It did not open for another reason.

@@ -1,7 +1,7 @@
-"""Keeps entries that a new epoch lacks in files, for an operator to read.
+"""Saves entries that are missing from a new epoch to files, for an operator to read.
 
-Mostly they are the last writes of a leader that was replaced, which no other node had. The store
-never reads these files.
+They are usually the last writes of a replaced leader, which no other node had. The store never
+reads these files.
 """
 
 import json
@@ -29,7 +29,7 @@ def quarantine(data_dir: Path | None, node_id: str, epoch: int, entries: Sequenc
     Args:
         data_dir: The node's ``DATA_DIR``; without one there is only a line in its log.
         node_id: The node's name.
-        epoch: The epoch that lacks the entries.
+        epoch: The epoch from which the entries are missing.
         entries: The entries, by position.
 
     Raises:

@@ -46,7 +46,7 @@ def end_of(prefix: bytes) -> bytes:
 
 
 @contextlib.contextmanager
-def failing(what: str) -> Iterator[None]:
+def failing(action: str) -> Iterator[None]:
     """Turns errors of RocksDB, and of records that cannot be decoded, into ``StorageError``."""
     try:
         yield
@@ -57,11 +57,11 @@ def failing(what: str) -> Iterator[None]:
     except Exception as error:  # rocksdict raises plain Exception
         if is_damage(error):
             raise damaged(in_one_line(error)) from error
-        raise StorageError(f"the disk failed to {what}: {in_one_line(error)}") from error
+        raise StorageError(f"the disk failed to {action}: {in_one_line(error)}") from error
 
 
 def is_damage(error: Exception) -> bool:
-    """Tells if RocksDB found damage. All of its errors have the same class."""
+    """Returns whether RocksDB detected corruption. All of its errors have the same class."""
     return "Corruption" in str(error)
 
 
@@ -70,8 +70,8 @@ def in_one_line(error: Exception) -> str:
     return " ".join(str(error).split())
 
 
-def damaged(what: str) -> StorageError:
+def damaged(detail: str) -> StorageError:
     return StorageError(
-        f"the data on disk is corrupt ({what}). Restore the files in DATA_DIR, or move them away. "
-        "A follower that starts with an empty DATA_DIR gets its data from the leader"
+        f"the data on disk is corrupt ({detail}). Restore the files in DATA_DIR, or move them "
+        "away. A follower that starts with an empty DATA_DIR gets its data from the leader"
     )

@@ -1,12 +1,13 @@
-"""Tells an unfinished write at the end of RocksDB's files from damage. No I/O but reading files.
+"""Distinguishes a torn write at the end of RocksDB's files from corruption.
 
-A crash may leave the last write unfinished. It may be cut off, since no client or node was told
-that it was done. A damaged record may have been acknowledged, and must not be dropped. RocksDB
-cannot tell the two apart: it takes a damaged length for an unfinished write, and drops all that
-follows; and it refuses to open if pages of the last write never reached the disk.
+A crash may leave the last write incomplete. That write can be truncated, because it was never
+acknowledged to a client or node. A corrupt record may have been acknowledged, and must not be
+dropped. RocksDB cannot tell the two apart: it mistakes a corrupt length for a torn write and drops
+everything after it, and it refuses to open if pages of the last write never reached the disk. The
+checks only read files.
 
-An unfinished write reaches to the end of the file, or has a sector (512 bytes) of zeros, and no
-other record begins after it. Flipped bits do not look like that.
+A torn write extends to the end of the file, or has a sector (512 bytes) of zeros, and no other
+record begins after it. Flipped bits do not look like that.
 
 The log and the manifest (the list of RocksDB's files) have one format, see `db/log_format.h`:
 blocks of 32 KiB with pieces in them. A piece is a checksum (4 bytes, masked CRC-32C of type and
@@ -55,7 +56,7 @@ class Piece(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TornEnd:
-    """An unfinished write at the end of the log or of the manifest.
+    """An incomplete write at the end of the log or of the manifest.
 
     Attributes:
         path: The file.
@@ -78,10 +79,10 @@ class TornEnd:
 
 
 def find_torn_end(folder: Path) -> TornEnd | None:
-    """Returns the unfinished write at the end of a database's manifest or log.
+    """Returns the torn write at the end of a database's manifest or log.
 
     Returns:
-        None if both are whole, or damaged.
+        None if both are complete, or if they are corrupt.
     """
     if (manifest := manifest_of(folder)) is not None:
         data = manifest.read_bytes()
@@ -99,7 +100,7 @@ def find_torn_end(folder: Path) -> TornEnd | None:
 
 
 def torn_start(data: bytes, largest: int = _MAX_SEQUENCE) -> int | None:
-    """Returns where the unfinished write at the end of a file begins, None if there is none.
+    """Returns where the torn write at the end of a file begins, or None if there is none.
 
     Args:
         data: The file's contents.
@@ -112,7 +113,7 @@ def torn_start(data: bytes, largest: int = _MAX_SEQUENCE) -> int | None:
 
 
 def whole_records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yields the end and the payload of each record, up to the first that is not whole."""
+    """Yields the end and the payload of each record, up to the first incomplete one."""
     at, parts = 0, list[bytes]()
     while (piece := _piece_at(data, _skip_padding(at))) is not None:
         begins = piece.kind in {FULL, FIRST}
@@ -131,7 +132,7 @@ def whole_end(data: bytes) -> int:
 
 
 def _has_record_after(data: bytes, start: int, largest: int) -> bool:
-    """Tells if an intact first piece of a record is anywhere from ``start`` on."""
+    """Returns whether an intact first piece of a record is anywhere from ``start`` on."""
     for at in range(start, len(data) - _HEADER.size + 1):
         if data[at + 6] in {FULL, FIRST} and (piece := _piece_at(data, at)) is not None:
             # A value may contain the bytes of a piece. But text, read as a number, is too large for
@@ -143,7 +144,7 @@ def _has_record_after(data: bytes, start: int, largest: int) -> bool:
 
 
 def _is_unfinished(data: bytes, at: int) -> bool:
-    """Tells if the record at ``at`` lacks its end, or pages that never reached the disk."""
+    """Returns whether the record at ``at`` is missing its end, or pages never written to disk."""
     while (piece := _piece_at(data, _skip_padding(at))) is not None:
         at = piece.end
     at = _skip_padding(at)
@@ -161,11 +162,11 @@ def _is_unfinished(data: bytes, at: int) -> bool:
 
 
 def find_damage(folder: Path) -> str | None:
-    """Describes damage that RocksDB would not notice; returns None if there is none.
+    """Describes corruption that RocksDB would not notice; returns None if there is none.
 
-    If the end of the manifest is lost, RocksDB takes the rest for an older list of files, and
-    silently deletes the files that are not on it. It does not notice if writes are missing in the
-    log. And it hangs on a record of a type that this project does not use.
+    If the end of the manifest is lost, RocksDB mistakes the rest for an older list of files, and
+    silently deletes the files that are not on it. It does not notice writes that are missing from
+    the log, and it hangs on a record of a type that this project does not use.
     """
     manifest = manifest_of(folder)
     for path in [*_log_files(folder), *([] if manifest is None else [manifest])]:
@@ -194,7 +195,7 @@ def manifest_of(folder: Path) -> Path | None:
 
 
 def _headers(data: bytes) -> Iterator[tuple[int, int]]:
-    """Yields the place and the type of each header that RocksDB reads. It trusts all lengths.
+    """Yields the offset and the type of each header that RocksDB reads. It trusts all lengths.
 
     After zeros it continues with the next block: they fill up a block, or are a page that never
     reached the disk.
@@ -208,12 +209,12 @@ def _headers(data: bytes) -> Iterator[tuple[int, int]]:
 
 
 def _has_strange_type(data: bytes) -> bool:
-    """Tells if RocksDB would read a header with a type above ``LAST``."""
+    """Returns whether RocksDB would read a header with a type above ``LAST``."""
     return any(kind > LAST and _is_reached(data, at) for at, kind in _headers(data))
 
 
 def _is_reached(data: bytes, at: int) -> bool:
-    """Tells if a block is intact up to ``at``; if not, RocksDB skips the rest of the block."""
+    """Returns whether a block is intact up to ``at``; if not, RocksDB skips the rest of it."""
     before = at - at % BLOCK_BYTES
     while before < at and (piece := _piece_at(data, before)) is not None:
         before = piece.end
@@ -223,8 +224,8 @@ def _is_reached(data: bytes, at: int) -> bool:
 def _log_with_gap(logs: list[Path]) -> Path | None:
     """Returns the first log in which a write's sequence number does not follow the last one.
 
-    RocksDB does not notice: it takes zeros after a write for the end of a block, and a log without
-    any byte of its last write for whole.
+    RocksDB does not notice such a gap. It treats zeros after a write as the end of a block, and
+    considers a log complete even if its last write is missing entirely.
     """
     following = None
     for path in logs:
@@ -237,14 +238,14 @@ def _log_with_gap(logs: list[Path]) -> Path | None:
             elif at + _HEADER.size + _WRITE.size <= len(data):
                 sequence, count = _WRITE.unpack_from(data, at + _HEADER.size)
                 if following not in {None, sequence}:
-                    # If the piece is damaged, it is the unfinished end, or RocksDB will refuse it.
+                    # A corrupt piece is either the torn end, or RocksDB will refuse it.
                     return path if _piece_at(data, at) is not None else None
                 following = sequence + count
     return None
 
 
 def _read_manifest(manifest: bytes) -> tuple[int, int, bool]:
-    """Returns the oldest log in use, the last sequence number, and if the manifest is whole."""
+    """Returns the oldest log in use, the last sequence number, and if the manifest is complete."""
     log_number = last_sequence = end = 0
     for end, record in whole_records(manifest):  # noqa: B007
         log_number, last_sequence = _read_edit(record, log_number, last_sequence)
@@ -252,7 +253,7 @@ def _read_manifest(manifest: bytes) -> tuple[int, int, bool]:
 
 
 def _begins_after(logs: list[Path], log_number: int, last_sequence: int) -> bool:
-    """Tells if writes are missing between the end of a manifest and the beginning of the log.
+    """Returns whether writes are missing between the end of a manifest and the start of the log.
 
     A crash may leave the manifest unfinished. That does no harm if the log has all later writes. If
     all logs are empty, one of them has to be the log that the manifest names.
@@ -313,7 +314,7 @@ def _block_end(at: int) -> int:
 
 
 def _skip_padding(at: int) -> int:
-    """Returns the first place from ``at`` on where a header fits."""
+    """Returns the first offset from ``at`` on where a header fits."""
     return _block_end(at) if _block_end(at) - at < _HEADER.size else at
 
 
