@@ -1,1 +1,1 @@
-"""The HTTP server of the process: connections, limits, start and stop around the application."""
+"""The HTTP server around the application: connections, limits, startup and shutdown."""

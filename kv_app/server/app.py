@@ -31,10 +31,10 @@ _READS: Final = frozenset({"GET", "HEAD"})
 
 
 class NodeApp(FastAPI):
-    """The ASGI application. It answers calls on keys itself, and passes all others to FastAPI.
+    """The ASGI application. It serves the key endpoints itself, and passes the rest to FastAPI.
 
-    FastAPI's middleware and router cost more than a whole replicated write: with them a leader took
-    8,000 writes/s, without them 15,000 or more.
+    FastAPI's middleware and router cost more than an entire replicated write: a leader handled
+    8,000 writes/s with them, and 15,000 or more without them.
     """
 
     def __init__(self, node: Node, max_body_bytes: int, **options: Any) -> None:
@@ -74,9 +74,9 @@ class NodeApp(FastAPI):
             )
 
     async def _answer(self, scope: Scope, receive: Receive, answer: "_Answer") -> None:
-        """Has FastAPI answer a call; if the node stops meanwhile, answers with an error.
+        """Passes a request to FastAPI; responds with an error if the node stops meanwhile.
 
-        Otherwise uvicorn would answer as if the node had a bug, and not in the shape of our errors.
+        Otherwise uvicorn would respond as if the node had a bug, and not in the API's error format.
         """
         try:
             await super().__call__(scope, receive, answer)
@@ -89,7 +89,7 @@ class NodeApp(FastAPI):
 
 
 def _cut_off(method: str, path: str) -> StoreError:
-    """Returns the error for a call that was not finished when the node stopped."""
+    """Returns the error for a request that was still in progress when the node stopped."""
     call = f"The node shut down during {method} {path}"
     if method in _READS:
         return NotAttemptedError(f"{call}. Send the request to another node.", reason="draining")
@@ -115,13 +115,13 @@ def _limit_body(receive: Receive, max_bytes: int) -> Receive:
 
 
 class _Answer:
-    """A ``send`` that lets other requests run between two parts of a long answer.
+    """A ``send`` that lets other requests run between two parts of a long response.
 
-    If the client has disconnected, uvicorn's own ``send`` returns at once: a dump would be made to
-    its end, and no other request served meanwhile.
+    If the client has disconnected, uvicorn's own ``send`` returns immediately. A dump would then be
+    generated to its end, with no other request served meanwhile.
 
-    The answer to a ``HEAD`` ends with its headers: then uvicorn reports that the client has
-    disconnected, and the rest is not made.
+    The response to a ``HEAD`` ends with its headers. Uvicorn then reports that the client has
+    disconnected, and the rest is not generated.
     """
 
     def __init__(self, send: Send, *, has_body: bool) -> None:
@@ -149,8 +149,8 @@ def create_app(
 
     Args:
         settings: The node's settings.
-        on_start_failure: Called if the data on disk cannot be used; must end the process. Without
-            it, the server gets the error, and shows a traceback.
+        on_start_failure: Called if the data on disk cannot be used; must exit the process. Without
+            it, the server gets the error and shows a traceback.
     """
     node = Node(settings)
 
@@ -187,7 +187,7 @@ def create_app(
 
 
 def _openapi(app: NodeApp) -> dict[str, Any]:
-    """Returns the OpenAPI description of all calls, those on keys included."""
+    """Returns the OpenAPI description of all endpoints, including those for keys."""
     if app.openapi_schema is None:
         document = get_openapi(
             title=app.title,
@@ -207,18 +207,18 @@ def _openapi(app: NodeApp) -> dict[str, Any]:
 
 def _drop_framework_errors(document: dict[str, Any]) -> None:
     """Removes FastAPI's error 422 for bad input: this API answers with 400 `malformed`."""
-    for item in document["paths"].values():
-        for call in item.values():
-            if "HTTPValidationError" in str(call["responses"].get("422")):
-                del call["responses"]["422"]
+    for operations in document["paths"].values():
+        for operation in operations.values():
+            if "HTTPValidationError" in str(operation["responses"].get("422")):
+                del operation["responses"]["422"]
     for name in ("HTTPValidationError", "ValidationError"):
         document["components"]["schemas"].pop(name, None)
 
 
 def _declare_token(document: dict[str, Any]) -> None:
-    """Marks the calls that need the token, for generated clients."""
+    """Marks the endpoints that need the token, for generated clients."""
     document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
-    for item in document["paths"].values():
-        for call in item.values():
-            if str(UnauthorizedError.http_status) in call["responses"]:
-                call["security"] = [{"token": []}]
+    for operations in document["paths"].values():
+        for operation in operations.values():
+            if str(UnauthorizedError.http_status) in operation["responses"]:
+                operation["security"] = [{"token": []}]

@@ -50,7 +50,7 @@ class ChannelProtocol(WebSocketsSansIOProtocol):
         self.transport.abort()
 
     def shutdown(self) -> None:
-        """Closes the connection because the node stops."""
+        """Closes the connection because the node is stopping."""
         if self._channel is None:
             super().shutdown()
         else:
@@ -82,7 +82,7 @@ class FollowerChannel(Channel):
         self._handshake = handshake
 
     def trust(self) -> None:
-        """Accepts longer messages than a hello from now on."""
+        """Accepts messages longer than a hello from now on."""
         self._frames.max_bytes = self._handshake.keep()
 
     def connection_lost(self, exc: Exception | None) -> None:

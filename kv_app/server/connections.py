@@ -12,26 +12,26 @@ from kv_app.server.request_limits import MAX_HEAD_BYTES
 
 logger = logging.getLogger("kv_app.server.connections")
 
-# Connections that are accepted above the clients' limit: each may become a replication channel,
-# which must find room however many clients there are.
+# Connections that are accepted above the client limit. Each may become a replication channel, which
+# must be accepted however many clients there are.
 MAX_GUESTS = 64
 MAX_CHANNELS = 64
 # Replication channels whose hello is not accepted yet.
 MAX_NEW_CHANNELS = 64
 RESERVED_CONNECTIONS = MAX_GUESTS + MAX_CHANNELS + MAX_NEW_CHANNELS
-# All incomplete requests together may take as much memory as this many of the largest size.
+# All incomplete requests together may use as much memory as this many of the largest size.
 UNFINISHED_REQUESTS = 64
 # How long a connection may be idle while ``max_connections`` are open.
 CROWDED_KEEP_ALIVE_S = 5.0
-# If a client reads nothing of its answer for this long, its connection ends. A client that reads
-# less than about 15 KB/s may look like that, because the system's buffers hide its progress.
+# If a client reads nothing of its response for this long, its connection is closed. A client that
+# reads less than about 15 KB/s may look stalled, because the kernel's buffers hide its progress.
 ANSWER_STALL_TIMEOUT_S = 60.0
-# How long a refused client may go on sending. If the node closed the connection while data arrives,
-# the system would discard the answer, and the client could not read why it was refused.
+# How long a refused client may continue sending. If the node closed the connection while data was
+# arriving, the kernel would discard the response, and the client could not read why it was refused.
 LINGER_S = 2.0
 MAX_SWEEP_INTERVAL_S = 1.0
 SWEEPS_PER_TIMEOUT = 4
-# Connections that are checked in one turn of the event loop. A thousand checks take more than a
+# Connections that are checked per iteration of the event loop. A thousand checks take more than a
 # millisecond, and requests wait meanwhile.
 CHECKS_PER_TURN = 256
 
@@ -40,13 +40,13 @@ class Connection(Protocol):
     """A client's connection, as the guard sees it."""
 
     def check(self, now_s: float) -> None:
-        """Ends the connection if its client has kept the node waiting for too long."""
+        """Closes the connection if its client has kept the node waiting for too long."""
 
     def refuse(self, error: StoreError) -> None:
-        """Answers with an error and ends the connection."""
+        """Responds with an error and closes the connection."""
 
     def refuse_unfinished(self, error: StoreError) -> None:
-        """Answers an incomplete request, if there is one, with an error and ends the connection."""
+        """Rejects an incomplete request, if there is one, and closes the connection."""
 
 
 class Channel(Protocol):
@@ -59,17 +59,18 @@ class Channel(Protocol):
 class ConnectionGuard:
     """Keeps the open connections of clients within their limits. Replication channels do not count.
 
-    A connection above ``max_connections`` is a guest: it may become a replication channel or bring
-    calls between nodes, and any other request on it is refused. A leader asks for its channel as
-    soon as it is connected. So if there are too many guests, the oldest is closed: it is the least
-    likely to be a leader's. The same holds for channels until their hello is accepted.
+    A connection above ``max_connections`` is a guest: it may become a replication channel or carry
+    calls between nodes, and any other request on it is refused. A leader requests its channel as
+    soon as it is connected. If there are too many guests, the oldest is therefore closed, since it
+    is the least likely to be a leader's. The same applies to channels until their hello is
+    accepted.
 
     Attributes:
         max_connections: How many connections of clients may be open.
         max_body_bytes: Longest body of a request.
         max_unfinished_bytes: Limit for the bytes of all incomplete requests together.
         read_timeout_s: Time in which a request has to arrive completely.
-        keep_alive_s: How long a connection may be idle now; less if clients have taken all places.
+        keep_alive_s: How long a connection may currently be idle; less while clients use all slots.
         interval_s: Time between two checks of a connection.
         now_s: The clock for all timeouts. It advances by ``interval_s`` with each check, not with
             real time: so a pause of the node's own process is not held against its clients.
@@ -94,7 +95,7 @@ class ConnectionGuard:
         self._guests: dict[Connection, None] = {}
         self._channels: set[Channel] = set()
         self._new_channels: dict[Channel, None] = {}
-        self._unchecked: list[Connection] = []  # of the sweep that is under way
+        self._unchecked: list[Connection] = []  # of the sweep in progress
         self._timer: asyncio.TimerHandle | None = None
         self._refused = 0
         self._unfinished_bytes = 0
@@ -177,7 +178,7 @@ class ConnectionGuard:
         self._unfinished_bytes += size
 
     def let_go(self, size: int) -> None:
-        """Ends counting bytes that ``hold`` has counted."""
+        """Stops counting bytes that ``hold`` has counted."""
         self._unfinished_bytes -= size
 
     def refuse_unfinished(self, error: StoreError) -> None:
@@ -198,7 +199,7 @@ class ConnectionGuard:
             self._go_on(loop)
 
     def _go_on(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Checks some connections, and the others in later turns of the event loop."""
+        """Checks some connections now, and the others in later iterations of the event loop."""
         self._check_some()
         if self._unchecked:
             loop.call_soon(self._go_on, loop)

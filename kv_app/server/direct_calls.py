@@ -1,9 +1,9 @@
-"""The fast path for calls on keys: the connection answers them itself, without ASGI.
+"""The fast path for the key endpoints: the connection answers them itself, without ASGI.
 
-Most of a leader's time for a write went to ASGI: a task, a future, an event and ten calls for each
-request. Here a write is answered in the turn of the event loop in which it commits. This path takes
-only requests that arrived in one read and need not be refused. The application gets all others.
-Both give the same answers, byte for byte.
+Most of a leader's time per write went to ASGI: a task, a future, an event and ten calls per
+request. Here a write is answered in the event loop iteration in which it commits. This path handles
+only requests that arrived in one read and need not be refused; the application gets all others.
+Both produce the same responses, byte for byte.
 """
 
 import logging
@@ -31,17 +31,17 @@ class Connection(Protocol):
     """The connection that a request came on.
 
     Attributes:
-        server_state: Has the headers of each answer.
+        server_state: Provides the default headers of each response.
     """
 
     server_state: ServerState
 
     def answer(self, data: bytes, *, is_last: bool) -> None:
-        """Sends a complete answer, and turns to the next request."""
+        """Sends a complete response, and proceeds to the next request."""
 
 
 class DirectCalls:
-    """Answers requests without the application, if the answer is the same."""
+    """Answers requests without the application, if the response would be the same."""
 
     def __init__(self, node: Node, callers: Callers) -> None:
         self._node = node
@@ -51,7 +51,7 @@ class DirectCalls:
 
     @staticmethod
     def takes(method: bytes, url: bytes) -> bool:
-        """Tells if a request with this first line may be answered here."""
+        """Returns whether a request with this request line may be answered here."""
         if url.startswith(_KEYS):
             return method in _METHODS and url.isascii() and b"?" not in url
         return url == _BATCHES and method == b"POST"
@@ -103,7 +103,7 @@ class DirectCall:
         appended: Its write.
         response_complete: True once it is answered.
         disconnected: True if the client has disconnected.
-        keep_alive: False if the server stops: then the connection ends after the answer.
+        keep_alive: False if the server is stopping, so the connection closes after the response.
     """
 
     scope = None

@@ -1,7 +1,7 @@
-"""``/docs``: a plain page with all calls of a node, made from its OpenAPI description.
+"""``/docs``: a plain page with all endpoints of a node, built from its OpenAPI description.
 
-FastAPI's own page loads its scripts from a server on the internet. Without internet it is empty,
-and that server could run code on a page on which users enter the cluster's token.
+FastAPI's own page loads its scripts from a server on the internet. It is empty without internet
+access, and that server could run code on a page on which users enter the cluster token.
 """
 
 from collections.abc import Callable, Iterator
@@ -37,8 +37,8 @@ def page_of(document: dict[str, Any]) -> str:
     title, about = escape(document["info"]["title"]), escape(document["info"]["description"])
     calls = [
         part
-        for path, item in document["paths"].items()
-        for method, call in item.items()
+        for path, operations in document["paths"].items()
+        for method, call in operations.items()
         for part in _call(method, path, call)
     ]
     return "\n".join(
@@ -77,4 +77,6 @@ def _name_of(content: dict[str, Any]) -> str:
 def _code(text: str) -> str:
     """Returns a text as HTML, with the parts in backticks as code."""
     parts = escape(text).split("`")
-    return "".join(f"<code>{part}</code>" if odd % 2 else part for odd, part in enumerate(parts))
+    return "".join(
+        f"<code>{part}</code>" if index % 2 else part for index, part in enumerate(parts)
+    )

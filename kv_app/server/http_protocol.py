@@ -1,4 +1,4 @@
-"""HTTP on one connection: uvicorn's protocol, with limits, and with errors in the API's shape.
+"""HTTP on one connection: uvicorn's protocol, with limits, and with errors in the API's format.
 
 Uvicorn limits neither the size of a request's head, nor the time in which a request has to arrive,
 nor the number of requests that it parses ahead; and it answers an invalid request with plain text.
@@ -46,7 +46,7 @@ class NodeProtocol(HttpToolsProtocol):
     drops what the client still sends.
 
     Attributes:
-        cycle: The newest request that was passed on or answered directly, with its answer.
+        cycle: The newest request that was passed on or answered directly, with its response.
     """
 
     cycle: RequestResponseCycle | DirectCall | None  # type: ignore[assignment]  # None at first
@@ -72,9 +72,10 @@ class NodeProtocol(HttpToolsProtocol):
         # When the node began to wait for this client, by the guard's clock: up to one of its
         # intervals too early.
         self._since_s = 0.0
-        # Bytes that came since a request ended, or since a part of a body.
+        # Bytes received since the end of a request, or since a part of a body.
         self._framing_bytes = 0
-        # Bytes that came since the current request began, with all of the read in which it began.
+        # Bytes received since the current request began, including the entire read in which it
+        # began.
         self._request_bytes = 0
         # Bytes of this connection that the guard counts as an incomplete request.
         self._held_bytes = 0
@@ -82,8 +83,8 @@ class NodeProtocol(HttpToolsProtocol):
         self._answering: RequestResponseCycle | DirectCall | None = None
         # The request whose Content-Length was checked.
         self._measured: object = None
-        # True while the parser takes the current request for the beginning of another protocol,
-        # which the node does not speak.
+        # True while the parser treats the current request as an upgrade to another protocol, which
+        # the node does not support.
         self._ignores_upgrade = False
         self._is_refused = False
         self._has_ended = False
@@ -101,7 +102,7 @@ class NodeProtocol(HttpToolsProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._guard.release(self)
         self._let_go()
-        if self._answering is not None:  # uvicorn tells only the newest request
+        if self._answering is not None:  # uvicorn notifies only the newest request
             self._answering.disconnected = True
             self._answering.message_event.set()
         super().connection_lost(exc)
@@ -167,7 +168,7 @@ class NodeProtocol(HttpToolsProtocol):
         self.headers = []  # for trailers, which follow the body and do not count as headers
 
     def _may_answer_directly(self) -> bool:
-        """Tells by a request's head if it may be answered at once, without the application."""
+        """Returns whether a request's head allows a direct response, without the application."""
         cycle, parser = self.cycle, self.parser
         return (
             self._calls is not None
@@ -227,13 +228,13 @@ class NodeProtocol(HttpToolsProtocol):
         cycle = self.cycle
         if cycle is None or not cycle.response_complete or self._is_reading:
             return False
-        found = None if self.flow.write_paused else self._heads.read(data)
-        if found is not None:
+        request = None if self.flow.write_paused else self._heads.read(data)
+        if request is not None:
             self._since_s = self._guard.now_s
-        return found is not None and self._answer_directly(*found)
+        return request is not None and self._answer_directly(*request)
 
     def answer(self, data: bytes, *, is_last: bool) -> None:
-        """Sends a complete answer, and turns to the next request."""
+        """Sends a complete response, and proceeds to the next request."""
         if not self.transport.is_closing():
             self.transport.write(data)
             if is_last:
@@ -243,7 +244,7 @@ class NodeProtocol(HttpToolsProtocol):
     # --- other protocols ----------------------------------------------------------------------
 
     def _on_upgrade(self, rest: bytes) -> None:
-        """The parser stopped behind a head that asks for another protocol, and before ``rest``.
+        """The parser stopped after a head that asks for another protocol, and before ``rest``.
 
         Either a WebSocket begins, or the node ignores the upgrade (RFC 9110, 7.8). Then a new
         parser reads the request's body, and what follows it.
@@ -251,10 +252,10 @@ class NodeProtocol(HttpToolsProtocol):
         if not self._ignores_upgrade:
             self.handle_websocket_upgrade()
             return
-        kept = self.url, self.scope, self.expect_100_continue, self._since_s
+        saved = self.url, self.scope, self.expect_100_continue, self._since_s
         self.parser = httptools.HttpRequestParser(self)
         self.parser.feed_data(framing_of(self.scope["headers"]))
-        self.url, self.scope, self.expect_100_continue, self._since_s = kept
+        self.url, self.scope, self.expect_100_continue, self._since_s = saved
         self._framing_bytes -= len(rest)
         self.data_received(rest)
 
@@ -270,8 +271,8 @@ class NodeProtocol(HttpToolsProtocol):
 
     def _check_guest(self) -> None:
         if self.url.startswith(NODE_CALLS):
-            # The connection stays a guest, and is answered even if clients have taken all places:
-            # a node that wants to lead must get its answers.
+            # The connection stays a guest, and is served even if clients use all slots, because a
+            # promotion candidate must get its responses.
             return
         if not self._guard.welcome(self):
             raise self._guard.too_many()
@@ -293,12 +294,12 @@ class NodeProtocol(HttpToolsProtocol):
             self.refuse(error)
 
     def _let_go(self) -> None:
-        """Tells the guard that this connection holds no incomplete request any more."""
+        """Notifies the guard that this connection no longer holds an incomplete request."""
         self._guard.let_go(self._held_bytes)
         self._held_bytes = 0
 
     def check(self, now_s: float) -> None:
-        """Ends the connection if its client has kept the node waiting for too long."""
+        """Closes the connection if its client has kept the node waiting for too long."""
         self._check_stall(now_s)
         waited_s = now_s - self._since_s - self._guard.interval_s
         if self._has_ended:
@@ -333,7 +334,7 @@ class NodeProtocol(HttpToolsProtocol):
                 self.transport.close()
 
     def refuse(self, error: StoreError) -> None:
-        """Answers the current request with an error, after earlier ones; then ends."""
+        """Responds to the current request with an error, after earlier ones; then closes."""
         self._is_refused = True
         self._direct_body = None
         self._refusal = last_answer(error)
@@ -342,7 +343,7 @@ class NodeProtocol(HttpToolsProtocol):
             self._end()
 
     def _is_answer_due(self) -> bool:
-        """Takes the refused request from the application; tells if another answer is due first."""
+        """Withdraws the refused request; returns whether another response is due first."""
         cycle = self.cycle
         if cycle is None:
             return False
@@ -360,7 +361,7 @@ class NodeProtocol(HttpToolsProtocol):
         return False
 
     def on_response_complete(self) -> None:
-        """An answer was sent: turns to the next request that waits.
+        """A response was sent: proceeds to the next pipelined request.
 
         Uvicorn's method would also set a timer for the idle connection, which takes a fifth as long
         as parsing a request. Here the guard ends idle connections.
@@ -393,7 +394,7 @@ class NodeProtocol(HttpToolsProtocol):
         self.flow.resume_reading()
 
     def shutdown(self) -> None:
-        """Ends the connection once its requests are answered: the server stops."""
+        """Closes the connection once its requests are answered, because the server is stopping."""
         if self._has_ended:
             self.transport.close()
         else:
@@ -401,7 +402,7 @@ class NodeProtocol(HttpToolsProtocol):
             self._drop_keep_alive()
 
     def _drop_keep_alive(self) -> None:
-        """Removes ``Keep-Alive`` from the newest answer if the connection ends after it."""
+        """Removes ``Keep-Alive`` from the newest response if the connection closes after it."""
         cycle = self.cycle
         if isinstance(cycle, RequestResponseCycle) and not cycle.keep_alive:
             cycle.default_headers = without_keep_alive(cycle.default_headers)
@@ -411,7 +412,7 @@ class NodeProtocol(HttpToolsProtocol):
         self._guard.release(self)
         super().handle_websocket_upgrade()
         if not getattr(self.transport.get_protocol(), "handshake_initiated", True):
-            # The WebSocket library has refused the head, and uvicorn would wait for ever.
+            # The WebSocket library has rejected the head, and uvicorn would wait forever.
             error = MalformedError(
                 "The WebSocket handshake is invalid. Send it with fewer headers and without a body."
             )

@@ -1,7 +1,7 @@
-"""Reads calls on keys without the parser if their connection has sent the same head before. Pure.
+"""Reads key requests without the parser if their connection has sent the same head before. Pure.
 
-A client sends the same headers with each call. Parsing them again took a quarter of the leader's
-time for a write. So they are only compared with the last ones. The key and the length of the body
+A client sends the same headers with each request. Parsing them again took a quarter of the leader's
+time per write, so they are only compared with the previous ones. The key and the length of the body
 may differ.
 """
 
@@ -14,7 +14,7 @@ from kv_app.api.requests import PREFIX
 MAX_REPEATED_BYTES: Final = 1024
 # After this many heads, a connection keeps no new ones: its client does not repeat them.
 MAX_HEADS: Final = 16
-# The first bytes of a request, which tell its method.
+# The first bytes of a request, which identify its method.
 _METHOD_BYTES: Final = 4
 MAX_LENGTH_DIGITS: Final = 9
 _END: Final = b"\r\n\r\n"
@@ -50,8 +50,10 @@ class RepeatedHeads:
             new, or ``data`` is not exactly one request.
         """
         head = self._heads.get(data[:_METHOD_BYTES])
-        found = head.read(data) if head is not None else None
-        return (head.scope, *found) if head is not None and found is not None else None
+        path_and_body = head.read(data) if head is not None else None
+        return (
+            (head.scope, *path_and_body) if head is not None and path_and_body is not None else None
+        )
 
 
 class RepeatedHead:
@@ -86,10 +88,10 @@ class RepeatedHead:
         head = data[start : end + len(_END)]
         length = _LENGTH.search(head)
         if length is None:
-            made = cls(scope, head, None)
+            repeated = cls(scope, head, None)
         else:
-            made = cls(scope, head[: length.start(1)], head[length.end(1) :])
-        return made if made.read(data) is not None else None
+            repeated = cls(scope, head[: length.start(1)], head[length.end(1) :])
+        return repeated if repeated.read(data) is not None else None
 
     def read(self, data: bytes) -> tuple[bytes, bytes] | None:
         """Returns the path and the body of a request with this head.

@@ -7,7 +7,7 @@ from kv_app.errors import MalformedError, StoreError, TooLargeError
 
 # For the request line and the headers, and for the bytes between two parts of a body.
 MAX_HEAD_BYTES = 64 * 1024
-# Requests on one connection that may wait for the answers to earlier ones.
+# How many requests on one connection may wait for the responses to earlier ones.
 MAX_PIPELINED_REQUESTS = 128
 MAX_REASON_CHARS = 200
 _FRAMING = frozenset({b"connection", b"content-length", b"transfer-encoding"})
@@ -21,7 +21,7 @@ def check_head(url: bytes, headers: Headers, came_bytes: int) -> None:
     Args:
         url: The path and the query.
         headers: The headers.
-        came_bytes: How many bytes the request has so far. If they are few, so is the head.
+        came_bytes: How many bytes of the request have arrived, which bounds the size of the head.
 
     Raises:
         MalformedError: The URL has a fragment, which is not allowed (RFC 9112, 3.2).
@@ -46,17 +46,19 @@ def check_announced_size(headers: Headers, max_bytes: int) -> None:
 
 
 def opens_websocket(method: bytes, headers: Headers) -> bool:
-    """Tells if a request for another protocol opens a WebSocket (RFC 6455, 4.2.1).
+    """Returns whether an upgrade request opens a WebSocket (RFC 6455, 4.2.1).
 
     Raises:
         MalformedError: The request is an invalid handshake of a WebSocket, or a ``CONNECT``.
     """
-    found = dict(headers)
-    is_websocket = found.get(b"upgrade", b"").lower() == b"websocket"
+    by_name = dict(headers)
+    is_websocket = by_name.get(b"upgrade", b"").lower() == b"websocket"
     if not is_websocket and method != b"CONNECT":
         return False
-    opens_it = found.get(b"sec-websocket-version") == b"13" and b"sec-websocket-key" in found
-    if not (is_websocket and opens_it and method == b"GET"):
+    is_handshake = (
+        by_name.get(b"sec-websocket-version") == b"13" and b"sec-websocket-key" in by_name
+    )
+    if not (is_websocket and is_handshake and method == b"GET"):
         raise MalformedError(
             "The request is not a valid WebSocket handshake (RFC 6455). The node supports only "
             "HTTP/1.1 and WebSocket."

@@ -30,7 +30,7 @@ logger = logging.getLogger("kv_app")
 BACKLOG = 2048
 # When a node stops, waiting writes have this long to commit before they get an unknown outcome.
 LAST_COMMITS_S = 0.5
-# Clients have this long, from the same moment, to receive their answers.
+# Clients have this long, from the same moment, to receive their responses.
 GRACEFUL_STOP_S = 1
 # A frame of a channel holds a batch of entries, or one entry with the longest value.
 MAX_FRAME_BYTES = 2 * MAX_VALUE_LIMIT_BYTES
@@ -116,7 +116,7 @@ def fit_connections(wanted: int, reserved: int) -> int:
 
     Args:
         wanted: MAX_CONNECTIONS.
-        reserved: Connections that the node accepts beside those of clients.
+        reserved: Connections that the node accepts in addition to those of clients.
     """
     needed = wanted + reserved + OWN_DESCRIPTORS
     allowed = _raise_limit(needed)
@@ -160,7 +160,7 @@ UVICORN_KEEP_ALIVE_S = 5
 
 
 class WorkersError(SettingsError):
-    """Uvicorn was told to run several processes.
+    """Uvicorn was configured to run several processes.
 
     Attributes:
         exit_code: Tells uvicorn's supervisor not to start other processes instead.
@@ -193,10 +193,10 @@ def environment_under(config: uvicorn.Config | None) -> dict[str, str]:
             "A node cannot use TLS, because nodes connect to each other over plain HTTP. Remove "
             "--ssl-keyfile and --ssl-certfile, and run the node on a trusted network."
         )
-    told = {"HOST": config.host, "PORT": str(config.port)}
+    overrides = {"HOST": config.host, "PORT": str(config.port)}
     if config.timeout_keep_alive != UVICORN_KEEP_ALIVE_S:
-        told["KEEP_ALIVE_S"] = str(config.timeout_keep_alive)
-    return {**os.environ, **told}
+        overrides["KEEP_ALIVE_S"] = str(config.timeout_keep_alive)
+    return {**os.environ, **overrides}
 
 
 def use_node_protocol(config: uvicorn.Config, settings: Settings) -> None:
