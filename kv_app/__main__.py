@@ -2,8 +2,8 @@
 
 import gc
 
-# Imports create many objects that stay. Garbage collections, which check them again and again, took
-# a fifth of a node's start. ``main`` enables the collector again.
+# Imports create many long-lived objects. Garbage collections, which scan them repeatedly, took a
+# fifth of a node's startup time. ``main`` enables the collector again.
 gc.disable()
 
 from kv_app.main import main  # noqa: E402

@@ -1,9 +1,9 @@
-"""Reads addresses of nodes, and gives each a single spelling. Pure.
+"""Parses node addresses, and gives each a canonical spelling. Pure.
 
 A member of a cluster is identified by the text of its URL: two spellings of one URL would be two
 members. So addresses from users pass through here before they are used or compared.
 
-A cluster that an earlier version made keeps its members' URLs as they were typed, such as
+A cluster created by an earlier version keeps its members' URLs as they were typed, such as
 ``http://DB1:8000``. ``recorded_url`` finds them.
 """
 
@@ -43,19 +43,19 @@ def _short_ipv4(text: str) -> IPAddress | None:
 
 
 def normal_host(host: str) -> str:
-    """Returns a host in its single spelling, without brackets."""
+    """Returns a host in its canonical spelling, without brackets."""
     address = ip_of(host)
     return host.lower() if address is None else str(address)
 
 
 def is_loopback(host: str) -> bool:
-    """Tells if only this machine can reach a host."""
+    """Returns whether only this machine can reach a host."""
     address = ip_of(host)
     return host.lower() == LOCALHOST if address is None else address.is_loopback
 
 
 def is_unspecified(host: str) -> bool:
-    """Tells if a host stands for all addresses of a machine, where no other node can reach it."""
+    """Returns whether a host is a wildcard address, at which no other node can reach it."""
     address = ip_of(host)
     return address is not None and address.is_unspecified
 
@@ -66,7 +66,7 @@ def url_of(host: str, port: int) -> str:
 
 
 def base_url(text: str) -> str:
-    """Returns a URL ``http://HOST:PORT`` in its single spelling.
+    """Returns a URL ``http://HOST:PORT`` in its canonical spelling.
 
     Raises:
         ValueError: The URL has another form, or no other node can reach it.
@@ -83,8 +83,8 @@ def base_url(text: str) -> str:
 
 
 def recorded_url(members: Sequence[Member], url: str) -> str:
-    """Returns a URL as the list of members spells it; unchanged if it is no member's."""
-    return next((one.url for one in members if _is_spelling_of(one.url, url)), url)
+    """Returns a URL as the list of members spells it; unchanged if no member has it."""
+    return next((member.url for member in members if _is_spelling_of(member.url, url)), url)
 
 
 def own_url(members: Sequence[Member], node_id: str, url: str) -> str:

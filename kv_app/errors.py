@@ -12,7 +12,7 @@ class StoreError(Exception):
 
     Attributes:
         code: Its name for programs.
-        http_status: HTTP status of the answer.
+        http_status: HTTP status of the response.
         definite: True if the request had no effect and never will have one.
         message: What failed, why, and what to do. It is for people; its wording may change.
         details: Further fields of the JSON.
@@ -222,7 +222,7 @@ class ProtocolViolationError(ChannelError):
 
 
 class StorageError(Exception):
-    """The disk failed, or its data cannot be used; the node has to end."""
+    """The disk failed, or its data cannot be used; the node has to exit."""
 
 
 class SettingsError(ValueError):

@@ -10,7 +10,7 @@ NS_PER_MS: Final = 1_000_000
 TIME_BOUNDS_NS: Final = tuple(
     factor * 10**exponent for exponent in range(4, 11) for factor in (1, 2, 5)
 )[2:-2]
-# All of these, with so many steps from one to the next that a time is known to 1%.
+# The same bounds, subdivided into enough steps to give times a precision of 1%.
 FINE_STEPS: Final = 64
 FINE_BOUNDS_NS: Final = (
     0,
@@ -25,7 +25,7 @@ SIZE_BOUNDS: Final = tuple(2**exponent for exponent in range(13))
 
 
 class Histogram:
-    """Counts whole numbers by size.
+    """Counts integers in buckets.
 
     Attributes:
         bounds: Ascending. A value belongs to the first bound that is not below it.
@@ -45,7 +45,7 @@ class Histogram:
         self.total += value
 
     def middles(self) -> list[tuple[float, int]]:
-        """Returns each count that is not 0, with the middle of the values that belong to it."""
+        """Returns the midpoint and the count of each nonempty bucket."""
         ranges = pairwise((0, *self.bounds, self.bounds[-1]))
         counted = zip(ranges, self.counts, strict=True)
         return [((low + high) / 2, count) for (low, high), count in counted if count]

@@ -36,9 +36,9 @@ from kv_app.settings import Settings
 logger = logging.getLogger("kv_app")
 
 EXIT_USAGE = 64
-# In each turn of the event loop, uvloop accepts one connection per listening socket. Under load a
-# turn takes some 30 ms, so the last of 500 new clients would wait for 15 s. So many sockets share
-# one queue of connections. On Windows the loop can wait at only one of them.
+# In each iteration of the event loop, uvloop accepts one connection per listening socket. Under
+# load an iteration takes about 30 ms, so the last of 500 new clients would wait for 15 s. This many
+# sockets therefore share one connection queue. On Windows the loop can wait on only one of them.
 LISTENERS: Final = 1 if sys.platform == "win32" else 32
 # Advice for errors of ``bind``. Other errors come from HOST.
 REMEDIES: Final = {
@@ -73,8 +73,9 @@ def main() -> None:
         settings.start_id,
         settings.delay_seed,
     )
-    # Objects made by imports stay for good. Without ``freeze``, each full garbage collection would
-    # check them too, and hold up all requests for 40 ms. ``__main__`` has disabled the collector.
+    # Objects created by imports are never freed. Without ``freeze``, each full garbage collection
+    # would scan them too, and stall all requests for 40 ms. ``__main__`` has disabled the
+    # collector.
     gc.freeze()
     gc.enable()
     # Uvicorn raises the signal again at its end. A node that was told to stop exits with code 0.
@@ -85,9 +86,9 @@ def main() -> None:
 
 
 def _unplug_on_signal(node: Node) -> None:
-    """Lets SIGUSR1 cut the node off and freeze it in one step, as the loss of its zone would.
+    """Makes SIGUSR1 isolate and freeze the node in one step, as a failure of its zone would.
 
-    Between two separate faults, a leader with k=0 would go on to acknowledge writes.
+    Between two separate faults, a leader with k=0 would continue to acknowledge writes.
     """
     if sys.platform == "win32":
         return

@@ -78,8 +78,8 @@ class Settings:
     max_in_flight: int = _number(20_000, 1, 10_000_000)
     max_connections: int = _number(10_000, 1, 1_000_000)
     request_read_timeout_s: float = _number(10.0, 0.1, 3600.0)
-    # Clients should end idle connections before the node does: otherwise they may send a request
-    # just as it closes the connection. Go's client ends them after 90 s.
+    # Clients should close idle connections before the node does, or they may send a request just as
+    # it closes the connection. Go's client closes them after 90 s.
     keep_alive_s: int = _number(95, 0, 86_400)
     data_dir: Path | None = None
     log_bytes: int = _number(256 * 1024 * 1024, 1 << 20, 1 << 40)
@@ -103,7 +103,9 @@ class Settings:
 
 
 _NUMBERS: Final = {
-    one.name: one.metadata["number"] for one in fields(Settings) if "number" in one.metadata
+    setting.name: setting.metadata["number"]
+    for setting in fields(Settings)
+    if "number" in setting.metadata
 }
 
 
@@ -292,8 +294,11 @@ def _link_delays(text: str) -> dict[str, LinkDelay]:
     if not text:
         return {}
     try:
-        given = msgspec.json.decode(text, type=dict[str, _LinkDelay])
-        return {base_url(url): LinkDelay.of(it.delay_ms, it.ack_ms) for url, it in given.items()}
+        delays = msgspec.json.decode(text, type=dict[str, _LinkDelay])
+        return {
+            base_url(url): LinkDelay.of(delay.delay_ms, delay.ack_ms)
+            for url, delay in delays.items()
+        }
     except (msgspec.MsgspecError, ValueError) as error:
         raise SettingsError(
             f"LINK_DELAYS is invalid: {error}. It must map follower URLs to delays, as in "
