@@ -105,7 +105,7 @@ def check_token(token: str | None, headers: Iterable[tuple[bytes, bytes]]) -> No
         )
 
 
-def token_asked(settings: Settings) -> Any:
+def token_dependency(settings: Settings) -> Any:
     """Returns a FastAPI dependency for calls that need the cluster's token, if there is one."""
 
     async def check(request: Request) -> None:

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from starlette.convertors import Convertor, register_url_convertor
 
 from kv_app.addresses import base_url
-from kv_app.api.access import token_asked
+from kv_app.api.access import token_dependency
 from kv_app.api.answers import document_errors, encode_json
 from kv_app.api.ops import BucketNumber, dump_json
 from kv_app.api.schemas import (
@@ -81,7 +81,7 @@ def router(node: Node) -> APIRouter:
     routes = APIRouter(
         prefix="/admin",
         tags=["admin"],
-        dependencies=[token_asked(node.settings)],
+        dependencies=[token_dependency(node.settings)],
         responses=_ERRORS,
     )
     _add_settings(routes, node)
@@ -172,7 +172,7 @@ def _add_followers(routes: APIRouter, node: Node) -> None:
         """Streams the log positions and data of all replicas."""
         leader = node.require_leader()
         node.isolation.check()
-        return StreamingResponse(_shown_replicas(leader, peers), media_type="application/json")
+        return StreamingResponse(_replica_status_json(leader, peers), media_type="application/json")
 
     @routes.get(
         "/digests",
@@ -231,7 +231,7 @@ def _delays_from(request: DelaysRequest, current: DelayModel) -> DelayModel:
     return DelayModel(LinkDelay.of([low, high]), current.seed, current.kind, links)
 
 
-async def _shown_replicas(leader: Leader, peers: HttpPeers) -> AsyncIterator[bytes]:
+async def _replica_status_json(leader: Leader, peers: HttpPeers) -> AsyncIterator[bytes]:
     """Yields a ``ReplicaStatusAnswer`` as JSON in parts, one follower at a time.
 
     The positions are read first. Each replica's data is read later, at a different time.
@@ -296,7 +296,7 @@ def switch_link(links: Sequence[Link], node_id: str, *, is_up: bool) -> Link:
     for link in links:
         if link.progress.node_id == node_id:
             if is_up:
-                link.mend()
+                link.restore()
             else:
                 link.cut()
             return link
@@ -318,7 +318,7 @@ def status_of(link: Link, epoch: int) -> LinkStatus:
         max_seq=held.max_seq,
         holes=held.holes,
         connected=link.is_connected,
-        learner=link.progress.is_learner or link.gets_state,
+        learner=link.progress.is_learner or link.is_receiving_snapshot,
         durable=link.progress.is_durable,
         detail=link.detail,
     )

@@ -44,7 +44,7 @@ def without_keep_alive(headers: Headers) -> list[tuple[bytes, bytes]]:
     return [header for header in headers if header[0] != b"keep-alive"]
 
 
-def whole_answer(status: int, headers: Headers, body: bytes, *, is_last: bool = False) -> bytes:
+def encode_response(status: int, headers: Headers, body: bytes, *, is_last: bool = False) -> bytes:
     """Returns a complete HTTP/1.1 response, with the bytes that uvicorn would send in parts.
 
     Args:
@@ -77,11 +77,11 @@ class OkAnswers:
         """
         if is_last:
             length = (b"content-length", b"%d" % len(body))
-            return whole_answer(200, [*headers, _JSON_HEADER, length], body, is_last=True)
+            return encode_response(200, [*headers, _JSON_HEADER, length], body, is_last=True)
         if headers is not self._headers:
             self._headers, self._head = (
                 headers,
-                whole_answer(200, [*headers, _JSON_HEADER], b"")[:-2],
+                encode_response(200, [*headers, _JSON_HEADER], b"")[:-2],
             )
         return b"".join((self._head, b"content-length: %d\r\n\r\n" % len(body), body))
 
@@ -99,10 +99,10 @@ def error_response(error: StoreError, **defaults: object) -> Response:
     return Response(body, error.http_status, headers, media_type="application/json")
 
 
-def last_answer(error: StoreError) -> bytes:
+def encode_final_error(error: StoreError) -> bytes:
     """Returns an error as a complete HTTP/1.1 response, after which the connection is closed."""
     response = error_response(error)
-    return whole_answer(
+    return encode_response(
         response.status_code, response.raw_headers, bytes(response.body), is_last=True
     )
 

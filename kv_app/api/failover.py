@@ -6,7 +6,7 @@ from dataclasses import asdict
 from fastapi import APIRouter
 
 from kv_app.addresses import base_url, own_url
-from kv_app.api.access import token_asked
+from kv_app.api.access import token_dependency
 from kv_app.api.answers import document_errors
 from kv_app.api.schemas import (
     DiskState,
@@ -48,7 +48,7 @@ def router(node: Node) -> APIRouter:
     routes = APIRouter(
         prefix="/admin",
         tags=["failover"],
-        dependencies=[token_asked(node.settings)],
+        dependencies=[token_dependency(node.settings)],
         responses=_ERRORS,
     )
 
@@ -72,7 +72,7 @@ def router(node: Node) -> APIRouter:
         node.isolation.check()
         promotion = PromotionRequest(urls, request.write_quorum, request.force)
         if request.dry_run:
-            return _as_answer(await node.promoter.foresee(promotion), node.settings.node_id)
+            return _as_answer(await node.promoter.preview(promotion), node.settings.node_id)
         promoted = await node.promoter.promote(promotion)
         return PromoteAnswer(leader=node.settings.node_id, **asdict(promoted))
 
@@ -113,29 +113,29 @@ def _add_faults(routes: APIRouter, node: Node) -> None:
 
 
 def _as_answer(outlook: Outlook, node_id: str) -> PromotionOutlook:
-    judgement = outlook.judgement
+    seal_quorum = outlook.seal_quorum
     return PromotionOutlook(
         epoch=outlook.epoch,
         leader=node_id,
         leads_already=outlook.leads_already,
         refusal=outlook.refusal,
-        reason=judgement.reason,
+        reason=seal_quorum.reason,
         write_quorum=outlook.write_quorum,
-        followers=judgement.followers,
-        electors=judgement.electors,
-        majority=judgement.majority,
-        answering=judgement.answering,
-        required=judgement.required,
-        survivors=judgement.survivors,
-        is_old_leader_here=judgement.is_old_leader_here,
-        missing=list(judgement.missing),
+        followers=seal_quorum.followers,
+        electors=seal_quorum.electors,
+        majority=seal_quorum.majority,
+        answering=seal_quorum.answering,
+        required=seal_quorum.required,
+        survivors=seal_quorum.survivors,
+        is_old_leader_here=seal_quorum.is_old_leader_here,
+        missing=list(seal_quorum.missing),
         nodes=[
             NodeOutlook(
                 node_id=probed.node_id,
                 url=url,
                 epoch=probed.promised,
                 base_epoch=probed.base.epoch if probed.base is not None else 0,
-                is_voter=url in judgement.voters,
+                is_voter=url in seal_quorum.voters,
                 is_leading=probed.is_leading,
                 contiguous=probed.contiguous,
                 max_seq=probed.max_seq,

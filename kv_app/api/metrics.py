@@ -251,7 +251,7 @@ def _of_link(leader: Leader, link: Link, now_ns: int) -> dict[str, float]:
 
 
 def _is_open(replica: Leader | Follower) -> bool:
-    return replica.readiness().standing is Condition.OPEN
+    return replica.readiness().condition is Condition.OPEN
 
 
 def _gauge(name: str, text: str, value: float) -> Metric:

@@ -109,9 +109,9 @@ def router(node: Node) -> APIRouter:
 def check_ready(node: Node) -> None:
     """Raises NotReadyError if a node is not ready for its role."""
     decision = node.readiness()
-    if decision.standing is not Condition.OPEN:
+    if decision.condition is not Condition.OPEN:
         raise NotReadyError(
-            f"The {node.role} is not ready: {decision.reason}.", reason=str(decision.standing)
+            f"The {node.role} is not ready: {decision.reason}.", reason=str(decision.condition)
         )
 
 

@@ -23,7 +23,7 @@ from kv_app.errors import (
     UnauthorizedError,
 )
 from kv_app.replication.channel import Listener
-from kv_app.replication.peers import CALL_PATH, MEDIA_TYPE, WHOLE_PATH, framed
+from kv_app.replication.peers import CALL_PATH, MEDIA_TYPE, SNAPSHOT_PATH, framed
 from kv_app.roles.node import Node
 
 # Key in the scope of a WebSocket: a function of the node's own server that hands it over.
@@ -31,7 +31,7 @@ HAND_OVER: Final = "kv_app.hand_over"
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_question: Final = msgspec.msgpack.Decoder(Question).decode
-_decode_whole: Final = msgspec.msgpack.Decoder(FetchSnapshot).decode
+_decode_fetch_snapshot: Final = msgspec.msgpack.Decoder(FetchSnapshot).decode
 
 
 class ReplicationEndpoint:
@@ -170,11 +170,11 @@ class CallEndpoint:
         if path == CALL_PATH:
             answer = await self._node.responder.answer(_decode_question(body))
             return Response(_encode(answer), media_type=MEDIA_TYPE)
-        frames = self._node.responder.snapshot(_decode_whole(body))
-        return StreamingResponse(_in_turns(frames), media_type=MEDIA_TYPE)
+        frames = self._node.responder.snapshot(_decode_fetch_snapshot(body))
+        return StreamingResponse(_stream_frames(frames), media_type=MEDIA_TYPE)
 
 
-async def _in_turns(frames: Iterator[bytes]) -> AsyncIterator[bytes]:
+async def _stream_frames(frames: Iterator[bytes]) -> AsyncIterator[bytes]:
     for frame in frames:
         yield framed(frame)
 
@@ -185,5 +185,5 @@ def routes(node: Node) -> list[BaseRoute]:
     return [
         WebSocketRoute("/replication", ReplicationEndpoint(node)),
         Route(CALL_PATH, calls),
-        Route(WHOLE_PATH, calls),
+        Route(SNAPSHOT_PATH, calls),
     ]

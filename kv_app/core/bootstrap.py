@@ -30,11 +30,11 @@ class Readiness:
     """Whether a node is ready for its role, with an explanation for the user if it is not.
 
     Attributes:
-        standing: ``OPEN`` if the node is ready, otherwise the cause.
+        condition: ``OPEN`` if the node is ready, otherwise the cause.
         reason: Why the node is not ready; empty if it is.
     """
 
-    standing: Condition
+    condition: Condition
     reason: str = ""
 
 

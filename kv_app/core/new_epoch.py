@@ -63,7 +63,7 @@ class SealQuorum:
         """n: the number of members without the leader."""
         return len(self.voters) + len(self.missing) - 1
 
-    def voters_beside(self, url: str) -> int:
+    def count_other_voters(self, url: str) -> int:
         """Returns the number of voters other than the node at a URL."""
         return sum(voter != url for voter in self.voters)
 
@@ -201,17 +201,17 @@ class MergePlan:
     Attributes:
         position: The last seq of the merged log.
         stable: Everything at or below is committed.
-        whole_from: The URL of the node whose committed state has to be copied first; None if the
+        snapshot_from: The URL of the node whose committed state has to be copied first; None if the
             entries in the logs are enough.
-        whole_upto: The position of that state.
+        snapshot_upto: The position of that state.
         fetches: The positions of the entries to copy, by the URL of the node that has them.
         noops: The positions that no node holds, ascending.
     """
 
     position: int
     stable: int
-    whole_from: str | None = None
-    whole_upto: int = 0
+    snapshot_from: str | None = None
+    snapshot_upto: int = 0
     fetches: dict[str, list[SeqRange]] = field(default_factory=dict)
     noops: tuple[SeqRange, ...] = ()
 
@@ -234,13 +234,15 @@ def plan_merge(sources: Mapping[str, Sealed], held: HeldPositions) -> MergePlan:
     stable = max((source.settled for source in sources.values()), default=0)
     oldest = max((source.start for source in sources.values()), default=0)
     if _is_in_logs(sources, positions, held, oldest):
-        fetches, noops = _choose(sources, positions, _lacking(held, held.contiguous, position))
+        fetches, noops = _choose(
+            sources, positions, _missing_ranges(held, held.contiguous, position)
+        )
         return MergePlan(position, stable, None, 0, fetches, tuple(noops))
     # Some entries have been trimmed from every log. The node with the highest settled position has
     # their effects in its versions, so its state is copied first.
     ahead = max(sources, key=lambda url: sources[url].settled)
     upto = sources[ahead].settled
-    fetches, noops = _choose(sources, positions, _lacking(held, upto, position))
+    fetches, noops = _choose(sources, positions, _missing_ranges(held, upto, position))
     return MergePlan(position, stable, ahead, upto, fetches, tuple(noops))
 
 
@@ -263,7 +265,7 @@ def _is_in_logs(
     return reached >= upto
 
 
-def _lacking(held: HeldPositions, above: int, position: int) -> list[SeqRange]:
+def _missing_ranges(held: HeldPositions, above: int, position: int) -> list[SeqRange]:
     """Returns the positions that are not held, from after ``above`` up to ``position``."""
     wanted = [SeqRange(above + 1, position)] if above < position else []
     return split(wanted, _spans(held, 0))[1]

@@ -149,14 +149,14 @@ def check_entries(entries: Iterable[Entry], epoch: int, base: BaseRecord | None)
     position = base.position if base is not None and base.epoch == epoch else MAX_SEQ
     for entry in entries:
         is_of_epoch = entry.epoch == epoch or (1 <= entry.epoch < epoch and entry.seq <= position)
-        if not is_of_epoch or not is_sound(entry):
+        if not is_of_epoch or not is_valid_entry(entry):
             raise ProtocolViolationError(
                 f"the entry with epoch {entry.epoch}, seq {entry.seq} and operation "
                 f"{entry.operation} is invalid in epoch {epoch}"
             )
 
 
-def is_sound(entry: Entry) -> bool:
+def is_valid_entry(entry: Entry) -> bool:
     """Returns whether an entry has exactly the key, value and changes that its operation needs."""
     key, value, changes = entry.key, entry.value, entry.changes
     match entry.operation:
@@ -165,7 +165,7 @@ def is_sound(entry: Entry) -> bool:
         case Operation.DELETE:
             return is_key(key) and value is None and not changes
         case Operation.BATCH:
-            return not key and value is None and _are_sound(changes)
+            return not key and value is None and _are_valid(changes)
         case Operation.NOOP:
             return not key and value is None and not changes
         case Operation.CONFIG:
@@ -187,7 +187,7 @@ def is_config(value: str | None) -> bool:
     return True
 
 
-def _are_sound(changes: Sequence[Change]) -> bool:
+def _are_valid(changes: Sequence[Change]) -> bool:
     keys = {change.key for change in changes}
     return 0 < len(keys) == len(changes) and all(map(is_key, keys))
 
@@ -214,7 +214,7 @@ def check_fetched(entries: Iterable[Entry], asked: Sequence[SeqRange], epoch: in
             not last < entry.seq
             or not span.first <= entry.seq <= span.last
             or entry.epoch > epoch
-            or not is_sound(entry)
+            or not is_valid_entry(entry)
         ):
             raise ProtocolViolationError(
                 f"the entry with epoch {entry.epoch}, seq {entry.seq} and operation "

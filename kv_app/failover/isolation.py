@@ -18,7 +18,7 @@ from kv_app.replication.reconnecting import Reconnecting
 logger = logging.getLogger("kv_app")
 
 _NODE_HEADER: Final = NODE_HEADER.lower().encode()
-_GONE: Final = frozenset({"http.disconnect", "websocket.disconnect"})
+_DISCONNECT_EVENTS: Final = frozenset({"http.disconnect", "websocket.disconnect"})
 
 
 class Isolation(Peers):
@@ -94,7 +94,7 @@ class Isolation(Peers):
         Raises:
             NotAttemptedError: The isolation ended first.
         """
-        disconnected = asyncio.create_task(_until_gone(receive))
+        disconnected = asyncio.create_task(_wait_for_disconnect(receive))
         ended = asyncio.create_task(self._ended.wait())
         try:
             await asyncio.wait({disconnected, ended}, return_when=asyncio.FIRST_COMPLETED)
@@ -119,6 +119,6 @@ class Isolation(Peers):
             yield message
 
 
-async def _until_gone(receive: Receive) -> None:
-    while (await receive())["type"] not in _GONE:
+async def _wait_for_disconnect(receive: Receive) -> None:
+    while (await receive())["type"] not in _DISCONNECT_EVENTS:
         pass

@@ -22,7 +22,7 @@ class EpochLeader(Protocol):
         """The k of new writes."""
 
     @property
-    def taught(self) -> int:
+    def base_progress(self) -> int:
         """A number that changes while followers are receiving the base."""
 
 

@@ -35,7 +35,7 @@ class Outlook:
         leads_already: True if the node is already the leader of that epoch, so nothing would
             change.
         refusal: Why the promotion would be refused; empty if it would not.
-        judgement: Whether the reachable nodes are enough.
+        seal_quorum: Whether the reachable nodes are enough.
         nodes: Their answers by URL, with this node's own.
     """
 
@@ -43,7 +43,7 @@ class Outlook:
     write_quorum: int
     leads_already: bool
     refusal: str
-    judgement: SealQuorum
+    seal_quorum: SealQuorum
     nodes: Mapping[str, Probed]
 
 

@@ -9,9 +9,9 @@ from typing import Final
 from kv_app.errors import NotAttemptedError, OutbidError, StorageError
 from kv_app.failover.node_view import EpochLeader, NodeView
 from kv_app.failover.outcome import Outlook, PromotionRequest, PromotionResult
-from kv_app.failover.promotion import LedElsewhereError, promote
+from kv_app.failover.promotion import OtherLeaderError, promote
 from kv_app.failover.responder import Responder
-from kv_app.failover.survey import foresee
+from kv_app.failover.survey import preview
 from kv_app.replication.peers import Peers
 
 # A new epoch opens when a majority holds its base. The node abandons the epoch if no follower has
@@ -48,7 +48,7 @@ class Promoter:
         self._request = PromotionRequest()
 
     @property
-    def is_under_way(self) -> bool:
+    def is_running(self) -> bool:
         """True while an attempt is running."""
         return self._attempt is not None and not self._attempt.done()
 
@@ -67,14 +67,14 @@ class Promoter:
         Raises:
             NotEnoughSurvivorsError: The reachable nodes may be missing an acknowledged write.
             OutbidError: A node has promised a newer epoch, or too few nodes received the base.
-            LedElsewhereError: The node is promoting itself, and another node is the leader.
+            OtherLeaderError: The node is promoting itself, and another node is the leader.
             NotAttemptedError: The node is forming a new cluster, or shutting down.
         """
         has_waited = False
         while True:
             self._check_not_draining()
             leader = self._node.leader
-            if leader is not None and (has_waited or not _begins_anew(leader, request)):
+            if leader is not None and (has_waited or not _starts_new_epoch(leader, request)):
                 return self._leads_already(leader)
             if self._attempt is None or self._attempt.done():
                 self._request = request
@@ -86,13 +86,13 @@ class Promoter:
             try:
                 # Shielded, so that the attempt continues if one of its callers disconnects.
                 return await asyncio.shield(self._attempt)
-            except LedElsewhereError:
+            except OtherLeaderError:
                 if request.is_own:
                     raise
                 # This call had joined a self-promotion, which yields to any other leader. An
                 # operator's request does not yield, so it makes its own attempt.
 
-    async def foresee(self, request: PromotionRequest) -> Outlook:
+    async def preview(self, request: PromotionRequest) -> Outlook:
         """Returns what ``promote`` would do now; no node promises or changes anything.
 
         Raises:
@@ -100,10 +100,10 @@ class Promoter:
         """
         self._check_not_draining()
         leader = self._node.leader
-        if leader is None or _begins_anew(leader, request):
-            return await foresee(self._responder, self._peers, request)
+        if leader is None or _starts_new_epoch(leader, request):
+            return await preview(self._responder, self._peers, request)
         current = self._leads_already(leader)
-        outlook = await foresee(self._responder, self._peers, request)
+        outlook = await preview(self._responder, self._peers, request)
         return replace(
             outlook,
             epoch=current.epoch,
@@ -152,8 +152,8 @@ class Promoter:
     async def _wait_open(self, candidate: EpochLeader) -> None:
         loop = asyncio.get_running_loop()
         last_progress, deadline_s = -1, loop.time() + OPEN_LIMIT_S
-        # Any change of ``taught`` is progress, even if it falls because a follower starts again.
-        while (progress := candidate.taught) != last_progress and loop.time() < deadline_s:
+        # Any change counts as progress, even a decrease because a follower starts over.
+        while (progress := candidate.base_progress) != last_progress and loop.time() < deadline_s:
             last_progress = progress
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(OPEN_TIMEOUT_S):
@@ -178,6 +178,6 @@ def _serves(running: PromotionRequest, request: PromotionRequest) -> bool:
     )
 
 
-def _begins_anew(leader: EpochLeader, request: PromotionRequest) -> bool:
+def _starts_new_epoch(leader: EpochLeader, request: PromotionRequest) -> bool:
     """Returns whether a request makes a leader start another epoch, as only ``force`` does."""
     return request.force and leader.base is not None

@@ -68,7 +68,7 @@ _NODES_WAIT: Final = (
 )
 
 
-class LedElsewhereError(Exception):
+class OtherLeaderError(Exception):
     """A self-promotion was abandoned: another node is the leader, or has begun a newer epoch."""
 
 
@@ -83,7 +83,7 @@ async def promote(node: Responder, peers: Peers, request: PromotionRequest) -> N
     Raises:
         NotEnoughSurvivorsError: The reachable nodes may be missing an acknowledged write.
         OutbidError: A node has promised a newer epoch, or did not send its entries.
-        LedElsewhereError: The node is promoting itself, and another node is the leader.
+        OtherLeaderError: The node is promoting itself, and another node is the leader.
         StorageError: The disk failed.
     """
     attempt = _Attempt(node, peers, request)
@@ -101,7 +101,7 @@ class _Seals:
         cluster_id: The cluster whose data they hold.
         own_url: This node's URL in the list of members.
         nodes: The answers by URL, with this node's own.
-        judgement: Whether these nodes are enough for a promotion.
+        seal_quorum: Whether these nodes are enough for a promotion.
         base: The newest base that any of them holds.
         config: The newest configuration of that base's epoch.
     """
@@ -110,7 +110,7 @@ class _Seals:
     cluster_id: str
     own_url: str
     nodes: Mapping[str, Sealed]
-    judgement: SealQuorum
+    seal_quorum: SealQuorum
     base: BaseRecord
     config: Config
 
@@ -133,12 +133,12 @@ class _Attempt:
         that cannot succeed must stop before sealing.
         """
         survey = await take_survey(self._node, self._peers, self._request)
-        if not (survey.judgement.is_sufficient or self._request.force):
+        if not (survey.seal_quorum.is_sufficient or self._request.force):
             # A busy node may have responded too late, so ask once more.
             survey = await take_survey(self._node, self._peers, self._request)
         if self._request.is_own:
             _check_not_led(survey)
-        require(survey.judgement, NOTHING_CHANGED, force=self._request.force)
+        require(survey.seal_quorum, NOTHING_CHANGED, force=self._request.force)
         return survey
 
     # --- seal -----------------------------------------------------------------------------------
@@ -173,9 +173,9 @@ class _Attempt:
             ):
                 names.add(answer.node_id)
                 nodes[url] = answer
-        judgement = check_seal_quorum(survey.members, nodes)
-        base, config = require(judgement, _NODES_WAIT, force=self._request.force)
-        return _Seals(promise, survey.cluster_id, survey.own_url, nodes, judgement, base, config)
+        seal_quorum = check_seal_quorum(survey.members, nodes)
+        base, config = require(seal_quorum, _NODES_WAIT, force=self._request.force)
+        return _Seals(promise, survey.cluster_id, survey.own_url, nodes, seal_quorum, base, config)
 
     # --- check ----------------------------------------------------------------------------------
 
@@ -185,7 +185,7 @@ class _Attempt:
         A node that lost its data after it was sealed has lost the promise too. It may have followed
         the old leader again, and acknowledged writes that are not in its answer (rule 12).
         """
-        voters = [url for url in seals.judgement.voters if url != seals.own_url]
+        voters = [url for url in seals.seal_quorum.voters if url != seals.own_url]
 
         async def keeps_promise(url: str) -> bool:
             question = CheckPromise(seals.promise, seals.nodes[url].incarnation)
@@ -220,7 +220,7 @@ class _Attempt:
         }
         staged = self._stage(seals.base)
         merged = plan_merge(sources, staged.held)
-        self._check_holes(seals.judgement, merged)
+        self._check_holes(seals.seal_quorum, merged)
         fetcher = Fetcher(self._peers, promise, lambda: self._check_own(promise))
         await fetcher.fetch(sources, merged, staged)
         self._check_own(promise)
@@ -240,10 +240,10 @@ class _Attempt:
         base = self._base(seals, merged.position)
         # There is no ``await`` since the last ``_check_own``, so the promise still holds.
         rebase(self._replica, staged, base, promise, merged.stable, cluster_id=seals.cluster_id)
-        is_blank = seals.own_url not in seals.judgement.voters
+        is_blank = seals.own_url not in seals.seal_quorum.voters
         return NewEpoch(base, promise, is_blank, _result(seals, base, merged))
 
-    def _check_holes(self, judgement: SealQuorum, merged: MergePlan) -> None:
+    def _check_holes(self, seal_quorum: SealQuorum, merged: MergePlan) -> None:
         """Checks that the merged log does not need more than LOG_ENTRIES no-ops.
 
         A leader's log holds at most that many uncommitted entries, so no more can be missing. But a
@@ -252,11 +252,11 @@ class _Attempt:
         limit = self._replica.settings.log_entries
         if merged.holes > limit:
             raise too_few(
-                judgement,
+                seal_quorum,
                 Shortfall.TOO_MANY_HOLES,
                 f"The reachable nodes are missing {merged.holes} of {merged.position} entries, "
                 f"which exceeds the limit of LOG_ENTRIES={limit}. Restore "
-                f"{', '.join(judgement.missing) or 'the data'}, or increase LOG_ENTRIES.",
+                f"{', '.join(seal_quorum.missing) or 'the data'}, or increase LOG_ENTRIES.",
             )
 
     def _stage(self, newest: BaseRecord) -> StagedLog:
@@ -277,14 +277,14 @@ class _Attempt:
 
     def _base(self, seals: _Seals, position: int) -> BaseRecord:
         epoch, hard_state = seals.promise.epoch, self._replica.hard_state
-        others = seals.judgement.voters_beside(seals.own_url)
+        others = seals.seal_quorum.count_other_voters(seals.own_url)
         return BaseRecord(
             epoch,
             hard_state.node_id,
             hard_state.incarnation,
             next_config(seals.config, others, self._request.write_quorum),
             position,
-            seals.base.forced if seals.judgement.is_sufficient else epoch,
+            seals.base.forced if seals.seal_quorum.is_sufficient else epoch,
             seals.base.founders,
         )
 
@@ -294,9 +294,9 @@ def _check_not_led(survey: Survey) -> None:
     own = survey.nodes[survey.own_url]
     for url, node in survey.nodes.items():
         if node.is_leading and node.promised >= own.promised and url != survey.own_url:
-            raise LedElsewhereError(f"{url} is the leader of epoch {node.promised}.")
+            raise OtherLeaderError(f"{url} is the leader of epoch {node.promised}.")
         if node.base is not None and own.base is not None and node.base.epoch > own.base.epoch:
-            raise LedElsewhereError(f"{node.base.leader_id} has started epoch {node.base.epoch}.")
+            raise OtherLeaderError(f"{node.base.leader_id} has started epoch {node.base.epoch}.")
 
 
 def _is_older(sealed: Sealed, promise: Promise) -> bool:
@@ -314,9 +314,9 @@ def _outbid(rejected: Rejected) -> OutbidError:
 
 def _result(seals: _Seals, base: BaseRecord, merged: MergePlan) -> PromotionResult:
     """Returns the result of an attempt; if it was forced, warns of writes that may be lost."""
-    judgement, lost = seals.judgement, ""
-    if not judgement.is_sufficient:
-        missing = ", ".join(judgement.missing) or "the old leader's data"
+    seal_quorum, lost = seals.seal_quorum, ""
+    if not seal_quorum.is_sufficient:
+        missing = ", ".join(seal_quorum.missing) or "the old leader's data"
         lost = (
             f"The promotion was forced without {missing}. Acknowledged writes after log position "
             f"{merged.stable} may be lost."
@@ -326,9 +326,9 @@ def _result(seals: _Seals, base: BaseRecord, merged: MergePlan) -> PromotionResu
         logger.warning("%s", lost)
     return PromotionResult(
         epoch=base.epoch,
-        sealed=judgement.voters,
+        sealed=seal_quorum.voters,
         write_quorum=base.config.write_quorum,
-        required=judgement.required,
+        required=seal_quorum.required,
         holes_filled=merged.holes,
         entries=base.position,
         may_have_lost=lost,
@@ -341,7 +341,7 @@ def _result(seals: _Seals, base: BaseRecord, merged: MergePlan) -> PromotionResu
 FETCH_TIMEOUT_S: Final = 10.0
 # For an entire snapshot. With only a timeout per part, a slow node could delay a promotion
 # indefinitely.
-WHOLE_TIMEOUT_S: Final = 600.0
+SNAPSHOT_TIMEOUT_S: Final = 600.0
 
 _decode_message: Final = msgspec.msgpack.Decoder(LeaderMessage).decode
 
@@ -368,8 +368,8 @@ class Fetcher:
         Raises:
             OutbidError: A node did not send what it had reported.
         """
-        if plan.whole_from is not None:
-            await self._fetch_whole(plan.whole_from, sources[plan.whole_from], staged)
+        if plan.snapshot_from is not None:
+            await self._fetch_snapshot(plan.snapshot_from, sources[plan.snapshot_from], staged)
         for url, ranges in plan.fetches.items():
             await self._fetch_entries(url, sources[url], ranges, staged)
 
@@ -393,12 +393,12 @@ class Fetcher:
                 if span.last > last
             ]
 
-    async def _fetch_whole(self, url: str, source: Sealed, staged: StagedLog) -> None:
+    async def _fetch_snapshot(self, url: str, source: Sealed, staged: StagedLog) -> None:
         """Copies the committed state of another node, which replaces this node's."""
         question = FetchSnapshot(self._promise, source.incarnation)
         reader: SnapshotReader | None = None
         try:
-            async with asyncio.timeout(WHOLE_TIMEOUT_S):
+            async with asyncio.timeout(SNAPSHOT_TIMEOUT_S):
                 async for frame in self._peers.fetch_snapshot(url, question):
                     # Otherwise, if this node has promised a newer epoch, that epoch's leader stages
                     # its data at the same place on the disk.
@@ -411,7 +411,7 @@ class Fetcher:
                         reader.install(message, staged)
         except TimeoutError as error:
             raise OutbidError(
-                f"{url} did not send its snapshot within {WHOLE_TIMEOUT_S:g} s. Try again."
+                f"{url} did not send its snapshot within {SNAPSHOT_TIMEOUT_S:g} s. Try again."
             ) from error
         except (PeerError, ProtocolViolationError, *DECODE_ERRORS) as error:
             raise OutbidError(f"{url} failed to send its snapshot: {error}. Try again.") from error

@@ -30,7 +30,7 @@ class LeaderReminder:
 
     def start(self) -> None:
         """Starts checking periodically whether the leader is missing."""
-        self._task = asyncio.create_task(self._go_on())
+        self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
         """Stops the checks."""
@@ -38,7 +38,7 @@ class LeaderReminder:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
-    async def _go_on(self) -> None:
+    async def _run(self) -> None:
         while True:
             await asyncio.sleep(REMINDER_PERIOD_S * random.uniform(0.5, 1.5))  # noqa: S311  not a secret
             try:

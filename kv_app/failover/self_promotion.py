@@ -13,7 +13,7 @@ from kv_app.errors import StorageError, StoreError
 from kv_app.failover.node_view import NodeView
 from kv_app.failover.outcome import PromotionRequest
 from kv_app.failover.promoter import Promoter
-from kv_app.failover.promotion import LedElsewhereError
+from kv_app.failover.promotion import OtherLeaderError
 from kv_app.failover.survey import NobodyHoldsDataError
 
 logger = logging.getLogger("kv_app")
@@ -45,7 +45,7 @@ class SelfPromotion:
         self._task: asyncio.Task[None] | None = None
 
     @property
-    def is_under_way(self) -> bool:
+    def is_running(self) -> bool:
         """True from ``begin`` until the attempts end."""
         return self._task is not None and not self._task.done()
 
@@ -56,11 +56,11 @@ class SelfPromotion:
             after_s: How long to wait for another leader first; up to twice as long.
             urls: The nodes to ask, if this node does not know the members.
         """
-        if not self.is_under_way:
+        if not self.is_running:
             self._urls = urls
             self._task = asyncio.create_task(self._lead_again(after_s))
 
-    def begin_anew(self) -> None:
+    def restart(self) -> None:
         """Restarts the attempts immediately, if they had begun: the expected leader is down."""
         if self._task is not None:
             self._task.cancel()
@@ -112,7 +112,7 @@ class SelfPromotion:
                 # longer and longer pauses.
                 await self._pause()
                 return self._node.bootstrap_if_empty()
-        except (StoreError, LedElsewhereError) as error:
+        except (StoreError, OtherLeaderError) as error:
             if str(error) != self.last_failure:
                 logger.warning("This node cannot become the leader yet. %s", error)
                 self.last_failure = str(error)

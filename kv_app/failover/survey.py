@@ -35,14 +35,14 @@ class Survey:
         members: All nodes of that cluster.
         own_url: This node's URL in the list of members.
         nodes: The answers by URL, with this node's own.
-        judgement: Whether these nodes are enough for a promotion.
+        seal_quorum: Whether these nodes are enough for a promotion.
     """
 
     cluster_id: str
     members: tuple[Member, ...]
     own_url: str
     nodes: Mapping[str, Probed]
-    judgement: SealQuorum
+    seal_quorum: SealQuorum
 
     @property
     def promised(self) -> int:
@@ -50,24 +50,24 @@ class Survey:
         return max(node.promised for node in self.nodes.values())
 
 
-async def foresee(node: Responder, peers: Peers, request: PromotionRequest) -> Outlook:
+async def preview(node: Responder, peers: Peers, request: PromotionRequest) -> Outlook:
     """Returns what ``promote`` would do now; raises the errors of ``take_survey``."""
     survey = await take_survey(node, peers, request)
-    judgement = survey.judgement
+    seal_quorum = survey.seal_quorum
     k, refusal = 0, ""
     try:
-        require(judgement, NOTHING_CHANGED, force=request.force)
+        require(seal_quorum, NOTHING_CHANGED, force=request.force)
     except NotEnoughSurvivorsError as error:
         refusal = error.message
-    if judgement.config is not None:
-        others = judgement.voters_beside(survey.own_url)
-        k = next_config(judgement.config, others, request.write_quorum).write_quorum
+    if seal_quorum.config is not None:
+        others = seal_quorum.count_other_voters(survey.own_url)
+        k = next_config(seal_quorum.config, others, request.write_quorum).write_quorum
     return Outlook(
         epoch=survey.promised + 1,
         write_quorum=k,
         leads_already=False,
         refusal=refusal,
-        judgement=judgement,
+        seal_quorum=seal_quorum,
         nodes=survey.nodes,
     )
 
@@ -152,35 +152,35 @@ def _learned_cluster(probed: Mapping[str, Probed], url: str) -> str:
     return clusters.pop()
 
 
-def require(judgement: SealQuorum, so_far: str, *, force: bool) -> tuple[BaseRecord, Config]:
+def require(seal_quorum: SealQuorum, so_far: str, *, force: bool) -> tuple[BaseRecord, Config]:
     """Returns the base and the configuration that a new epoch continues (rules 11 and 18).
 
     Args:
-        judgement: Whether the reachable nodes are enough.
+        seal_quorum: Whether the reachable nodes are enough.
         so_far: What the promotion has done so far, for the error's message.
         force: True to promote even if they are not enough.
 
     Raises:
         NotEnoughSurvivorsError: They are not enough.
     """
-    base, config = judgement.base, judgement.config
-    missing = ", ".join(judgement.missing) or "the old leader's data"
-    refusal = f"Cannot promote this node safely: {judgement.reason}. {so_far} Restore {missing}"
+    base, config = seal_quorum.base, seal_quorum.config
+    missing = ", ".join(seal_quorum.missing) or "the old leader's data"
+    refusal = f"Cannot promote this node safely: {seal_quorum.reason}. {so_far} Restore {missing}"
     if base is None or config is None:
-        raise too_few(judgement, Shortfall.NO_DATA, f"{refusal}.")
-    if judgement.shortfall is not None and not force:
+        raise too_few(seal_quorum, Shortfall.NO_DATA, f"{refusal}.")
+    if seal_quorum.shortfall is not None and not force:
         # Released versions of quorumeter look for the words "use force".
         advice = "or use force to promote it anyway and accept the risk of data loss"
-        raise too_few(judgement, judgement.shortfall, f"{refusal}, {advice}.")
+        raise too_few(seal_quorum, seal_quorum.shortfall, f"{refusal}, {advice}.")
     return base, config
 
 
-def too_few(judgement: SealQuorum, reason: Shortfall, message: str) -> NotEnoughSurvivorsError:
+def too_few(seal_quorum: SealQuorum, reason: Shortfall, message: str) -> NotEnoughSurvivorsError:
     """Returns the error for a promotion with too few nodes, which names the missing ones."""
     return NotEnoughSurvivorsError(
         message,
         reason=reason,
-        required=judgement.required,
-        sealed=len(judgement.voters),
-        missing=list(judgement.missing),
+        required=seal_quorum.required,
+        sealed=len(seal_quorum.voters),
+        missing=list(seal_quorum.missing),
     )

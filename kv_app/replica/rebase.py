@@ -37,23 +37,23 @@ def rebase(
     """
     if cluster_id is not None:
         replica.hard_state = msgspec.structs.replace(replica.hard_state, cluster_id=cluster_id)
-    if staged.whole is None and staged.keep < replica.settled_seq:
+    if staged.snapshot is None and staged.keep < replica.settled_seq:
         # None of the old contents can stay: a forced epoch may be missing even committed entries,
         # and a learner's log did not begin with a base.
         staged.begin_snapshot()
     dropped = _dropped(replica, staged, record)
     if dropped:
-        with replica.ending_on_failure():
+        with replica.exit_on_failure():
             quarantine(replica.settings.data_dir, replica.hard_state.node_id, record.epoch, dropped)
     entries = sorted(staged.entries.values(), key=lambda entry: entry.seq)
     hard_state = msgspec.structs.replace(replica.hard_state, base=record, promise=promise)
     if replica.group_commit is not None:
         # Entries of the old epoch that still wait for the disk must not overwrite the new log.
         replica.group_commit.drop()
-    if staged.whole is None:
+    if staged.snapshot is None:
         _replace_tail(replica, staged.keep, hard_state, entries, dropped)
     else:
-        _replace_whole(replica, staged.whole, hard_state, entries)
+        _replace_all(replica, staged.snapshot, hard_state, entries)
     replica.settled_seq = replica.held.contiguous
     replica.stable_seq = max(stable_seq, replica.settled_seq)
     replica.take(entries)
@@ -93,7 +93,7 @@ def _replace_tail(
         hard_state = msgspec.structs.replace(
             hard_state, checkpointed=stored.checkpointed, stable=stable
         )
-        with replica.ending_on_failure():
+        with replica.exit_on_failure():
             storage.replace_tail(hard_state, keep, _encoded(entries))
         hard_state = storage.hard_state
     replica.hard_state = hard_state
@@ -104,7 +104,7 @@ def _replace_tail(
     replica.held = HeldPositions(keep)
 
 
-def _replace_whole(
+def _replace_all(
     replica: Replica, snapshot: StagedSnapshot, hard_state: HardState, entries: Sequence[Entry]
 ) -> None:
     """Replaces everything that a replica holds by a snapshot and the entries after it."""
@@ -112,7 +112,7 @@ def _replace_whole(
     if storage is not None:
         reached = (hard_state.base.epoch if hard_state.base is not None else 0, snapshot.position)
         hard_state = msgspec.structs.replace(hard_state, checkpointed=reached, stable=reached)
-        with replica.ending_on_failure():
+        with replica.exit_on_failure():
             storage.switch(hard_state, _encoded(entries))
         hard_state = storage.hard_state
     replica.hard_state = hard_state

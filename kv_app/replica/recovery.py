@@ -86,7 +86,7 @@ def recover(
     return Recovered(state, held, idempotency, log)
 
 
-def kept_role(hard_state: HardState, settings: Settings) -> Role:
+def stored_role(hard_state: HardState, settings: Settings) -> Role:
     """Returns the role that a node was created with; another role in its settings is ignored."""
     if hard_state.role is not settings.role:
         logger.warning(
@@ -123,7 +123,7 @@ def other_members(base: BaseRecord, settings: Settings) -> str:
 EXIT_STORAGE = 74  # EX_IOERR of sysexits.h
 
 
-def end_process(error: StorageError) -> None:
+def exit_process(error: StorageError) -> None:
     """Exits immediately, because the contents of the disk are unknown after a failed write.
 
     The sync is not retried: the kernel may have dropped the data, and report the next sync as a

@@ -153,7 +153,7 @@ class Replica:
         if self.storage is not None:
             # The storage advances these three fields by itself: their values here may be old.
             stored = self.storage.hard_state
-            with self.ending_on_failure():
+            with self.exit_on_failure():
                 self.storage.save(
                     msgspec.structs.replace(
                         self.hard_state,
@@ -185,7 +185,7 @@ class Replica:
         self._on_failure(error)
 
     @contextlib.contextmanager
-    def ending_on_failure(self) -> Iterator[None]:
+    def exit_on_failure(self) -> Iterator[None]:
         """Exits the process if the disk fails in this block."""
         try:
             yield

@@ -112,29 +112,29 @@ class SnapshotReader:
 
     Attributes:
         stable_seq: The snapshot's position.
-        is_whole: False if it has only the versions that are newer than the previous snapshot.
+        is_full: False if it has only the versions that are newer than the previous snapshot.
         has_ended: True once it is complete.
     """
 
-    def __init__(self, begin: SnapshotBegin, epoch: int, known_seq: int = 0) -> None:
+    def __init__(self, begin: SnapshotBegin, epoch: int, last_snapshot_seq: int = 0) -> None:
         """Begins to read.
 
         Args:
             begin: The snapshot's first message.
             epoch: The epoch of the log; nothing in the snapshot may belong to a later one.
-            known_seq: The position of the snapshot before this one; 0 if there was none.
+            last_snapshot_seq: The position of the snapshot before this one; 0 if there was none.
 
         Raises:
             ProtocolViolationError: The snapshot builds on another one that did not arrive.
         """
         stable_seq, since = begin.stable_seq, begin.since
-        if since and not since == known_seq <= stable_seq:
+        if since and not since == last_snapshot_seq <= stable_seq:
             raise ProtocolViolationError(
                 f"a snapshot of the changes from position {since} to {stable_seq} cannot follow a "
-                f"snapshot at position {known_seq}"
+                f"snapshot at position {last_snapshot_seq}"
             )
         self.stable_seq = stable_seq
-        self.is_whole = not since
+        self.is_full = not since
         self.has_ended = False
         self._epoch = epoch
         self._digest = b""
@@ -156,7 +156,7 @@ class SnapshotReader:
                 sink.install(versions)
                 if part.ends_bucket:
                     ended = self.end_bucket()
-                    if self.is_whole:
+                    if self.is_full:
                         sink.drop_missing(*ended, self.stable_seq)
                 return versions
             case SnapshotKeys():
@@ -188,7 +188,7 @@ class SnapshotReader:
             versions: dict[str, Version] = _decode_versions(raw)
         except DECODE_ERRORS as error:
             raise ProtocolViolationError(f"the snapshot cannot be decoded: {error}") from error
-        if not all(self._is_sound(key, version) for key, version in versions.items()):
+        if not all(self._is_valid(key, version) for key, version in versions.items()):
             raise ProtocolViolationError(
                 f"the snapshot chunk for bucket {chunk.bucket} contains an invalid key or version"
             )
@@ -196,7 +196,7 @@ class SnapshotReader:
         self._present.update(versions)
         return versions
 
-    def _is_sound(self, key: str, version: Version) -> bool:
+    def _is_valid(self, key: str, version: Version) -> bool:
         """Returns whether a version is valid, new, and belongs in the bucket being read."""
         return (
             bucket_of(key) == self._bucket

@@ -38,7 +38,7 @@ class StagedLog:
         entries: The received entries above ``keep``, by seq.
         held: The positions that the replica will hold.
         stable_seq: Everything at or below is committed, as the leader last reported.
-        whole: The snapshot, if one was needed.
+        snapshot: The snapshot, if one was needed.
     """
 
     def __init__(self, keep: int, idempotency_keys: int, storage: Storage | None) -> None:
@@ -46,7 +46,7 @@ class StagedLog:
         self.entries: dict[int, Entry] = {}
         self.held = HeldPositions(keep)
         self.stable_seq = 0
-        self.whole: StagedSnapshot | None = None
+        self.snapshot: StagedSnapshot | None = None
         self._idempotency_keys = idempotency_keys
         self._storage = storage
 
@@ -67,14 +67,14 @@ class StagedLog:
         """
         if self.has(entry):
             return True
-        whole = self.whole
-        if whole is None:
+        snapshot = self.snapshot
+        if snapshot is None:
             return entry.seq <= self.keep
         is_after_base = entry.seq > base.position and entry.epoch < base.epoch
-        if is_after_base or entry.seq > whole.position:
+        if is_after_base or entry.seq > snapshot.position:
             return False
         for key, value in changes_of(entry):
-            version = whole.state.read(key)
+            version = snapshot.state.read(key)
             if version is None:
                 if value is not None:
                     return False
@@ -100,22 +100,22 @@ class StagedLog:
 
     def begin_snapshot(self) -> None:
         """Begins a snapshot; an unfinished earlier one is dropped."""
-        self._begin_whole()
+        self._create_snapshot()
 
-    def _begin_whole(self) -> StagedSnapshot:
+    def _create_snapshot(self) -> StagedSnapshot:
         self.keep, self.held = 0, HeldPositions()
         for seq in self.entries:
             self.held.add(seq)
-        self.whole = StagedSnapshot(State(), IdempotencyIndex(self._idempotency_keys))
+        self.snapshot = StagedSnapshot(State(), IdempotencyIndex(self._idempotency_keys))
         if self._storage is not None:
             self._storage.stage_begin()
-        return self.whole
+        return self.snapshot
 
     def install(self, versions: dict[str, Version]) -> None:
         """Installs a part of the snapshot."""
-        whole = self.whole or self._begin_whole()
+        snapshot = self.snapshot or self._create_snapshot()
         for key, version in versions.items():
-            whole.state.install(key, version)
+            snapshot.state.install(key, version)
         if self._storage is not None:
             self._storage.stage(versions.items())
 
@@ -124,16 +124,16 @@ class StagedLog:
 
     def restore(self, writes: list[RememberedWrite]) -> None:
         """Restores idempotency keys from the snapshot."""
-        whole = self.whole or self._begin_whole()
+        snapshot = self.snapshot or self._create_snapshot()
         for write in writes:
-            whole.idempotency.restore(write)
+            snapshot.idempotency.restore(write)
         if self._storage is not None:
             self._storage.stage_remembered(writes)
 
     def finish_snapshot(self, position: int) -> None:
         """Notes that the snapshot is complete."""
-        whole = self.whole or self._begin_whole()
-        whole.position = position
+        snapshot = self.snapshot or self._create_snapshot()
+        snapshot.position = position
         self.keep = position
         self.held.advance(position)
         for seq in [seq for seq in self.entries if seq <= position]:

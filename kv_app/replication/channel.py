@@ -310,7 +310,7 @@ class Channel(asyncio.Protocol):
         """Resumes delivering messages, in the next iteration of the event loop."""
         self._is_paused = False
         if self._next is None:
-            self._next = self._loop.call_soon(self._go_on)
+            self._next = self._loop.call_soon(self._resume_delivery)
 
     # --- for asyncio --------------------------------------------------------------------------
 
@@ -360,14 +360,14 @@ class Channel(asyncio.Protocol):
             if frame.opcode is Opcode.BINARY:
                 self._listener.on_message(frame.payload)
                 if len(frame.payload) > LONG_MESSAGE_BYTES:
-                    self._next = self._loop.call_soon(self._go_on)
+                    self._next = self._loop.call_soon(self._resume_delivery)
             else:
                 self._on_other(frame)
         if self._is_reading and not self.closed.done():  # else unread bytes would fill the memory
             self._is_reading = False
             self._transport.pause_reading()
 
-    def _go_on(self) -> None:
+    def _resume_delivery(self) -> None:
         self._next = None
         self._hand_over()
 

@@ -99,12 +99,14 @@ class Link(Reconnecting):
     def counts(self) -> bool:
         """True while the follower's acknowledgments count toward the quorum."""
         catch_up = self._catch_up
-        return catch_up is not None and not (self.progress.is_learner or catch_up.gets_state)
+        return catch_up is not None and not (
+            self.progress.is_learner or catch_up.is_receiving_snapshot
+        )
 
     @property
-    def gets_state(self) -> bool:
+    def is_receiving_snapshot(self) -> bool:
         """True while the follower receives a snapshot instead of entries, and does not count."""
-        return self._catch_up is not None and self._catch_up.gets_state
+        return self._catch_up is not None and self._catch_up.is_receiving_snapshot
 
     @property
     def needs_deletions_above(self) -> int | None:
@@ -132,7 +134,7 @@ class Link(Reconnecting):
             return
         outbox.push(records)
         # The follower may not yet have acknowledged a snapshot that it was sent.
-        if max(self.progress.held.contiguous, catch_up.known_seq) + 1 < log.first_seq:
+        if max(self.progress.held.contiguous, catch_up.last_snapshot_seq) + 1 < log.first_seq:
             self._disconnect(
                 CLOSE_TOO_SLOW,
                 "the follower is too slow: it is missing entries that are no longer in the log",
@@ -245,7 +247,7 @@ class Link(Reconnecting):
             base is not None
             and self.is_connected
             and progress.lacks_base_only
-            and not self.gets_state
+            and not self.is_receiving_snapshot
             and (progress.is_older_voter or self._owner.may_admit(self))
         ):
             progress.is_base_sent = True
@@ -370,7 +372,7 @@ class Link(Reconnecting):
             self._wait_ns,
         )
         catch_up = self._catch_up = owner.catch_up(
-            progress.held, outbox, lambda: self._give_way(channel), self._on_state_sent
+            progress.held, outbox, lambda: self._yield_to_clients(channel), self._on_snapshot_sent
         )
         self.is_connected = True
         self.detail = ""
@@ -381,12 +383,12 @@ class Link(Reconnecting):
         if not progress.is_learner:
             owner.on_base_held(self)
             self._report_held()
-        is_live = catch_up.go_on()
+        is_live = catch_up.send_next_part()
         # After the entries of the base, on the same channel.
         self.offer_base()
         return None if is_live else asyncio.create_task(catch_up.run())
 
-    def _on_state_sent(self) -> None:
+    def _on_snapshot_sent(self) -> None:
         """Continues as with a follower that has just connected: now entries follow."""
         self.offer_base()
         if not self.progress.is_learner:
@@ -402,7 +404,7 @@ class Link(Reconnecting):
             )
             self._disconnect(CLOSE_NORMAL, "the leader had an internal error (see its log)")
 
-    async def _give_way(self, channel: Channel) -> None:
+    async def _yield_to_clients(self, channel: Channel) -> None:
         """Yields to client writes, and waits while the follower is not reading."""
         self.parts += 1
         self._writable.clear()
@@ -458,19 +460,19 @@ class CatchUp(Protocol):
 
     Attributes:
         is_live: True once the entire log has been queued, and new entries follow by ``Link.offer``.
-        gets_state: True while a snapshot is being sent instead of entries.
-        known_seq: The position of the last snapshot that was sent completely; 0 if none was.
+        is_receiving_snapshot: True while a snapshot is being sent instead of entries.
+        last_snapshot_seq: The position of the last snapshot that was sent completely; 0 if none was.
     """
 
     is_live: bool
-    gets_state: bool
-    known_seq: int
+    is_receiving_snapshot: bool
+    last_snapshot_seq: int
 
     @property
     def needs_deletions_above(self) -> int | None:
         """The leader must remember deletions above this position for the follower, if any."""
 
-    def go_on(self) -> bool:
+    def send_next_part(self) -> bool:
         """Queues the next part of the log; returns True if that was the last."""
 
     async def run(self) -> None:
@@ -504,16 +506,16 @@ class LinkOwner(Protocol):
         self,
         held: HeldPositions,
         outbox: Outbox,
-        give_way: Callable[[], Awaitable[None]],
-        on_state_sent: Callable[[], None],
+        yield_to_clients: Callable[[], Awaitable[None]],
+        on_snapshot_sent: Callable[[], None],
     ) -> CatchUp:
         """Returns the catch-up of a follower.
 
         Args:
             held: The positions that the follower holds.
             outbox: Sends to the follower.
-            give_way: Yields to other tasks, and waits while the follower is not reading.
-            on_state_sent: Called when entries resume after a snapshot.
+            yield_to_clients: Lets other tasks run, and waits while the channel is congested.
+            on_snapshot_sent: Called when entries resume after a snapshot.
         """
 
     def on_tried(self) -> None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("kv_app.replication.peers")
 
 CALL_PATH: Final = "/replication/call"
-WHOLE_PATH: Final = "/replication/whole"
+SNAPSHOT_PATH: Final = "/replication/whole"
 MEDIA_TYPE: Final = "application/msgpack"
 # Every request from a node to another one has this header.
 NODE_HEADER: Final = "Quorumeter-Node"
@@ -120,7 +120,7 @@ class HttpPeers:
     async def fetch_snapshot(self, url: str, question: FetchSnapshot) -> AsyncIterator[bytes]:
         """Yields the messages of a node's snapshot."""
         buffer = bytearray()
-        async with self._answer(url, WHOLE_PATH, question, self._silence_s) as response:
+        async with self._answer(url, SNAPSHOT_PATH, question, self._silence_s) as response:
             async for part in response.aiter_raw():
                 buffer += part
                 while (frame := _take_frame(buffer)) is not None:

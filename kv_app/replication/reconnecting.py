@@ -58,7 +58,7 @@ class Reconnecting(ABC):
         self._disconnect(CLOSE_NORMAL, CUT)
         self._down()  # immediately, because the link must no longer count or send
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         """Lets a link that was cut connect again."""
         if self.is_cut:
             self.is_cut = False

@@ -211,9 +211,9 @@ class Session:
             self._on(self._read(payload))
         except DECODE_ERRORS as error:
             reason = f"a message cannot be decoded: {error}"
-            self._end_for(ProtocolViolationError(reason))
-        except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
-            self._end_for(error)
+            self._close_on_error(ProtocolViolationError(reason))
+        except Exception as error:  # noqa: BLE001  ``_close_on_error`` logs it
+            self._close_on_error(error)
         self._pause_or_resume()
 
     def on_cut(self) -> None:
@@ -224,7 +224,7 @@ class Session:
         """The leader is reading replies again, so more of its messages can be handled."""
         self._pause_or_resume()
 
-    def _end_for(self, error: Exception) -> None:
+    def _close_on_error(self, error: Exception) -> None:
         """Closes the channel and tells the leader why; exits the process if the disk failed."""
         match error:
             case SupersededError():
@@ -300,8 +300,8 @@ class Session:
             await follower.flush()
             self._reply(follower.welcome())
             logger.info("This node is following %s at %s.", hello.leader_id, hello.leader_url)
-        except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
-            self._end_for(error)
+        except Exception as error:  # noqa: BLE001  ``_close_on_error`` logs it
+            self._close_on_error(error)
         self._welcoming = None
         self._pause_or_resume()
 
@@ -330,8 +330,8 @@ class Session:
         """Applies entries whose link delays have elapsed."""
         try:
             self._take([entry for entry, _ in due], max(stable_seq for _, stable_seq in due))
-        except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
-            self._end_for(error)
+        except Exception as error:  # noqa: BLE001  ``_close_on_error`` logs it
+            self._close_on_error(error)
 
     def _take(self, entries: list[Entry], stable_seq: int) -> None:
         """Applies entries, but ignores them while a snapshot is in progress.
@@ -392,8 +392,8 @@ class Session:
                 self._reply(_acknowledgment(seqs))
             if caught_up is not None:
                 self._reply(caught_up)
-        except Exception as error:  # noqa: BLE001  ``_end_for`` logs it
-            self._end_for(error)
+        except Exception as error:  # noqa: BLE001  ``_close_on_error`` logs it
+            self._close_on_error(error)
         self._pause_or_resume()
 
     def _reply(self, message: Welcome | Ack | CaughtUp | BaseHeld | Confirmed) -> None:

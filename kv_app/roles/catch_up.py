@@ -36,8 +36,8 @@ class CatchUp:
     Attributes:
         is_live: True once the entire log has been queued. From then on ``Link.offer`` sends new
             entries as they are appended.
-        gets_state: True while a snapshot is being sent instead of entries.
-        known_seq: The position of the last snapshot that was sent completely; 0 if none was.
+        is_receiving_snapshot: True while a snapshot is being sent instead of entries.
+        last_snapshot_seq: The position of the last snapshot that was sent completely; 0 if none was.
     """
 
     def __init__(
@@ -45,8 +45,8 @@ class CatchUp:
         source: WritePath,
         held: HeldPositions,
         outbox: Outbox,
-        give_way: Callable[[], Awaitable[None]],
-        on_state_sent: Callable[[], None],
+        yield_to_clients: Callable[[], Awaitable[None]],
+        on_snapshot_sent: Callable[[], None],
     ) -> None:
         """Begins after the follower's contiguous position.
 
@@ -54,35 +54,35 @@ class CatchUp:
             source: The leader's log and state.
             held: The positions that the follower holds.
             outbox: Sends to the follower.
-            give_way: Yields to other tasks, and waits while the follower is not reading.
-            on_state_sent: Called when entries resume after a snapshot.
+            yield_to_clients: Lets other tasks run, and waits while the channel is congested.
+            on_snapshot_sent: Called when entries resume after a snapshot.
         """
         self.is_live = False
         self._source = source
         self._held = held
         self._outbox = outbox
-        self._give_way = give_way
-        self._on_state_sent = on_state_sent
+        self._yield_to_clients = yield_to_clients
+        self._on_snapshot_sent = on_snapshot_sent
         self._next_seq = held.contiguous + 1
-        self.gets_state = self._next_seq < source.log.first_seq
-        self.known_seq = 0
+        self.is_receiving_snapshot = self._next_seq < source.log.first_seq
+        self.last_snapshot_seq = 0
         self._needs_deletions_above: int | None = None
-        self._states_sent = 0
+        self._snapshots_sent = 0
 
     @property
     def needs_deletions_above(self) -> int | None:
         """The leader must remember deletions above this position for the follower, if any."""
         return None if self.is_live else self._needs_deletions_above
 
-    def go_on(self) -> bool:
+    def send_next_part(self) -> bool:
         """Queues the next part of the log; returns True if that was the last.
 
         There must be no ``await`` between reading the end of the log and setting ``is_live``: an
         entry appended in between would be sent neither here nor by ``Link.offer``.
         """
         log = self._source.log
-        self.gets_state = self._next_seq < log.first_seq
-        if self.gets_state:
+        self.is_receiving_snapshot = self._next_seq < log.first_seq
+        if self.is_receiving_snapshot:
             return False
         last = min(self._next_seq + RECORDS_PER_STEP - 1, log.last_seq)
         missing = log.between(self._next_seq, last)
@@ -95,22 +95,24 @@ class CatchUp:
     async def run(self) -> None:
         """Sends what the follower is missing, no faster than it reads, until it is live."""
         while True:
-            was_receiving_snapshot = self.gets_state
-            is_live = self.go_on()
-            if was_receiving_snapshot and not self.gets_state:
-                self._on_state_sent()
+            was_receiving_snapshot = self.is_receiving_snapshot
+            is_live = self.send_next_part()
+            if was_receiving_snapshot and not self.is_receiving_snapshot:
+                self._on_snapshot_sent()
             if is_live:
                 return
-            if self.gets_state:
-                await self._send_state()
-            await self._give_way()
+            if self.is_receiving_snapshot:
+                await self._send_snapshot()
+            await self._yield_to_clients()
 
-    async def _send_state(self) -> None:
+    async def _send_snapshot(self) -> None:
         source = self._source
         position = source.tracker.stable_seq
         # If a deletion was forgotten, the follower gets a full snapshot instead of the changes, and
         # drops all keys that are not in it.
-        since = self.known_seq if source.state.forgotten_seq <= self.known_seq else 0
+        since = (
+            self.last_snapshot_seq if source.state.forgotten_seq <= self.last_snapshot_seq else 0
+        )
         self._needs_deletions_above = since or position
         self._log_start(since, position)
         # The snapshot covers the queued entries, and no entry may be sent during the transfer.
@@ -126,19 +128,19 @@ class CatchUp:
             sent, sent_bytes = sent + 1, sent_bytes + len(frame)
             if sent >= frames_per_step or sent_bytes >= BYTES_PER_STEP:
                 sent = sent_bytes = 0
-                await self._give_way()
-        self.known_seq = self._needs_deletions_above = position
+                await self._yield_to_clients()
+        self.last_snapshot_seq = self._needs_deletions_above = position
         self._next_seq = position + 1
 
     def _log_start(self, since: int, position: int) -> None:
-        self._states_sent += 1
+        self._snapshots_sent += 1
         if not since:
             logger.info(
                 "Follower %s is receiving a full snapshot at position %d.",
                 self._outbox.node_id,
                 position,
             )
-        elif self._states_sent == 3:  # noqa: PLR2004  even the changes took too long
+        elif self._snapshots_sent == 3:  # noqa: PLR2004  even the changes took too long
             logger.warning(
                 "Follower %s is not catching up. During each snapshot transfer, clients write "
                 "more than %s allows the log to keep. Increase %s on the leader, or reduce the "
@@ -149,7 +151,7 @@ class CatchUp:
             )
         else:
             logger.log(
-                logging.INFO if self._states_sent == 2 else logging.DEBUG,  # noqa: PLR2004
+                logging.INFO if self._snapshots_sent == 2 else logging.DEBUG,  # noqa: PLR2004
                 "Follower %s is receiving the changes from position %d to %d, because the log no "
                 "longer has all entries that were written during its last snapshot transfer.",
                 self._outbox.node_id,

@@ -283,7 +283,7 @@ class Follower:
                 still forming its cluster.
         """
         self._snapshot = SnapshotReader(begin, self.replica.promised, self._installed_seq)
-        if self._snapshot.is_whole:
+        if self._snapshot.is_full:
             if self._forming is not None:
                 raise ProtocolViolationError(
                     "a snapshot arrived before the base of the first epoch"

@@ -180,11 +180,11 @@ class Leader(LeaderView):
         self,
         held: HeldPositions,
         outbox: Outbox,
-        give_way: Callable[[], Awaitable[None]],
-        on_state_sent: Callable[[], None],
+        yield_to_clients: Callable[[], Awaitable[None]],
+        on_snapshot_sent: Callable[[], None],
     ) -> CatchUp:
         """Returns the catch-up of a follower; see ``LinkOwner``."""
-        return CatchUp(self.writes, held, outbox, give_way, on_state_sent)
+        return CatchUp(self.writes, held, outbox, yield_to_clients, on_snapshot_sent)
 
     def _try_form(self) -> None:
         self.opening.try_form()
@@ -236,7 +236,7 @@ class Leader(LeaderView):
     # --- control ------------------------------------------------------------------------------
 
     @property
-    def taught(self) -> int:
+    def base_progress(self) -> int:
         """A sum over all followers that changes as long as any of them receives the base.
 
         It falls when a follower reconnects and holds less than before.

@@ -55,7 +55,7 @@ class LeaderView:
 
         It does not wait if k exceeds n: such a cluster cannot form before k is lowered.
         """
-        is_forming = self.decision.standing is Condition.FORMING
+        is_forming = self.decision.condition is Condition.FORMING
         if is_forming and self.quorums.write_quorum <= len(self.links):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
@@ -64,7 +64,7 @@ class LeaderView:
     def readiness(self) -> Readiness:
         """Returns ``OPEN`` if a write would be attempted, or why not, with missing followers."""
         decision = self.decision
-        if decision.standing is Condition.OPEN:
+        if decision.condition is Condition.OPEN:
             counting, k = sum(link.counts for link in self.links), self.quorums.write_quorum
             if counting >= k:
                 return decision
@@ -73,7 +73,7 @@ class LeaderView:
                 f"the write quorum is {k}, but the number of available followers is {counting} of "
                 f"{len(self.links)}",
             )
-        elif decision.standing is not Condition.FORMING:
+        elif decision.condition is not Condition.FORMING:
             return decision
         missing = _missing_of(self.links)
         return replace(decision, reason=f"{decision.reason}. {missing}") if missing else decision

@@ -21,7 +21,7 @@ from kv_app.failover.promoter import Promoter
 from kv_app.failover.reminder import LeaderReminder
 from kv_app.failover.responder import Responder
 from kv_app.failover.self_promotion import SUPERSEDED_WAIT_S, SelfPromotion
-from kv_app.replica.recovery import end_process, has_led, kept_role, other_members
+from kv_app.replica.recovery import exit_process, has_led, other_members, stored_role
 from kv_app.replica.replica import Replica
 from kv_app.replica.state import State
 from kv_app.replication.peers import HttpPeers, Peers
@@ -95,7 +95,7 @@ class Node:
         self.is_draining = False
         self.outcomes: Counter[str] = Counter()
         self.connections: set[Any] = set()
-        self._on_failure = on_failure or end_process
+        self._on_failure = on_failure or exit_process
         others = peers or HttpPeers(settings.cluster_token, settings.heartbeat_timeout_s)
         peers = self.isolation = Isolation(others)
         self.responder = Responder(self)
@@ -116,17 +116,17 @@ class Node:
             StorageError: The contents of ``DATA_DIR`` cannot be used; the message says what to do.
         """
         self.replica = Replica.open(self.settings, self._on_failure, self._executor)
-        self._take_up_role()
+        self._assume_role()
         self._reminder.start()
 
-    def _take_up_role(self) -> None:
+    def _assume_role(self) -> None:
         hard_state, settings = self.replica.hard_state, self.settings
         base = hard_state.base
         # A node with a promise belongs to a cluster, even without a base: it must not form another.
         if (
             base is None
             and hard_state.promise is None
-            and kept_role(hard_state, settings) is Role.LEADER
+            and stored_role(hard_state, settings) is Role.LEADER
         ):
             self._form()
             return
@@ -145,7 +145,7 @@ class Node:
                     base.epoch,
                 )
                 self._self_promotion.begin(after_s=0)
-        elif kept_role(hard_state, settings) is Role.LEADER:
+        elif stored_role(hard_state, settings) is Role.LEADER:
             # It was once the leader, lost its data, and was a learner of its old cluster when it
             # stopped.
             self._self_promotion.begin(after_s=SUPERSEDED_WAIT_S)
@@ -170,7 +170,7 @@ class Node:
     def bootstrap_if_empty(self) -> bool:
         """Begins to form a new cluster if the node is empty and idle; returns whether it does."""
         roles = (self.leader, self.pending_leader, self.replica.hard_state.base)
-        is_idle = not (self.has_leader or self.is_draining or self.promoter.is_under_way)
+        is_idle = not (self.has_leader or self.is_draining or self.promoter.is_running)
         is_blank = is_idle and roles == (None, None, None)
         if is_blank:
             self.follower = None
@@ -289,7 +289,7 @@ class Node:
         is_same_epoch = promised == leader.epoch  # in another attempt, which failed
         self._stop_leading(promised)
         if is_same_epoch:
-            self._self_promotion.begin_anew()
+            self._self_promotion.restart()
 
     def _on_recovering(self) -> None:
         """Promotes this node, to recover the data that it has lost and others still hold."""
@@ -309,7 +309,7 @@ class Node:
     @property
     def is_leaderless(self) -> bool:
         """True while the node has no leader, is not the leader, and is not a candidate."""
-        is_busy = self._self_promotion.is_under_way or self.promoter.is_under_way
+        is_busy = self._self_promotion.is_running or self.promoter.is_running
         return not (self.has_leader or is_busy or self.leader or self.pending_leader)
 
     def start_leading(self, promotion: NewEpoch) -> Leader:
@@ -395,8 +395,8 @@ class Node:
             NotAttemptedError: The node was the leader, and is promoting itself again.
         """
         if self.leader is None:
-            if self._self_promotion.is_under_way and not self.has_leader:
-                raise leads_soon(self._self_promotion.last_failure)
+            if self._self_promotion.is_running and not self.has_leader:
+                raise not_leader_yet(self._self_promotion.last_failure)
             raise not_leader(self.leader_url)
         return self.leader
 
@@ -434,7 +434,7 @@ def not_leader(leader_url: str | None) -> NotLeaderError:
     return NotLeaderError(f"This node is a follower. {where}.", leader_url=leader_url)
 
 
-def leads_soon(last_failure: str) -> NotAttemptedError:
+def not_leader_yet(last_failure: str) -> NotAttemptedError:
     """Returns the error of a former leader that is promoting itself again.
 
     Args:

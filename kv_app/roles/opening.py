@@ -60,7 +60,7 @@ class Opening:
     def try_form(self) -> None:
         """Forms a new cluster if there is none yet and its followers allow it."""
         leader = self._leader
-        is_over = leader.decision.standing in {Condition.DRAINING, Condition.SUPERSEDED}
+        is_over = leader.decision.condition in {Condition.DRAINING, Condition.SUPERSEDED}
         if leader.is_open or leader.base is not None or is_over:
             return
         reports = {link.url: link.progress.has_data for link in leader.links}
@@ -69,10 +69,10 @@ class Opening:
         leader.decision = may_bootstrap(reports, leader.quorums.write_quorum, untried=untried)
         if leader.decision == before:  # most calls of this function change nothing
             return
-        if leader.decision.standing is Condition.RECOVERING:
+        if leader.decision.condition is Condition.RECOVERING:
             logger.error("The leader refuses writes: %s.", leader.decision.reason)
             self._on_recovering()
-        elif leader.decision.standing is Condition.OPEN:
+        elif leader.decision.condition is Condition.OPEN:
             self._form()
 
     def _form(self) -> None:
@@ -109,7 +109,7 @@ class Opening:
     def try_open(self) -> None:
         """Opens the epoch if a majority of the electors hold its base."""
         leader = self._leader
-        is_waiting = leader.decision.standing in {Condition.FORMING, Condition.RECOVERING}
+        is_waiting = leader.decision.condition in {Condition.FORMING, Condition.RECOVERING}
         if leader.base is None or leader.is_open or not is_waiting:
             return
         if self._voters.may_open(leader.base):
@@ -161,5 +161,5 @@ class Opening:
 
     def _count_again(self) -> None:
         self._quorum_changes.raise_again()
-        if self._leader.readiness().standing is Condition.OPEN:
+        if self._leader.readiness().condition is Condition.OPEN:
             self._leader.counted.set()

@@ -55,7 +55,7 @@ class QuorumChanges:
 
     def _set(self, now: Quorums) -> None:
         self._leader.quorums = now
-        self._writes.on_progress = self.go_on if now.is_changing else None
+        self._writes.on_progress = self.try_complete if now.is_changing else None
 
     def begin(self, write_quorum: int) -> LogRecord | None:
         """Begins to change k.
@@ -80,7 +80,7 @@ class QuorumChanges:
             self._tracker.set_write_quorum(write_quorum)
             self._try_form()
             return None
-        if leader.decision.standing is not Condition.OPEN:
+        if leader.decision.condition is not Condition.OPEN:
             self._writes.check_may_write()
         if write_quorum == self.now.write_quorum == self.now.wanted:
             return self._newest
@@ -96,7 +96,7 @@ class QuorumChanges:
         if now.lowering is not None:
             self._lowered = self._loop.create_future()
         appended = self._newest = self._writes.append_config(record)
-        self.go_on()
+        self.try_complete()
         return appended
 
     async def change(self, write_quorum: int) -> None:
@@ -121,7 +121,7 @@ class QuorumChanges:
                     await asyncio.shield(lowered)
             except TimeoutError:
                 raise unknown(record, "too few followers acknowledged it in time") from None
-            if self._leader.decision.standing is Condition.SUPERSEDED:
+            if self._leader.decision.condition is Condition.SUPERSEDED:
                 raise unknown(record, f"epoch {record.entry.epoch} has ended")
             if self.now.lowering is not None:
                 raise unknown(record, "the leader stopped")
@@ -148,7 +148,7 @@ class QuorumChanges:
                 now.wanted,
             )
 
-    def go_on(self) -> None:
+    def try_complete(self) -> None:
         """Completes the change in progress if enough followers hold its record."""
         if not self._leader.is_open:
             return

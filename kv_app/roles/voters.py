@@ -108,7 +108,7 @@ class Voters:
         The answer of each follower that connects may be the one that the learner needs.
         """
         leader = self._leader
-        is_forming = leader.base is not None and leader.decision.standing is Condition.FORMING
+        is_forming = leader.base is not None and leader.decision.condition is Condition.FORMING
         may_ask = leader.is_open or is_forming
         if may_ask and any(other.progress.is_learner for other in leader.links):
             number = self._confirmations.begin()

@@ -53,7 +53,7 @@ class WritePath:
         now_ns: The monotonic clock.
         reads: The reads that wait for a position.
         wait_committed: ``CommitWaits.wait``: waits until a record is committed.
-        tell_committed: ``CommitWaits.add``: the same with a callback.
+        notify_on_commit: ``CommitWaits.add``: the same with a callback.
         on_progress: Called after each acknowledgment and sync while a change of k waits for them;
             None if no change is in progress.
         quorum_wait_ns: How long entries took from their append to their commit.
@@ -95,7 +95,7 @@ class WritePath:
             settings.request_timeout_s, MAX_WAITERS_PER_WRITE * settings.max_in_flight, now_ns
         )
         # Attributes, not methods: that saves a call for each write.
-        self.wait_committed, self.tell_committed = self._waits.wait, self._waits.add
+        self.wait_committed, self.notify_on_commit = self._waits.wait, self._waits.add
         self.reads = ReadAfterWaits(
             self._has_reached, settings.request_timeout_s, settings.max_in_flight
         )
@@ -208,10 +208,10 @@ class WritePath:
             TooManyInFlightError: Too many writes are already waiting.
         """
         leader, tracker = self._leader, self.tracker
-        if leader.decision.standing is not Condition.OPEN:
+        if leader.decision.condition is not Condition.OPEN:
             raise NotAttemptedError(
                 f"The write was not attempted: {leader.readiness().reason}.",
-                reason=str(leader.decision.standing),
+                reason=str(leader.decision.condition),
             )
         k = tracker.write_quorum
         counting = sum([link.counts for link in leader.links]) if k else 0
@@ -219,7 +219,7 @@ class WritePath:
             raise NotAttemptedError(
                 f"The write was not attempted: the write quorum is {k}, but the number of "
                 f"available followers is {counting} of {len(leader.links)}. "
-                f"{self._what_helps(counting)}.",
+                f"{self._advice(counting)}.",
                 reason=str(Condition.TOO_FEW_FOLLOWERS),
             )
         if tracker.uncommitted >= self._max_in_flight:
@@ -235,7 +235,7 @@ class WritePath:
                 limit=self.log.limit,
             )
 
-    def _what_helps(self, counting: int) -> str:
+    def _advice(self, counting: int) -> str:
         """Returns advice: a lower k helps only if enough followers are left to hold its record."""
         enough = confirmations_of(self._leader.quorums.floor, len(self._leader.links))
         restore = "Restore the missing followers"

@@ -84,11 +84,11 @@ class NodeApp(FastAPI):
             if not self.node.is_draining:
                 raise
             if not answer.has_begun:
-                error = _cut_off(scope["method"], scope["path"])
+                error = _shutdown_error(scope["method"], scope["path"])
                 await error_response(error)(scope, receive, answer)
 
 
-def _cut_off(method: str, path: str) -> StoreError:
+def _shutdown_error(method: str, path: str) -> StoreError:
     """Returns the error for a request that was still in progress when the node stopped."""
     call = f"The node shut down during {method} {path}"
     if method in _READS:

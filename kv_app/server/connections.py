@@ -177,7 +177,7 @@ class ConnectionGuard:
             )
         self._unfinished_bytes += size
 
-    def let_go(self, size: int) -> None:
+    def release_bytes(self, size: int) -> None:
         """Stops counting bytes that ``hold`` has counted."""
         self._unfinished_bytes -= size
 
@@ -196,13 +196,13 @@ class ConnectionGuard:
         if self._connections:
             self._timer = loop.call_later(self.interval_s, self._on_timer, loop)
             self._begin_sweep()
-            self._go_on(loop)
+            self._continue_sweep(loop)
 
-    def _go_on(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _continue_sweep(self, loop: asyncio.AbstractEventLoop) -> None:
         """Checks some connections now, and the others in later iterations of the event loop."""
         self._check_some()
         if self._unchecked:
-            loop.call_soon(self._go_on, loop)
+            loop.call_soon(self._continue_sweep, loop)
 
     def _begin_sweep(self) -> None:
         self.now_s += self.interval_s

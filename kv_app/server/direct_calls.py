@@ -13,7 +13,7 @@ from starlette.types import Scope
 from uvicorn.server import ServerState
 
 from kv_app.api.access import Callers
-from kv_app.api.answers import OkAnswers, whole_answer
+from kv_app.api.answers import OkAnswers, encode_response
 from kv_app.api.batch import PATH, BatchEndpoint
 from kv_app.api.keys import Appended, KeyEndpoint, bug_error, refusal
 from kv_app.api.requests import PREFIX
@@ -84,7 +84,7 @@ class DirectCalls:
             call.set_result(None)
             return call
         try:
-            appended.writes.tell_committed(appended.record, call)
+            appended.writes.notify_on_commit(appended.record, call)
         except StoreError as error:
             call.set_exception(error)
         return call
@@ -129,7 +129,9 @@ class DirectCall:
         response = refusal(self._node, error, is_write=True)
         headers = [*self._connection.server_state.default_headers, *response.raw_headers]
         is_last = not self.keep_alive
-        answer = whole_answer(response.status_code, headers, bytes(response.body), is_last=is_last)
+        answer = encode_response(
+            response.status_code, headers, bytes(response.body), is_last=is_last
+        )
         self._connection.answer(answer, is_last=is_last)
 
     def end(self, body: bytes) -> None:

@@ -13,7 +13,7 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
-from kv_app.api.answers import last_answer, without_keep_alive
+from kv_app.api.answers import encode_final_error, without_keep_alive
 from kv_app.errors import MalformedError, StoreError
 from kv_app.server.connections import (
     ANSWER_STALL_TIMEOUT_S,
@@ -101,7 +101,7 @@ class NodeProtocol(HttpToolsProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._guard.release(self)
-        self._let_go()
+        self._release_bytes()
         if self._answering is not None:  # uvicorn notifies only the newest request
             self._answering.disconnected = True
             self._answering.message_event.set()
@@ -201,7 +201,7 @@ class NodeProtocol(HttpToolsProtocol):
         self._is_reading = False
         self._framing_bytes = 0
         if self._held_bytes:
-            self._let_go()
+            self._release_bytes()
         if self._direct_body is None:
             super().on_message_complete()
             return
@@ -293,9 +293,9 @@ class NodeProtocol(HttpToolsProtocol):
         except StoreError as error:
             self.refuse(error)
 
-    def _let_go(self) -> None:
+    def _release_bytes(self) -> None:
         """Notifies the guard that this connection no longer holds an incomplete request."""
-        self._guard.let_go(self._held_bytes)
+        self._guard.release_bytes(self._held_bytes)
         self._held_bytes = 0
 
     def check(self, now_s: float) -> None:
@@ -337,8 +337,8 @@ class NodeProtocol(HttpToolsProtocol):
         """Responds to the current request with an error, after earlier ones; then closes."""
         self._is_refused = True
         self._direct_body = None
-        self._refusal = last_answer(error)
-        self._let_go()
+        self._refusal = encode_final_error(error)
+        self._release_bytes()
         if not self._is_answer_due():
             self._end()
 
@@ -416,5 +416,5 @@ class NodeProtocol(HttpToolsProtocol):
             error = MalformedError(
                 "The WebSocket handshake is invalid. Send it with fewer headers and without a body."
             )
-            self.transport.write(last_answer(error))
+            self.transport.write(encode_final_error(error))
             self.transport.close()

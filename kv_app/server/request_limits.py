@@ -15,13 +15,13 @@ _FRAMING = frozenset({b"connection", b"content-length", b"transfer-encoding"})
 Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
 
 
-def check_head(url: bytes, headers: Headers, came_bytes: int) -> None:
+def check_head(url: bytes, headers: Headers, received_bytes: int) -> None:
     """Checks a complete head.
 
     Args:
         url: The path and the query.
         headers: The headers.
-        came_bytes: How many bytes of the request have arrived, which bounds the size of the head.
+        received_bytes: The size of the request so far, which bounds the size of the head.
 
     Raises:
         MalformedError: The URL has a fragment, which is not allowed (RFC 9112, 3.2).
@@ -29,7 +29,7 @@ def check_head(url: bytes, headers: Headers, came_bytes: int) -> None:
     """
     if b"#" in url:
         raise MalformedError("The path must not contain #. Encode it as %23.")
-    if came_bytes <= MAX_HEAD_BYTES:
+    if received_bytes <= MAX_HEAD_BYTES:
         return
     if len(url) + sum(len(name) + len(value) + 4 for name, value in headers) > MAX_HEAD_BYTES:
         raise head_too_large()

@@ -7,7 +7,7 @@ from typing import Final
 
 # ``/dump`` shows the same data only with the cluster's token.
 PRIVATE: Final = 0o700
-USUAL: Final = 0o777  # the process's umask removes some of these permissions
+DEFAULT_MODE: Final = 0o777  # the process's umask removes some of these permissions
 
 
 def make_private_folder(folder: Path) -> None:
@@ -24,7 +24,7 @@ def make_private_folder(folder: Path) -> None:
 def _make(folder: Path, mode: int) -> None:
     if folder.is_dir():
         return
-    _make(folder.parent, USUAL)
+    _make(folder.parent, DEFAULT_MODE)
     folder.mkdir(mode, exist_ok=True)  # another node may have created it meanwhile
     sync_folder(folder.parent)
 

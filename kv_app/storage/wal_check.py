@@ -93,7 +93,7 @@ def find_torn_end(folder: Path) -> TornEnd | None:
     if not paths:
         return None
     *older, newest = (path.read_bytes() for path in paths)
-    if any(whole_end(data) != len(data) for data in older):
+    if any(end_of_complete_records(data) != len(data) for data in older):
         return None
     at = torn_start(newest)
     return None if at is None else TornEnd(paths[-1], at, len(newest) - at)
@@ -106,13 +106,13 @@ def torn_start(data: bytes, largest: int = _MAX_SEQUENCE) -> int | None:
         data: The file's contents.
         largest: The highest number with which a record may begin.
     """
-    at = whole_end(data)
+    at = end_of_complete_records(data)
     if at == len(data) or not _is_unfinished(data, at):
         return None
     return None if _has_record_after(data, _skip_padding(at) + 1, largest) else at
 
 
-def whole_records(data: bytes) -> Iterator[tuple[int, bytes]]:
+def complete_records(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yields the end and the payload of each record, up to the first incomplete one."""
     at, parts = 0, list[bytes]()
     while (piece := _piece_at(data, _skip_padding(at))) is not None:
@@ -126,9 +126,9 @@ def whole_records(data: bytes) -> Iterator[tuple[int, bytes]]:
             parts = []
 
 
-def whole_end(data: bytes) -> int:
-    """Returns the end of the last of ``whole_records``."""
-    return max((end for end, _ in whole_records(data)), default=0)
+def end_of_complete_records(data: bytes) -> int:
+    """Returns the end of the last of ``complete_records``."""
+    return max((end for end, _ in complete_records(data)), default=0)
 
 
 def _has_record_after(data: bytes, start: int, largest: int) -> bool:
@@ -170,14 +170,14 @@ def find_damage(folder: Path) -> str | None:
     """
     manifest = manifest_of(folder)
     for path in [*_log_files(folder), *([] if manifest is None else [manifest])]:
-        if _has_strange_type(path.read_bytes()):
+        if _has_unknown_type(path.read_bytes()):
             return f"{path} has a record of an unknown type"
     if manifest is None:
         return None
-    log_number, last_sequence, is_whole = _read_manifest(manifest.read_bytes())
+    log_number, last_sequence, is_complete = _read_manifest(manifest.read_bytes())
     # RocksDB makes a new log before it deletes the old one, so there always is one.
     logs = [path for path in _log_files(folder) if int(path.stem) >= log_number]
-    if not (logs and is_whole) and _begins_after(logs, log_number, last_sequence):
+    if not (logs and is_complete) and _begins_after(logs, log_number, last_sequence):
         return f"the write-ahead log does not continue where {manifest} ends"
     if (log := _log_with_gap(logs)) is not None:
         return f"writes are missing in or before {log}"
@@ -208,7 +208,7 @@ def _headers(data: bytes) -> Iterator[tuple[int, int]]:
             at += _HEADER.size + length
 
 
-def _has_strange_type(data: bytes) -> bool:
+def _has_unknown_type(data: bytes) -> bool:
     """Returns whether RocksDB would read a header with a type above ``LAST``."""
     return any(kind > LAST and _is_reached(data, at) for at, kind in _headers(data))
 
@@ -247,7 +247,7 @@ def _log_with_gap(logs: list[Path]) -> Path | None:
 def _read_manifest(manifest: bytes) -> tuple[int, int, bool]:
     """Returns the oldest log in use, the last sequence number, and if the manifest is complete."""
     log_number = last_sequence = end = 0
-    for end, record in whole_records(manifest):  # noqa: B007
+    for end, record in complete_records(manifest):  # noqa: B007
         log_number, last_sequence = _read_edit(record, log_number, last_sequence)
     return log_number, last_sequence, end == len(manifest)
 

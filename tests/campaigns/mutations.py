@@ -179,9 +179,9 @@ MUTATIONS = (
     Mutation(
         "who was sealed by too few has promised nothing",
         "kv_app/failover/promotion.py",
-        "        base, config = require(judgement, _NODES_WAIT, force=self._request.force)\n",
+        "        base, config = require(seal_quorum, _NODES_WAIT, force=self._request.force)\n",
         "        try:\n"
-        "            base, config = require(judgement, _NODES_WAIT, force=False)\n"
+        "            base, config = require(seal_quorum, _NODES_WAIT, force=False)\n"
         "        except Exception:\n"
         "            self._replica.save(promise=None)\n"
         "            raise\n",

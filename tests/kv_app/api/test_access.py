@@ -10,7 +10,7 @@ import pytest
 from kv_app.api.access import Callers
 from kv_app.core.calls import Probe
 from kv_app.errors import ForeignOriginError, MalformedError, StoreError, UnknownHostError
-from kv_app.replication.peers import CALL_PATH, MEDIA_TYPE, WHOLE_PATH
+from kv_app.replication.peers import CALL_PATH, MEDIA_TYPE, SNAPSHOT_PATH
 from kv_app.server.app import create_app
 from kv_app.settings import Settings
 from tests.kv_app.support.fakes import encode, run
@@ -50,7 +50,7 @@ CALLS = [
     ("POST", "/admin/quorum"),
     ("POST", "/admin/promote"),
     ("POST", CALL_PATH),
-    ("POST", WHOLE_PATH),
+    ("POST", SNAPSHOT_PATH),
     ("GET", "/nothing"),
 ]
 
@@ -105,7 +105,7 @@ def test_page_of_the_node_itself_may_call_its_api_and_not_its_channel(host, orig
     """Whatever a node serves may use it; nodes are no pages, so their calls are not for these."""
     headers = ("host", host), ("origin", origin)
     assert refused(Settings(), scope_of(*headers)) is None
-    for path in ("/replication", CALL_PATH, WHOLE_PATH):
+    for path in ("/replication", CALL_PATH, SNAPSHOT_PATH):
         assert refused(Settings(), scope_of(*headers, path=path)) is ForeignOriginError
 
 
@@ -145,7 +145,7 @@ def test_channel_of_a_page_is_refused_before_it_is_open(headers, token):
     run(main)
 
 
-@pytest.mark.parametrize("path", [CALL_PATH, WHOLE_PATH])
+@pytest.mark.parametrize("path", [CALL_PATH, SNAPSHOT_PATH])
 async def test_question_of_a_node_has_to_say_what_it_is(path):
     """A form may hold the bytes of a question; it cannot have their media type unasked."""
     async with serving_follower() as client:

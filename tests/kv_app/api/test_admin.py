@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from kv_app.api import admin
-from kv_app.api.admin import _ask, _checked_dump, _shown_replicas
+from kv_app.api.admin import _ask, _checked_dump, _replica_status_json
 from kv_app.api.answers import encode_json
 from kv_app.api.schemas import DigestAnswer
 from kv_app.core.membership import Role
@@ -133,7 +133,7 @@ def test_replicas_are_shown_one_after_another_and_in_parts(make_network):
 
         shown, largest, waiting = b"", 0, []
         transport = httpx.MockTransport(answer)
-        async for part in _shown_replicas(leader, PeersOver(transport)):
+        async for part in _replica_status_json(leader, PeersOver(transport)):
             shown += part
             largest = max(largest, len(part))
             waiting.append(len(asked))

@@ -323,7 +323,7 @@ async def test_syncs_are_told_by_a_node_that_has_a_disk(*, is_durable, tmp_path)
 async def test_sync_that_failed_is_no_sync(tmp_path, monkeypatch):
     """It ends the node; until then nothing says that entries were made durable."""
     failed: list[StorageError] = []
-    monkeypatch.setattr("kv_app.roles.node.end_process", failed.append)
+    monkeypatch.setattr("kv_app.roles.node.exit_process", failed.append)
 
     def fail(*_):
         raise StorageError("the disk failed to sync")

@@ -50,8 +50,8 @@ def test_decision_for_all_reports_follows_the_rule(followers):
     for answers in product([True, False, None], repeat=followers):
         for k in range(followers + 2):
             decision = may_bootstrap(reports_of(answers), k)
-            assert decision.standing is expected(answers, k)
-            assert bool(decision.reason) == (decision.standing is not Condition.OPEN)
+            assert decision.condition is expected(answers, k)
+            assert bool(decision.reason) == (decision.condition is not Condition.OPEN)
 
 
 def test_leader_alone_is_open_at_once():
@@ -62,7 +62,7 @@ def test_leader_alone_is_open_at_once():
 def test_quorum_beyond_the_followers_is_never_open_and_says_how_to_mend_it():
     """A k above n can not be met: the reason names both and the call that lowers it."""
     decision = may_bootstrap(reports_of([False, False]), 3)
-    assert decision.standing is Condition.FORMING
+    assert decision.condition is Condition.FORMING
     for part in ("3", "number of followers (2)", "POST /admin/quorum"):
         assert part in decision.reason
 
@@ -70,7 +70,7 @@ def test_quorum_beyond_the_followers_is_never_open_and_says_how_to_mend_it():
 def test_one_follower_with_data_outweighs_all_that_are_empty():
     """What survived is not wiped; the reason names who holds it, and nobody else."""
     decision = may_bootstrap(reports_of([False, False, True, False, True]), 1)
-    assert decision.standing is Condition.RECOVERING
+    assert decision.condition is Condition.RECOVERING
     assert "http://f3, http://f5" in decision.reason
     assert "http://f1" not in decision.reason
 
@@ -78,6 +78,6 @@ def test_one_follower_with_data_outweighs_all_that_are_empty():
 def test_forming_cluster_counts_those_who_answered():
     """The reason says how many are needed and how many there are."""
     decision = may_bootstrap(reports_of([False, False, None, None, None]), 1)
-    assert decision.standing is Condition.FORMING
+    assert decision.condition is Condition.FORMING
     assert "requires 3 of 5 followers" in decision.reason
     assert decision.reason.endswith("(2 so far)")

@@ -56,7 +56,7 @@ def test_entries_that_the_logs_have_between_them_are_not_fetched_as_a_whole():
     """Above holes too, of others and of the promoter's own: there may be little to fetch."""
     sources = {"a": source({1, 2, 4}), "b": source({5, 6}, settled=4, start=4)}
     found = plan_merge(sources, held_of({1, 3}))
-    assert (found.whole_from, found.noops) == (None, ())
+    assert (found.snapshot_from, found.noops) == (None, ())
     assert seqs_of(found) == {2, 4, 5, 6}
 
 
@@ -66,7 +66,7 @@ def test_a_long_history_is_not_listed_position_by_position():
     ahead = source({now + 2}, settled=now, start=long_ago)
     for behind in ({}, {"b": source({1, 2})}):
         found = plan_merge({"a": ahead, **behind}, held_of({1}))
-        assert (found.whole_from, found.whole_upto, found.holes) == ("a", now, 1)
+        assert (found.snapshot_from, found.snapshot_upto, found.holes) == ("a", now, 1)
         assert seqs_of(found) == {now + 2}
 
 
@@ -74,7 +74,7 @@ def test_what_nobody_has_an_entry_of_any_more_comes_as_a_whole():
     """It is settled, and in the versions of who dropped it."""
     sources = {"a": source({9}, settled=8, start=6), "b": source({1, 2})}
     found = plan_merge(sources, held_of({1, 2}))
-    assert (found.whole_from, found.whole_upto) == ("a", 8)
+    assert (found.snapshot_from, found.snapshot_upto) == ("a", 8)
     assert seqs_of(found) == {9}
     assert found.noops == ()
 
@@ -100,9 +100,9 @@ def test_merged_log_is_the_union_without_a_hole(some, own):
     assert found.position == max(unions, default=0)
     assert found.stable == max(one.settled for one in some)
     wanted = set(range(1, found.position + 1))
-    if found.whole_from is not None:
-        assert found.whole_upto == max(one.settled for one in some)
-        wanted = {seq for seq in wanted if seq > found.whole_upto}
+    if found.snapshot_from is not None:
+        assert found.snapshot_upto == max(one.settled for one in some)
+        wanted = {seq for seq in wanted if seq > found.snapshot_upto}
     has = {seq for seq in wanted if held.holds(seq)}
     noops = {seq for span in found.noops for seq in range(span.first, span.last + 1)}
     assert len(noops) == found.holes

@@ -16,7 +16,7 @@ from kv_app.core.log import to_ranges
 from kv_app.core.membership import Config, Member, Promise
 from kv_app.core.messages import Entry, Hello, LeaderMessage, Operation, SeqRange
 from kv_app.core.new_epoch import split
-from kv_app.core.peer_checks import check_answer, check_fetched, check_ranges, is_sound
+from kv_app.core.peer_checks import check_answer, check_fetched, check_ranges, is_valid_entry
 from kv_app.errors import NotEnoughSurvivorsError, OutbidError, ProtocolViolationError
 from kv_app.failover.outcome import PromotionRequest
 from kv_app.failover.promotion import promote
@@ -290,4 +290,4 @@ async def test_attempt_ends_when_a_node_hands_over_what_it_was_not_asked_for(ent
 
 def test_entry_of_an_operation_that_there_is_not_is_not_sound():
     """Whatever else it holds: no node would know what it does."""
-    assert not is_sound(Entry(1, 1, 5, "a", "1", None))
+    assert not is_valid_entry(Entry(1, 1, 5, "a", "1", None))

@@ -25,18 +25,18 @@ if TYPE_CHECKING:
 class FakeCandidate:
     """A leader to whose followers so much comes of its base, each time that one looks."""
 
-    def __init__(self, taught, *, opens):
+    def __init__(self, base_progress, *, opens):
         self.epoch = 2
         self.opened = asyncio.Event()
-        self._taught, self._opens = taught, opens
+        self._base_progress, self._opens = base_progress, opens
 
     @property
-    def taught(self):
+    def base_progress(self):
         """How much came so far."""
-        taught = self._taught.pop(0)
-        if self._opens and not self._taught:
+        base_progress = self._base_progress.pop(0)
+        if self._opens and not self._base_progress:
             self.opened.set()
-        return taught
+        return base_progress
 
 
 class FakeNode:
@@ -62,7 +62,7 @@ def candidacy_of(node, on_failure=lambda _: None):
 
 
 @pytest.mark.parametrize(
-    ("taught", "opens"),
+    ("base_progress", "opens"),
     [
         ([0, 0], False),
         ([5, 7, 9, 9], False),
@@ -72,12 +72,12 @@ def candidacy_of(node, on_failure=lambda _: None):
     ],
 )
 async def test_candidate_is_given_up_once_nothing_more_of_its_base_comes_to_others(
-    monkeypatch, taught, *, opens
+    monkeypatch, base_progress, *, opens
 ):
     """A base of many keys may take its time; but none is waited for without an end."""
     monkeypatch.setattr(module, "OPEN_TIMEOUT_S", 0.001)
     monkeypatch.setattr(module, "OPEN_LIMIT_S", 0.1)
-    candidate = FakeCandidate(taught, opens=opens)
+    candidate = FakeCandidate(base_progress, opens=opens)
     node = FakeNode(candidate)
     waits = candidacy_of(node)
     if opens:

@@ -227,7 +227,7 @@ async def test_node_whose_url_is_another_ones_leads_nothing_before_it_has_its_ow
 
 async def test_snapshot_that_never_ends_is_given_up_after_a_time(monkeypatch):
     """However often a byte of it comes: the attempt ends, and another one may be made."""
-    monkeypatch.setattr(promotion, "WHOLE_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(promotion, "SNAPSHOT_TIMEOUT_S", 0.01)
     members, peers = make_cluster(4)
     members[2].replica.finish_snapshot(2)
 

@@ -137,7 +137,7 @@ async def test_only_the_one_that_led_and_holds_nothing_begins_to_lead_again(
     node.start()
     prepare(node)
     await node.responder.answer(RemindLeader("c1", name, URLS))
-    assert node._self_promotion.is_under_way is leads
+    assert node._self_promotion.is_running is leads
     await node.stop()
 
 
@@ -148,5 +148,5 @@ async def test_who_is_led_meanwhile_is_called_back_in_vain():
     assert node.follower is not None
     await Channel(node.follower).ask(hello())
     await node.responder.answer(RemindLeader("c1", "f1", URLS))
-    assert not node._self_promotion.is_under_way
+    assert not node._self_promotion.is_running
     await node.stop()

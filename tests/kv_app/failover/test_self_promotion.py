@@ -101,7 +101,7 @@ def test_who_begins_anew_asks_whom_it_was_told_to_ask():
         comeback.begin(after_s=1.0, urls=("http://n1:1",))
         waits = comeback._task
         assert waits is not None
-        comeback.begin_anew()
+        comeback.restart()
         began_s = asyncio.get_running_loop().time()
         assert comeback._task is not None
         await comeback._task

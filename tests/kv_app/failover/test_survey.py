@@ -6,7 +6,7 @@ from kv_app.core.calls import Probe
 from kv_app.errors import MalformedError, NotEnoughSurvivorsError
 from kv_app.failover.outcome import PromotionRequest
 from kv_app.failover.promotion import promote
-from kv_app.failover.survey import NobodyHoldsDataError, foresee
+from kv_app.failover.survey import NobodyHoldsDataError, preview
 from kv_app.replication.peers import PeerError
 from tests.kv_app.support.fake_leader import put
 from tests.kv_app.support.fake_peers import make_cluster, url_of
@@ -36,7 +36,7 @@ async def test_outlook_is_what_a_promotion_then_comes_to(wanted):
     members[0].replica.save(incarnation="its life")
     members[2].hold(put(1), put(2))
     before, wish = state_of(members), PromotionRequest(write_quorum=wanted)
-    outlook = await foresee(members[1].responder, peers, wish)
+    outlook = await preview(members[1].responder, peers, wish)
     assert state_of(members) == before
     assert {type(question) for _, question in peers.asked} == {Probe}
     done = await promote(members[1].responder, peers, wish)
@@ -45,8 +45,8 @@ async def test_outlook_is_what_a_promotion_then_comes_to(wanted):
         done.result.epoch,
         done.result.write_quorum,
     )
-    assert set(outlook.judgement.voters) == set(done.result.sealed)
-    assert outlook.judgement.missing == (url_of(3),)
+    assert set(outlook.seal_quorum.voters) == set(done.result.sealed)
+    assert outlook.seal_quorum.missing == (url_of(3),)
     assert outlook.nodes[url_of(2)].max_seq == done.result.entries == 2
 
 
@@ -56,25 +56,25 @@ async def test_refusal_is_told_in_the_words_of_the_promotion(silent, *, force):
     """Force takes the refusal away, and not the reason: that is what it goes on without."""
     members, peers = make_cluster(4)
     silence(peers, silent)
-    outlook = await foresee(members[1].responder, peers, PromotionRequest(force=force))
-    assert outlook.judgement.reason
-    assert not outlook.judgement.is_old_leader_here
+    outlook = await preview(members[1].responder, peers, PromotionRequest(force=force))
+    assert outlook.seal_quorum.reason
+    assert not outlook.seal_quorum.is_old_leader_here
     if force:
         assert outlook.refusal == ""
         return
     with pytest.raises(NotEnoughSurvivorsError) as refused:
         await promote(members[1].responder, peers, PromotionRequest())
     assert outlook.refusal == refused.value.message
-    assert outlook.judgement.reason in outlook.refusal
-    assert list(outlook.judgement.missing) == refused.value.details["missing"]
+    assert outlook.seal_quorum.reason in outlook.refusal
+    assert list(outlook.seal_quorum.missing) == refused.value.details["missing"]
 
 
 async def test_what_no_count_of_nodes_explains_is_the_error_of_the_promotion():
     """There is nothing to tell beside it."""
     members, peers = make_cluster(4)
     with pytest.raises(MalformedError, match=r"write_quorum=4 is invalid.*number of followers, 3"):
-        await foresee(members[1].responder, peers, PromotionRequest(write_quorum=4))
+        await preview(members[1].responder, peers, PromotionRequest(write_quorum=4))
     members[1].replica.save(cluster_id="", base=None, promise=None)
     silence(peers, range(4))
     with pytest.raises(NobodyHoldsDataError, match="Start a node that has the cluster's data"):
-        await foresee(members[1].responder, peers, PromotionRequest())
+        await preview(members[1].responder, peers, PromotionRequest())

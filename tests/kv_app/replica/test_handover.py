@@ -21,7 +21,7 @@ async def test_node_that_leads_no_more_holds_all_it_took_as_a_follower_does(make
     leader.writes.append(Operation.PUT, "k", "not", None)
     leader.writes.append(Operation.PUT, "other", "not", None)
     leader.abdicate(2)
-    assert leader.decision.standing is Condition.SUPERSEDED
+    assert leader.decision.condition is Condition.SUPERSEDED
     replica = leader.writes._replica
     assert [entry.seq for entry in replica.log.above(0)] == [1, 2, 3]
     assert (replica.settled_seq, replica.held.contiguous) == (1, 3)

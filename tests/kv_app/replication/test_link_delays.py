@@ -117,7 +117,9 @@ async def test_follower_that_was_just_sent_the_state_is_not_too_slow(make_networ
         put_all(leader, seq, seq)
     assert leader.log.first_seq > 1
     await until(lambda: len(network[1].clients) == 2)
-    await until(lambda: (sent := leader.links[0]._catch_up) and sent.known_seq and sent.is_live)
+    await until(
+        lambda: (sent := leader.links[0]._catch_up) and sent.last_snapshot_seq and sent.is_live
+    )
     client = network[1].client
     put_all(leader, 10, 10)
     await client.has_sent(10)

@@ -122,7 +122,7 @@ async def test_answer_without_an_end_takes_no_more_memory_than_the_longest_that_
 
 
 @pytest.mark.parametrize("body", [b"", b"\xc1", b"\x91" * 100_000])
-@pytest.mark.parametrize("path", [peers.CALL_PATH, peers.WHOLE_PATH])
+@pytest.mark.parametrize("path", [peers.CALL_PATH, peers.SNAPSHOT_PATH])
 async def test_question_that_cannot_be_read_is_malformed(path, body):
     """In the one shape of all errors."""
     async with serving() as client:

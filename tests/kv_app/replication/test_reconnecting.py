@@ -77,11 +77,11 @@ async def test_link_that_is_cut_neither_counts_nor_sends_until_it_is_mended(make
     attempts = network[1].attempts
     await asyncio.sleep(0.02)  # longer than it would wait to connect again
     assert network[1].attempts == attempts
-    link.mend()
+    link.restore()
     assert link.detail == "not connected yet"
     await until(lambda: link.counts)
     assert network[1].client.seqs == [1, 2]
-    link.mend()  # of a link that is not cut does nothing
+    link.restore()  # of a link that is not cut does nothing
     assert link.counts
     await leader.stop()
 

@@ -119,7 +119,7 @@ async def test_leader_that_is_silent_too_long_is_dropped():
     channel = await following(follower)
     assert "sent nothing for 0.02 s" in (await channel.heard()).reason
     assert await channel.ended() == CLOSE_SILENT
-    assert follower.readiness().standing is Condition.NO_LEADER
+    assert follower.readiness().condition is Condition.NO_LEADER
 
 
 async def test_follower_that_stood_still_reads_before_it_takes_its_leader_for_silent():
@@ -177,7 +177,7 @@ async def test_leader_that_reads_nothing_for_too_long_is_dropped():
     channel.follower.is_congested = True
     channel.say(Heartbeat(0, 0))
     assert await channel.ended() == CLOSE_SILENT
-    assert follower.readiness().standing is Condition.NO_LEADER
+    assert follower.readiness().condition is Condition.NO_LEADER
 
 
 def test_log_tells_whom_a_node_follows_and_for_how_long(caplog):
@@ -210,7 +210,7 @@ async def test_bug_of_this_node_ends_the_channel_with_a_reason(monkeypatch):
     channel = await following(follower)
     monkeypatch.setattr(follower, "take", lambda *_: 1 // 0)
     assert "internal error" in await channel.refused(entries(put(1)))
-    assert follower.readiness().standing is Condition.NO_LEADER
+    assert follower.readiness().condition is Condition.NO_LEADER
 
 
 async def test_server_that_stops_cancels_a_channel():
@@ -220,7 +220,7 @@ async def test_server_that_stops_cancels_a_channel():
     channel.served.cancel()
     with pytest.raises(asyncio.CancelledError):
         await channel.served
-    assert follower.readiness().standing is Condition.NO_LEADER
+    assert follower.readiness().condition is Condition.NO_LEADER
 
 
 # --- bytes that are no message ----------------------------------------------------------------

@@ -83,14 +83,16 @@ async def read_on(client):
     await some_turns()
 
 
-@pytest.mark.parametrize(("contiguous", "gets_state"), [(3, True), (4, False), (5, False)])
-def test_state_is_for_who_lacks_what_the_log_has_dropped(contiguous, *, gets_state):
+@pytest.mark.parametrize(
+    ("contiguous", "is_receiving_snapshot"), [(3, True), (4, False), (5, False)]
+)
+def test_state_is_for_who_lacks_what_the_log_has_dropped(contiguous, *, is_receiving_snapshot):
     """Whose next entry is the first of the log is sent the log, and nothing else."""
     source = SimpleNamespace(log=Log(10, 1 << 20, last_seq=4))
     nothing = cast("Any", None)
     held = HeldPositions(contiguous)
     catching_up = CatchUp(cast("Any", source), held, nothing, nothing, nothing)
-    assert catching_up.gets_state is gets_state
+    assert catching_up.is_receiving_snapshot is is_receiving_snapshot
 
 
 async def test_follower_that_gets_the_state_is_sent_no_entries_until_it_has_it(make_network):

@@ -55,16 +55,16 @@ def welcome(cluster_id="", epoch=0, contiguous=0, *above):
 async def test_hello_to_an_empty_follower_is_welcome():
     """It says who it is and that it holds nothing, and then follows."""
     follower = make_follower()
-    assert follower.readiness().standing is Condition.NO_LEADER
+    assert follower.readiness().condition is Condition.NO_LEADER
     channel = Channel(follower)
     assert await channel.ask(hello()) == welcome()
     await channel.ask(Heartbeat(0, 0))
     assert (follower.replica.hard_state.cluster_id, follower.replica.promised) == ("c1", 1)
     assert follower.leader_url == LEADER_URL
-    assert follower.readiness().standing is Condition.OPEN
+    assert follower.readiness().condition is Condition.OPEN
     channel.hang_up()
     assert await channel.ended() is None
-    assert follower.readiness().standing is Condition.NO_LEADER
+    assert follower.readiness().condition is Condition.NO_LEADER
 
 
 async def test_hello_of_the_same_leader_again_is_told_what_is_held():
@@ -252,7 +252,7 @@ async def test_second_channel_of_the_same_leader_replaces_the_first():
     second = await following(follower)
     assert await first.ended() == CLOSE_REPLACED
     assert await second.ask(entries(put(1))) == Ack([SeqRange(1, 1)])
-    assert follower.readiness().standing is Condition.OPEN
+    assert follower.readiness().condition is Condition.OPEN
 
 
 @pytest.mark.parametrize(
@@ -362,10 +362,10 @@ async def test_follower_behind_its_leader_is_not_ready_before_it_has_caught_up()
     channel = Channel(follower)
     await channel.ask(hello(last_seq=2))
     await channel.ask(entries(put(2)))
-    assert follower.readiness().standing is Condition.CATCHING_UP
+    assert follower.readiness().condition is Condition.CATCHING_UP
     assert "position 0 of 2" in follower.readiness().reason
     await channel.ask(entries(put(1)))
-    assert follower.readiness().standing is Condition.OPEN
+    assert follower.readiness().condition is Condition.OPEN
 
 
 # --- snapshots --------------------------------------------------------------------------------

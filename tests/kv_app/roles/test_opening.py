@@ -35,7 +35,7 @@ async def test_follower_with_older_data_stops_all_writes_and_keeps_it(make_netwo
     assert all(client.close_code == CLOSE_REFUSED for client in network[1].clients[:-1])
     assert all(client.seqs == [] for client in network[1].clients)
     network[1].cluster_id, network[1].contiguous = "", 0
-    await until(lambda: leader.readiness().standing is Condition.OPEN)
+    await until(lambda: leader.readiness().condition is Condition.OPEN)
     await leader.stop()
 
 

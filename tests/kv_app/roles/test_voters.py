@@ -45,11 +45,11 @@ class FakeLink:
         """Is told to look again whether it may have the base."""
 
 
-def voters_of(links, floor, standing=Condition.OPEN):
+def voters_of(links, floor, condition=Condition.OPEN):
     """Returns the voters of a leader whose epoch is open, or is to be."""
     leader = LeaderView(1, base(), Quorums(floor, floor, floor))
     leader.links = cast("Sequence[Link]", links)
-    leader.decision, leader.is_open = Readiness(standing), standing is Condition.OPEN
+    leader.decision, leader.is_open = Readiness(condition), condition is Condition.OPEN
     replica = make_replica(Settings())
     own_url, tracker = replica.settings.advertise_url, cast("QuorumTracker", None)
     return Voters(leader, replica, tracker, own_url=own_url, is_blank=False, needed=None)
@@ -93,7 +93,7 @@ async def test_learner_is_let_in_once_min_of_f_and_half_of_n_voters_or_all_membe
 
 
 @pytest.mark.parametrize(
-    ("standing", "confirm", "is_let_in"),
+    ("condition", "confirm", "is_let_in"),
     [
         (Condition.FORMING, {0, 1, 2}, True),
         (Condition.FORMING, {1, 2}, False),
@@ -102,11 +102,11 @@ async def test_learner_is_let_in_once_min_of_f_and_half_of_n_voters_or_all_membe
     ],
 )
 async def test_before_the_first_epoch_opens_a_learner_is_let_in_by_the_word_of_all(
-    standing, confirm, *, is_let_in
+    condition, confirm, *, is_let_in
 ):
     """A founder may be lost while the cluster is made, and too few be left to open it."""
     links = [FakeLink(number, is_learner=number < 2) for number in range(3)]
-    voters = voters_of(links, 1, standing)
+    voters = voters_of(links, 1, condition)
     learner = cast("Link", links[0])
     voters.on_connected(learner)
     await asyncio.sleep(0)

@@ -24,7 +24,7 @@ async def test_leader_alone_commits_at_once():
     assert record.committed
     await leader.writes.wait_committed(record)
     assert leader.state.read("k") == Version("v", 1, 1)
-    assert leader.readiness().standing is Condition.OPEN
+    assert leader.readiness().condition is Condition.OPEN
     leader.writes.append(Operation.DELETE, "k", None, None)
     assert leader.state.read("k") == Version(None, 1, 2)
 

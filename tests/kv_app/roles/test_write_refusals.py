@@ -17,9 +17,9 @@ async def test_write_before_enough_followers_were_heard_is_not_attempted(make_ne
     network[2].is_reachable = network[3].is_reachable = False
     leader = await network.start_leader(write_quorum=1)
     assert refused(leader)["reason"] == "forming"
-    assert leader.readiness().standing is Condition.FORMING
+    assert leader.readiness().condition is Condition.FORMING
     network[2].is_reachable = True
-    await until(lambda: leader.readiness().standing is Condition.OPEN)
+    await until(lambda: leader.readiness().condition is Condition.OPEN)
     put(leader)
     network[1].is_reachable = False
     network[1].client.close(1000, "gone")
@@ -36,7 +36,7 @@ async def test_write_with_too_few_followers_is_not_attempted(make_network):
     await until(lambda: leader.links[2].detail == "nobody listens there")
     assert refused(leader)["reason"] == "forming"  # it has to hear k followers to begin with
     leader.quorum_changes.begin(2)
-    await until(lambda: leader.readiness().standing is Condition.OPEN)
+    await until(lambda: leader.readiness().condition is Condition.OPEN)
     put(leader)
     leader.quorum_changes.begin(3)
     details = refused(leader)
@@ -67,7 +67,7 @@ async def test_quorum_beyond_the_followers_is_refused_on_every_write(make_networ
     leader = await network.start_leader(write_quorum=3)
     assert "number of followers (2)" in refused(leader)["message"]
     leader.quorum_changes.begin(2)
-    await until(lambda: leader.readiness().standing is Condition.OPEN)
+    await until(lambda: leader.readiness().condition is Condition.OPEN)
     put(leader)
     await leader.stop()
 

@@ -19,7 +19,7 @@ import pytest
 
 from kv_app.core.membership import Role
 from kv_app.storage.opening import open_storage
-from kv_app.storage.wal_check import BLOCK_BYTES, FULL, SECTOR_BYTES, whole_records
+from kv_app.storage.wal_check import BLOCK_BYTES, FULL, SECTOR_BYTES, complete_records
 from tests.kv_app.storage.test_wal_check import piece
 from tests.kv_app.support.disks import NODE_ID, append, crash, flush, memory_folder
 from tests.kv_app.support.fake_leader import put
@@ -84,7 +84,7 @@ class Sample:
 
     def record_bounds(self):
         """Returns where the log's records begin, and where the last one ends."""
-        return [0, *(end for end, _ in whole_records(self.file("*.log").read_bytes()))]
+        return [0, *(end for end, _ in complete_records(self.file("*.log").read_bytes()))]
 
 
 def value_of(seq):
@@ -257,7 +257,7 @@ def test_file_that_is_cut_short_or_missing_is_refused_or_changes_nothing(pattern
     """Least of all does a store begin anew where there was data."""
     file = sample.file(pattern)
     if pattern == "MANIFEST-*":  # cut where one of its records ends it is whole, as the log is
-        ends = {end for end, _ in whole_records(file.read_bytes())}
+        ends = {end for end, _ in complete_records(file.read_bytes())}
     else:
         ends = set()
     found = [

@@ -83,8 +83,8 @@ records = st.lists(sizes, min_size=1, max_size=5).map(
 def test_records_of_a_whole_file_are_read_as_they_were_written(some):
     """Whatever their length, wherever blocks end."""
     data = write_log(some)
-    assert [payload for _, payload in wal_check.whole_records(data)] == some
-    assert wal_check.whole_end(data) == len(data)
+    assert [payload for _, payload in wal_check.complete_records(data)] == some
+    assert wal_check.end_of_complete_records(data) == len(data)
     assert wal_check.torn_start(data) is None
 
 
@@ -94,10 +94,10 @@ def test_records_of_a_whole_file_are_read_as_they_were_written(some):
 def test_file_cut_anywhere_holds_its_whole_records_and_the_rest_is_unfinished(some):
     """Exactly the records before the cut are read, and all behind them may be cut off."""
     whole = write_log(some)
-    ends = [0, *(end for end, _ in wal_check.whole_records(whole))]
+    ends = [0, *(end for end, _ in wal_check.complete_records(whole))]
     for cut in range(len(whole)):
         end = max(end for end in ends if end <= cut)
-        assert wal_check.whole_end(whole[:cut]) == end
+        assert wal_check.end_of_complete_records(whole[:cut]) == end
         assert wal_check.torn_start(whole[:cut]) == (None if end == cut else end)
 
 
@@ -107,9 +107,9 @@ def test_record_with_a_flipped_bit_is_never_read(some, data):
     """All before it are read, and nothing of it or behind it."""
     whole = bytearray(write_log(some))
     at = data.draw(st.integers(min_value=0, max_value=len(whole) - 1))
-    ends = [end for end, _ in wal_check.whole_records(bytes(whole))]
+    ends = [end for end, _ in wal_check.complete_records(bytes(whole))]
     whole[at] ^= 1 << data.draw(st.integers(min_value=0, max_value=7))
-    read = [payload for _, payload in wal_check.whole_records(bytes(whole))]
+    read = [payload for _, payload in wal_check.complete_records(bytes(whole))]
     intact = sum(end <= at for end in ends)
     is_padding = read == some  # what fills a block up has no checksum
     assert read == some[:intact] or is_padding
@@ -119,13 +119,13 @@ def test_record_of_the_largest_blocks_is_read_too():
     """The real size of a block, and a record of several."""
     some = [b"a" * (wal_check.BLOCK_BYTES - 9), b"b" * 3 * wal_check.BLOCK_BYTES, b"c"]
     data = write_log(some)
-    assert [payload for _, payload in wal_check.whole_records(data)] == some
+    assert [payload for _, payload in wal_check.complete_records(data)] == some
 
 
 def test_damaged_record_with_another_one_behind_it_is_no_unfinished_end():
     """It was acknowledged, whatever its length says now."""
     whole = write_log([write(1, 18), write(2, 18), write(3, 18)])
-    ends = [end for end, _ in wal_check.whole_records(whole)]
+    ends = [end for end, _ in wal_check.complete_records(whole)]
     for at in range(ends[0], ends[1]):
         for bit in range(8):
             data = bytearray(whole)
@@ -136,7 +136,7 @@ def test_damaged_record_with_another_one_behind_it_is_no_unfinished_end():
 def test_damaged_last_record_is_unfinished_only_if_its_length_leads_beyond_the_file():
     """A flipped bit elsewhere leaves the length and the pages of a write that was finished."""
     whole = write_log([b"a" * 30, b"b" * 30])
-    start = next(end for end, _ in wal_check.whole_records(whole))
+    start = next(end for end, _ in wal_check.complete_records(whole))
     for at in range(start, len(whole)):
         for bit in range(8):
             data = bytearray(whole)
@@ -177,7 +177,7 @@ def test_text_that_looks_like_a_record_is_none():
     """A client may write what it likes; that write may still be cut off if it is unfinished."""
     text = piece(FULL, b"a text with a checksum of its own")
     whole = write_log([write(1), write(2)[:-1] + text + b"x" * 3000])
-    start = next(end for end, _ in wal_check.whole_records(whole))
+    start = next(end for end, _ in wal_check.complete_records(whole))
     assert wal_check.torn_start(whole[:-9]) == start
     assert wal_check.torn_start(whole[:-9] + write_log([write(3)])) is None
 
@@ -202,7 +202,7 @@ def test_pieces_that_do_not_make_records_are_not_read(pieces):
     """Neither an end without a beginning nor a beginning within a record is whole."""
     data = b"".join(piece(*one) for one in pieces)
     expected = [payload for kind, payload in pieces[:1] if kind == FULL]
-    assert [payload for _, payload in wal_check.whole_records(data)] == expected
+    assert [payload for _, payload in wal_check.complete_records(data)] == expected
 
 
 # --- files -------------------------------------------------------------------------------------
@@ -335,7 +335,7 @@ def test_write_that_does_not_follow_the_one_before_it_is_damage(tmp_path):
     """The engine would open without what is gone: here nothing else tells of it."""
     write_manifest(tmp_path, edit(8, 0))
     whole = write_log([write(1, 100), write(2, 100), write(3, 40_000), write(4), write(5, 100)])
-    ends = [end for end, _ in wal_check.whole_records(whole)]
+    ends = [end for end, _ in wal_check.complete_records(whole)]
     write_files(tmp_path, _8=whole, _9=write_log([write(6)]))
     assert wal_check.find_damage(tmp_path) is None
     write_files(tmp_path, _8=whole[: ends[-2]])
@@ -372,7 +372,7 @@ def test_record_of_an_unknown_type_is_damage_wherever_it_is(kind, name, tmp_path
     write_files(tmp_path, _8=log_from(501) + log_from(502))
     assert wal_check.find_damage(tmp_path) is None
     data = bytearray((tmp_path / name).read_bytes())
-    start = next(end for end, _ in wal_check.whole_records(bytes(data)))
+    start = next(end for end, _ in wal_check.complete_records(bytes(data)))
     data[start + 6] = kind
     (tmp_path / name).write_bytes(data)
     assert wal_check.find_damage(tmp_path) == f"{tmp_path / name} has a record of an unknown type"
