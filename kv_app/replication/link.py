@@ -461,7 +461,7 @@ class CatchUp(Protocol):
     Attributes:
         is_live: True once the entire log has been queued, and new entries follow by ``Link.offer``.
         is_receiving_snapshot: True while a snapshot is being sent instead of entries.
-        last_snapshot_seq: The position of the last snapshot that was sent completely; 0 if none was.
+        last_snapshot_seq: The position of the last completely sent snapshot; 0 if there is none.
     """
 
     is_live: bool

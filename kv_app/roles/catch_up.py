@@ -37,7 +37,7 @@ class CatchUp:
         is_live: True once the entire log has been queued. From then on ``Link.offer`` sends new
             entries as they are appended.
         is_receiving_snapshot: True while a snapshot is being sent instead of entries.
-        last_snapshot_seq: The position of the last snapshot that was sent completely; 0 if none was.
+        last_snapshot_seq: The position of the last completely sent snapshot; 0 if there is none.
     """
 
     def __init__(
