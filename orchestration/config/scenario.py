@@ -217,7 +217,7 @@ class Scenario(LoadSettings):
     @property
     def start_s(self) -> float:
         """Expected time to start all clusters."""
-        return self.engine.places[self.cluster.place] * len(self.clusters())
+        return self.engine.places.get(self.cluster.place, 0.0) * len(self.clusters())
 
 
 @dataclass(frozen=True, slots=True)

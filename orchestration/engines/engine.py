@@ -16,6 +16,7 @@ from orchestration.text import plural, series
 if TYPE_CHECKING:
     import psutil
 
+SUPERVISED: Final = "orchestration.engines.background.supervised:SupervisedBackground"
 OWN_RULE: Final = "own"
 """The promotion rule of engines whose nodes elect their leader."""
 
@@ -198,7 +199,7 @@ class Engine:
     election_s: float = 0.0
     keeps_acknowledged: bool = False
     is_kept: bool = True
-    background: str = "orchestration.engines.background.supervised:SupervisedBackground"
+    background: str = SUPERVISED
     administration: str = "orchestration.engines.base.administration:administer_attached"
     manual: Manual = Manual()
     runbook: str = ""
@@ -318,10 +319,6 @@ class Engine:
             f"The client library for {self.name} is not installed. Install it with: "
             f"{command_to_install(self.library)}"
         )
-
-    @property
-    def is_own(self) -> bool:
-        return self.name == "kv"
 
     @property
     def place(self) -> Place:

@@ -22,6 +22,11 @@ def create_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> 
             borrowed: Cluster = background.attach(spec.attached.url)
             return borrowed
     engine = find(spec.engine)
+    if spec.attached and spec.place not in engine.places:
+        raise ClusterError(
+            f"The background cluster at {spec.attached.url} is no longer running, and Quorumeter "
+            f"cannot attach to any other cluster of {engine.name}."
+        )
     module = import_module(engine.module)
     create = getattr(module, "create_cluster", None)
     create = create or import_module("orchestration.compat.cluster").create_from_order

@@ -37,18 +37,18 @@ class StateFile:
         self.password_path = folder / "cluster-password"
         self.data_dir = folder / "cluster-data"
         self.log_dir = folder / "nodes"
+        self._lock = filelock.FileLock(self.path.with_suffix(".lock"), timeout=0)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other commands from starting, changing or stopping the cluster.
+        """Keep other commands from starting, changing or stopping the cluster. It is reentrant.
 
         Raises:
             ClusterError: Another command has the lock; this does not wait.
         """
         _make_folder(self.path.parent)
-        lock = filelock.FileLock(self.path.with_suffix(".lock"), timeout=0)
         try:
-            with lock:
+            with self._lock:
                 yield
         except filelock.Timeout:
             raise ClusterError(

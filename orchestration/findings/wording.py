@@ -72,7 +72,9 @@ def network(run: Run) -> str:
     """Return the sentences on where the delays between the nodes came from."""
     manifest = run.manifest
     has_delays = any(row.delay_ms and max(row.delay_ms) for row in run.rows)
-    if is_attached(manifest):
+    # An existing cluster has a relay only if it is the background cluster.
+    has_relay = has_delays and not engine_of(manifest).delays_own_links
+    if is_attached(manifest) and not has_relay:
         added = ", plus the link delays that the leader injected" if has_delays else ""
         return f"The results include the cluster's own network as it was during this run{added}."
     if not has_delays:

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 import click
 
-from orchestration.analysis.links import each_of
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
@@ -28,7 +27,6 @@ from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system.terminal import print_note, tell
-from orchestration.text import series
 
 
 class ResolvedCluster(NamedTuple):
@@ -64,26 +62,41 @@ def identify_cluster(
     return _identified(request).to_spec()
 
 
-def _check_describes(request: ClusterRequest, spec: ClusterSpec) -> None:
+def _check_describes(request: ClusterRequest, running: ClusterSpec) -> None:
     """Refuse options that contradict the background cluster, which a run cannot reconfigure."""
-    engine = find(spec.engine)
-    is_different = {
-        "--engine": request.engine not in {None, engine.name, engine.agent_of},
-        "--ack": request.acks not in {None, (spec.ack,)},
-        "--delay": request.links is not None
-        and each_of(request.links, spec.followers) != spec.link_per_follower,
-        "--set": any(
-            spec.settings.get(name, next(iter(engine.settings[name]))) != value
-            for name, value in engine.parse_settings(request.settings).items()
-        ),
-        "--replica": bool(request.replica_names),
-    }
-    if options := series(option for option, differs in is_different.items() if differs):
+    local = replace(request, attach_url=None, replica_names=())
+    if option := "--replica" if request.replica_names else differing_option(local, running):
         raise UsageError(
-            f"The URL of --attach belongs to the background cluster of {engine.name}, which was "
-            f"not started with this value of {options}. Omit {options}, or run quorumeter down "
-            "and start another cluster."
+            f"The URL of --attach belongs to the background cluster of {running.engine}, and "
+            f"{option} does not match that cluster. Omit the option, or run quorumeter down and "
+            "start another cluster."
         )
+
+
+def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
+    """Return an option that contradicts a running cluster; "" if none does."""
+    request = replace(request, engine=request.engine or running.engine)
+    engine, links = request.selected_engine, request.links or ()
+    if engine.name != running.engine:
+        return "--engine"
+    is_placed = request.place is not None or request.engine != engine.name  # by an alias
+    try:
+        wanted = (request if is_placed else replace(request, place=running.place)).to_spec()
+    except UsageError:
+        return "one of the options"
+    defaults = {name: next(iter(values)) for name, values in engine.settings.items()}
+    has_other_links = replace(running, links=links).link_per_follower != running.link_per_follower
+    differences = {
+        "--in": wanted.place != running.place,
+        "--size": request.sizes is not None and wanted.followers != running.followers,
+        "--followers": request.followers not in {None, running.followers},
+        "--delay": len(links) not in {0, 1, running.followers}
+        or (bool(links) and has_other_links and not engine.delays_own_links),
+        "--delay-model": request.delay_model not in {None, running.delay_model},
+        "--ack": request.acks is not None and wanted.ack != running.ack,
+        "--set": not wanted.settings.items() <= {**defaults, **running.settings}.items(),
+    }
+    return next((option for option, differs in differences.items() if differs), "")
 
 
 def _is_unambiguous(request: ClusterRequest) -> bool:

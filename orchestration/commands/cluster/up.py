@@ -127,10 +127,7 @@ def _announce(background: Background, engine: Engine, k: int | None, *, is_json:
 
 
 def node(action: str, name: str) -> int:
-    state = lookup.current_state()
-    with state.locked():
-        outcome = lookup.current().apply_action(action, name)
-    print_line(outcome)
+    print_line(lookup.current().apply_action(action, name))
     return ExitCode.OK
 
 

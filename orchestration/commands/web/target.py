@@ -16,8 +16,13 @@ from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.registry import find
 from orchestration.engines.spec import ClusterSpec
-from orchestration.errors import ClusterError, UsageError
-from orchestration.runner.clusters import ask_consent, password_of, resolve_cluster
+from orchestration.errors import ClusterError
+from orchestration.runner.clusters import (
+    ask_consent,
+    differing_option,
+    password_of,
+    resolve_cluster,
+)
 from orchestration.system import processes
 
 
@@ -103,29 +108,3 @@ def _borrow_background(
 
     stack.callback(undo_faults)
     return Target(spec, cluster, controller, background.secret, keeps_running=True)
-
-
-def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
-    """Return an option that contradicts a running cluster; "" if none does."""
-    request = replace(request, engine=request.engine or running.engine)
-    engine, links = request.selected_engine, request.links or ()
-    if engine.name != running.engine:
-        return "--engine"
-    is_placed = request.place is not None or request.engine != engine.name  # by an alias
-    try:
-        wanted = (request if is_placed else replace(request, place=running.place)).to_spec()
-    except UsageError:
-        return "one of the options"
-    defaults = {name: next(iter(values)) for name, values in engine.settings.items()}
-    has_other_links = replace(running, links=links).link_per_follower != running.link_per_follower
-    differences = {
-        "--in": wanted.place != running.place,
-        "--size": request.sizes is not None and wanted.followers != running.followers,
-        "--followers": request.followers not in {None, running.followers},
-        "--delay": len(links) not in {0, 1, running.followers}
-        or (bool(links) and has_other_links and not engine.delays_own_links),
-        "--delay-model": request.delay_model not in {None, running.delay_model},
-        "--ack": request.acks is not None and wanted.ack != running.ack,
-        "--set": not wanted.settings.items() <= {**defaults, **running.settings}.items(),
-    }
-    return next((option for option, differs in differences.items() if differs), "")

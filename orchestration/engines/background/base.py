@@ -19,8 +19,7 @@ from orchestration.system.processes import Place, ProcessMark
 class Background(ABC):
     """A recorded cluster, which may have stopped since. `Engine.background` names the subclass.
 
-    The caller of `start`, `stop`, `forget_if_stopped` and `apply_action` holds the state file's
-    lock.
+    The caller of `start`, `stop` and `forget_if_stopped` holds the state file's lock.
     """
 
     keeps_data: ClassVar[bool] = False
@@ -85,7 +84,7 @@ class Background(ABC):
 
     def apply_action(self, action: str, name: str) -> str:
         """Apply one of `faults.ACTIONS` to a node, and return a sentence on the outcome."""
-        with self.connect(ClusterContext()) as cluster:
+        with self.state.locked(), self.connect(ClusterContext()) as cluster:
             return faults.apply_action(action, cluster, name)
 
     @abstractmethod

@@ -19,9 +19,9 @@ import msgspec
 from orchestration.compat.state_file import released_spec
 from orchestration.engines.background.base import Background
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
+from orchestration.engines.engine import SUPERVISED, Engine
 from orchestration.engines.protocol import Cluster
-from orchestration.engines.registry import find
+from orchestration.engines.registry import find, known
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.state import StateFile, replace_file, state_folder
 from orchestration.errors import ClusterError, UsageError
@@ -51,7 +51,12 @@ def load(state: StateFile) -> Background | None:
     spec = state.parse(
         lambda text: msgspec.json.decode(text, type=_Header).spec or released_spec(text)
     )
-    return None if spec is None else background_class(find(spec.engine))(state, spec)
+    if spec is None:
+        return None
+    # `down` must work even if the engine's package has been uninstalled since.
+    engine = known(spec.engine)
+    implementation = background_class(engine) if engine else resolve_name(SUPERVISED)
+    return implementation(state, spec)
 
 
 def background_class(engine: Engine) -> type[Background]:

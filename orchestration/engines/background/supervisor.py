@@ -96,11 +96,11 @@ class Supervisor:
 
     def _run_next_task(self) -> None:
         _reap_children()
+        if self._is_lease_abandoned and not self._frozen_node():
+            _reply_of(self._restore)
         try:
             task, future = self._tasks.get(timeout=IDLE_S)
         except Empty:
-            if self._is_lease_abandoned and not self._frozen_node():
-                _reply_of(self._restore)
             return
         reply = _reply_of(task)
         self._record_cluster()

@@ -36,11 +36,13 @@ from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
 from orchestration.engines.status import ClusterStatus, NodeState, NodeStatus
 from orchestration.errors import ClusterError, UsageError, bad_value
+from orchestration.system.terminal import print_note
 from orchestration.text import count, ms, plural
 
 TEST_KEY = "quorumeter-failover"
 CATCH_UP_TIMEOUT_S = 10.0
 REJOIN_TIMEOUT_S = 60.0
+ELECTION_MARGIN_S = 10.0
 # For the last messages of a killed leader to arrive, in addition to the longest link delay.
 DRAIN_S = 0.2
 _NOT_RESPONDING = frozenset({NodeState.KILLED, NodeState.FROZEN, NodeState.UNREACHABLE})
@@ -159,6 +161,8 @@ class ClusterAdministration(Administration):
     def plan_failover(self, request: FailoverRequest) -> FailoverPlan:
         status = status_of(self._cluster)
         self._check_quorum(request.quorum, status)
+        if OWN_RULE in self._engine.promotes and not status.leader_url and request.target is None:
+            status = self._wait_for_election()
         leader, target = _working_leader(status), _named(request.target, status)
         explanation: list[str] = []
         decision: NothingToDo | Refusal | Proposal
@@ -187,6 +191,13 @@ class ClusterAdministration(Administration):
                 "reason": decision.risk if isinstance(decision, Proposal) else decision.reason,
             },
         )
+
+    def _wait_for_election(self) -> ClusterStatus:
+        timeout_s = 2 * self._engine.election_s + ELECTION_MARGIN_S
+        print_note(f"Waiting up to {timeout_s:.0f} s for a new {self._leader_noun} to be elected.")
+        with suppress(ClusterError):
+            wait_until(lambda: bool(status_of(self._cluster).leader_url), "", timeout_s)
+        return status_of(self._cluster)
 
     def _how_to_replace(self, leader: NodeStatus) -> str:
         if OWN_RULE in self._engine.promotes:

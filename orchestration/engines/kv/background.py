@@ -39,8 +39,8 @@ class KvBackground(Background):
     keeps_data = True
 
     def __init__(self, state: StateFile, spec: ClusterSpec) -> None:
-        super().__init__(state, spec)
         self._file = KvStateFile(state.path.parent)
+        super().__init__(self._file, spec)
 
     @classmethod
     def start(
@@ -87,8 +87,9 @@ class KvBackground(Background):
 
     def apply_action(self, action: str, name: str) -> str:
         # The settings that schema 1 lacks are read from the processes, one of which may end now.
-        self._file.write(_read(self._file))
-        return super().apply_action(action, name)
+        with self._file.locked():
+            self._file.write(_read(self._file))
+            return super().apply_action(action, name)
 
     def stop(self) -> str:
         with NodeClient.from_environment() as control:
@@ -140,6 +141,10 @@ class RecordedCluster(AttachedKvCluster):
 
     def restart(self, node_id: str) -> None:
         """Start a killed node again. A running one finds the new leader by itself."""
+        with self._state.locked():
+            self._restart(node_id)
+
+    def _restart(self, node_id: str) -> None:
         kept = _read(self._state)
         (node,) = (node for node in kept.nodes if node.node_id == node_id)
         if node.process is None or processes.find(node.process) is not None:

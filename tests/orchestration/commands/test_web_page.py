@@ -13,7 +13,6 @@ from orchestration.analysis.links import same_links
 from orchestration.commands.web.controller import Controller
 from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, Board, Rank, predicted_ms
 from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
-from orchestration.commands.web.target import differing_option
 from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.wording import status_of
 from orchestration.config.cluster import ClusterRequest
@@ -22,6 +21,7 @@ from orchestration.engines.kv import KV
 from orchestration.engines.registry import find
 from orchestration.engines.status import NodeState, Quorum
 from orchestration.load.contract.live import Click, Offered, Second
+from orchestration.runner.clusters import differing_option
 
 STATES = {
     "u": NodeState.UP,

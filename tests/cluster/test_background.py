@@ -1,0 +1,270 @@
+"""Background clusters that a supervisor runs: real databases, and an engine of another package."""
+
+import io
+import json
+import os
+import re
+import signal
+import socket
+import stat
+import subprocess
+import time
+from contextlib import redirect_stderr, redirect_stdout
+from pathlib import Path
+
+import psutil
+import pytest
+
+from orchestration.cli.main import run
+from orchestration.engines.background import lookup
+from orchestration.engines.background.messages import Call, Reply, read_record
+from orchestration.engines.base import programs
+from orchestration.engines.base.operations import change_keys
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.registry import find
+from orchestration.engines.state import StateFile
+from orchestration.errors import ClusterError
+from orchestration.json_lines import Channel, ChannelClosedError
+from orchestration.system import processes
+from tests.cluster.nodes import wait_until
+from tests.cluster.test_plugin import site, with_packages  # noqa: F401 - a fixture
+from tests.cluster.tool import ROOT, rows_of, run_folder
+
+SHORT_SWEEP = ("--trials", "1", "--warmup", "0s", "--duration", "300ms", "--rate", "50", "--quiet")
+
+
+@pytest.fixture
+def state(tool, monkeypatch):
+    """The tool's state file, which this process uses too. Stops what a test has left running."""
+    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tool.home / "state"))
+    state = StateFile(tool.home / "state")
+    yield state
+    if state.path.exists():
+        tool.run("down")
+
+
+def execute(tool, arguments, variables):
+    """Run a command in this process, which is faster, unless it starts other processes."""
+    if variables or arguments[0] in {"up", "sweep"}:
+        return tool.run(*arguments, **variables)
+    with redirect_stdout(io.StringIO()) as stdout, redirect_stderr(io.StringIO()) as stderr:
+        code = run([*map(str, arguments)])
+    return subprocess.CompletedProcess(arguments, code, stdout.getvalue(), stderr.getvalue())
+
+
+def succeed(tool, *arguments, **variables):
+    done = execute(tool, arguments, variables)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return json.loads(done.stdout) if "--json" in arguments else done.stdout
+
+
+def refuse(tool, *arguments, code=2):
+    done = execute(tool, arguments, {})
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stderr
+
+
+def roles_of(status):
+    return {node["node_id"]: (node["role"], node["state"]) for node in status["nodes"]}
+
+
+def assert_gone(state, record):
+    """Servers overwrite their environment, so the tool's own check does not see all of them."""
+    assert record.processes
+    assert not any(map(processes.find_own, (record.supervisor, *record.processes)))
+    assert not any(path.exists() for path in (state.path, state.password_path, state.data_dir))
+    assert not [*Path(programs.OPEN_FOLDER).glob(f"{programs.PREFIX}{record.supervisor.pid}-*")]
+
+
+def test_postgres_from_up_to_down(tool, state, require_server, tmp_path):
+    program = Path(require_server("postgres"))
+    up = succeed(tool, "up", "--engine", "postgres", "--followers", "2", "--delay", "1:3", "--json")
+    url, password_file = up["leader_url"], Path(up["password_file"])
+    password = password_file.read_text().strip()
+    assert {stat.S_IMODE(path.stat().st_mode) for path in (password_file, state.path)} == {0o600}
+    assert password not in json.dumps(up) + state.path.read_text()
+    assert "A cluster runs already" in refuse(tool, "up")
+
+    succeed(tool, "node", "freeze", "follower1")
+    assert "follower1 is frozen" in refuse(tool, "status")
+    succeed(tool, "node", "kill", "leader")
+    assert "too few standbys are reachable (1 of 2, 2 required)" in refuse(
+        tool, "failover", "--yes"
+    )
+    succeed(tool, "node", "thaw", "follower1")
+    assert succeed(tool, "failover", "--dry-run", "--json")["promotion"] is None
+    promotion = succeed(tool, "failover", "--to", "follower2", "--yes", "--json")["promotion"]
+    assert (promotion["write_quorum"], promotion["may_have_lost"]) == (1, "")
+    succeed(tool, "node", "start", "leader")
+
+    # The URL that `up` printed is now a standby's.
+    out = tmp_path / "out"
+    sweep = tool.run("sweep", "--attach", url, "--k", "2", *SHORT_SWEEP, "--out", out)
+    assert sweep.returncode in {0, 2}, sweep.stderr
+    (row,) = rows_of(out)
+    assert (row["k"], row["errors"], row["parity"]["status"]) == (2, {}, "match")
+    assert row["samples"]
+    assert "A TCP relay injected" in (run_folder(out) / "report.html").read_text()
+    assert not any(
+        password.encode() in path.read_bytes() for path in out.rglob("*") if path.is_file()
+    )
+    assert "--ack does not match" in refuse(
+        tool, "sweep", "--attach", url, "--ack", "apply", code=64
+    )
+
+    status = succeed(tool, "status", "--attach", url, "--json")
+    assert (status["write_quorum"], status["leader_url"]) == (1, promotion["leader_url"])
+    assert roles_of(status)["leader"] == ("follower", "up")
+    manual = (ROOT / "docs/guides/clusters.md").read_text(encoding="utf-8")
+    (command,) = re.findall(r"^\$ (PGPASSWORD=.*)$", manual, re.MULTILINE)
+    path = f"{program.resolve().parent}{os.pathsep}{os.environ['PATH']}"
+    variables = {"FILE": str(password_file), "URL": status["leader_url"], "PATH": path}
+    psql = subprocess.run(
+        ["/bin/sh", "-c", command], env=variables, capture_output=True, check=True
+    )
+    assert psql.stdout.split()[2] == b"0"  # neither the sweep nor the test write left a row
+
+    # With another state folder, it is an existing cluster like any other.
+    existing = ("--attach", status["leader_url"], "--password-file", password_file, "--json")
+    elsewhere = {"QUORUMETER_STATE_DIR": str(tmp_path / "elsewhere")}
+    assert len(succeed(tool, "status", *existing, **elsewhere)["nodes"]) == 3
+    assert succeed(tool, "parity", *existing, **elsewhere)["status"] == "match"
+
+    record = read_record(state)
+    succeed(tool, "node", "freeze", "follower1")
+    assert "Stopped 3 nodes" in succeed(tool, "down")
+    assert_gone(state, record)
+
+
+@pytest.mark.parametrize("command", [("down",), ("up", "--followers", "0")])
+def test_killed_supervisor_is_cleaned_up_after(tool, state, require_server, command):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "1", "--delay", "1", "--ack", "fsync")
+    record = read_record(state)
+    assert state.data_dir.exists()
+    processes.freeze([processes.find(record.nodes[1].process)])  # so that it outlives its parent
+    psutil.Process(record.supervisor.pid).kill()
+    assert "has exited. Run quorumeter down" in refuse(tool, "status")
+    succeed(tool, *command)
+    assert not any(map(processes.find_own, record.processes))
+    assert not state.data_dir.exists()
+
+
+def test_interrupted_up_leaves_nothing(tool, state, require_server):
+    require_server("postgres")
+    with tool.started("up", "--engine", "postgres", "--followers", "2", "--delay", "1") as up:
+        wait_until(
+            lambda: state.path.exists() and read_record(state).processes, "a process runs", 60
+        )
+        record = read_record(state)
+        up.send_signal(signal.SIGINT)
+        up.communicate(timeout=60)
+    assert up.returncode == 130
+    assert_gone(state, record)
+
+
+def test_supervisor_lends_the_cluster_and_restores_it(tool, state, require_server):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "1")
+    background, context, engine = lookup.current(), ClusterContext(), find("valkey")
+    url, original = background.leader_url, {"changed": "1", "deleted": "2"}
+    change_keys(engine, url, "", original, k=1)
+    with background.connect(context) as observer:
+
+        def is_restored():
+            return (observer.quorum().k, observer.contents(url)) == (1, original)
+
+        with background.borrow(context) as cluster:
+            cluster.set_quorum(0)
+            change_keys(engine, url, "", {"changed": "3", "deleted": None, "added": "4"}, k=0)
+            assert not is_restored()
+            with pytest.raises(ClusterError, match="is using this"), background.borrow(context):
+                pass
+        assert is_restored()
+
+        record = read_record(state)
+
+        def connect():
+            return Channel.over_socket(socket.create_connection(("127.0.0.1", record.port)), Reply)
+
+        with connect() as killed_command:
+            for method, arguments in (("start", {}), ("set_quorum", {"k": 0})):
+                killed_command.send(Call(record.token, method, arguments, time.time() + 60))
+                killed_command.receive(60)
+            assert not is_restored()
+        wait_until(is_restored, "the cluster is restored")
+
+        with connect() as without_token:
+            without_token.send(Call("wrong", "set_quorum", {"k": 0}, time.time() + 60))
+            with pytest.raises(ChannelClosedError):
+                without_token.receive(60)
+        assert is_restored()
+
+
+def test_switchover_and_watch(tool, state, require_server):
+    require_server("valkey")
+    succeed(tool, "up", "--engine", "valkey", "--followers", "2")
+    assert "nothing to do" in succeed(tool, "failover")
+    result = succeed(tool, "failover", "--to", "follower2", "--k", "0", "--yes", "--json")
+    assert (result["promotion"]["leader"], result["promotion"]["write_quorum"]) == ("follower2", 0)
+    assert "with k=0" in refuse(tool, "failover", "--to", "leader", "--yes")
+    result = succeed(tool, "failover", "--to", "leader", "--k", "1", "--force", "--yes", "--json")
+    assert "may have been lost" in result["promotion"]["may_have_lost"]
+    succeed(tool, "node", "kill", "leader")
+    assert "was promoted" in succeed(tool, "watch", "--after", "1s", "--once")
+    assert read_record(state).leader_url != read_record(state).nodes[0].url
+
+
+def test_engine_that_elects_its_leader_is_not_promoted(tool, state, require_server, tmp_path):
+    require_server("etcd")
+    assert "--k does not apply" in refuse(tool, "up", "--engine", "etcd", "--k", "1", code=64)
+    up = succeed(tool, "up", "--engine", "etcd", "--size", "3", "--json")
+    assert "elect a new leader" in refuse(tool, "watch", code=64)
+    assert "quorumeter node kill" in refuse(tool, "failover", "--to", up["follower_urls"][0])
+    # An http URL would otherwise mean the built-in store.
+    plan = succeed(tool, "sweep", "--attach", up["leader_url"], "--dry-run", "--out", tmp_path)
+    assert "etcd" in plan
+    (leader,) = (
+        node.node_id for node in read_record(state).nodes if node.url == lookup.current().leader_url
+    )
+    succeed(tool, "node", "kill", leader)
+    assert succeed(tool, "failover", "--json")["leader_url"] in up["follower_urls"]
+    record = read_record(state)
+    lookup.stop()
+    assert_gone(state, record)
+
+
+@pytest.mark.parametrize("engine", ["nats", "mariadb", "mongodb"])
+def test_up_status_down(tool, state, require_server, engine):
+    require_server(engine)
+    up = succeed(tool, "up", "--engine", engine, "--followers", "2", "--json")
+    status = succeed(tool, "status", "--attach", up["follower_urls"][0], "--json")
+    succeed(tool, "sweep", "--attach", up["leader_url"], "--dry-run")
+    assert (status["engine"], status["write_quorum"], len(status["nodes"])) == (engine, 1, 3)
+    record = read_record(state)
+    lookup.stop()
+    assert_gone(state, record)
+
+
+def test_engine_of_another_package(tool, state, site):  # noqa: F811 - the fixture
+    variables = with_packages(site)
+    try:
+        succeed(tool, "up", "--engine", "minidb", "--followers", "2", **variables)
+        record = read_record(state)
+        succeed(tool, "node", "kill", "leader", **variables)
+        promotion = succeed(tool, "failover", "--yes", "--json", **variables)["promotion"]
+        assert promotion["leader"] in {"follower1", "follower2"}
+    finally:
+        succeed(tool, "down")  # even if the package has been uninstalled meanwhile
+    assert_gone(state, record)
+
+
+def test_built_in_store_gets_a_data_folder_for_fsync(tool, state, tmp_path):
+    succeed(tool, "up", "--followers", "0", "--ack", "fsync")
+    assert [*state.data_dir.glob("leader/*")]
+    lookup.stop()
+    assert not state.data_dir.exists()
+    succeed(tool, "up", "--followers", "0", "--data-dir", tmp_path / "data")
+    assert lookup.current().spec.ack == "fsync"
+    lookup.stop()
+    assert [*(tmp_path / "data").glob("leader/*")]
