@@ -1,5 +1,6 @@
 """Address forms, TLS modes and reads from standbys, against real servers."""
 
+import html
 import json
 import re
 import shutil
@@ -338,11 +339,11 @@ def test_sweep_by_a_list_of_hosts_writes_to_the_primary_and_reads_from_standbys(
     primary = f"postgresql://quorumeter@127.0.0.1:{words['primary']}{login}"
     assert f"sends load to {primary}." in output
     assert json.loads((folder / "manifest.json").read_text())["leader_url"] == primary
-    assert f"127.0.0.1:{words['primary']}/postgres" in (folder / "report.md").read_text()
+    assert f"<td>{html.escape(primary)}</td>" in (folder / "report.html").read_text()
     has_served = [now > then for now, then in zip(reads_served(servers), before, strict=True)]
     assert has_served == [False, True, True]
     (row,) = map(json.loads, (folder / "trials.jsonl").read_text().splitlines()[-1:])
-    assert row["parity"] == "match"
+    assert row["parity"]["status"] == "match"
     assert SECRET not in output
     files = [path for path in folder.rglob("*") if path.is_file()]
     assert not [path for path in files if SECRET.encode() in path.read_bytes()]
