@@ -30,9 +30,10 @@ if TYPE_CHECKING:
 
 IS_WANTED = live.KEY_VARIABLE in os.environ
 MAX_BODY_BYTES = 4_096
+# Absolute, because the process changes to the user's working directory once Locust has started.
 FILES = {
-    live.PAGE_PATH: (Path(live.PAGE_FILE), "text/html; charset=utf-8"),
-    f"{live.PAGE_PATH}state": (Path(live.STATE_FILE), "application/json"),
+    live.PAGE_PATH: (Path(live.PAGE_FILE).absolute(), "text/html; charset=utf-8"),
+    f"{live.PAGE_PATH}state": (Path(live.STATE_FILE).absolute(), "application/json"),
 }
 HEADERS = {
     "Content-Type": "text/plain; charset=utf-8",

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.web.view import View
 from orchestration.config.request import DEFAULT_DURATION_S, DEFAULT_TRIALS
-from orchestration.engines.registry import DEFAULT_ENGINE, find
+from orchestration.engines.registry import find
 from orchestration.engines.spec import ClusterSpec
 from orchestration.load.contract.live import Offered
 from orchestration.text import count, exact
@@ -42,7 +42,7 @@ def sweep_options(spec: ClusterSpec, ack: str, password_file: Path | None) -> li
     """
     engine, attached = find(spec.engine), spec.attached
     options: dict[str, Sequence[object]] = {
-        "--engine": [engine.name] * (engine.name != DEFAULT_ENGINE.name),
+        "--engine": [engine.name],
         "--set": spec.assignments,
         "--leader-zone": [link.leader_zone for link in spec.links[:1] if link.leader_zone],
     }

@@ -15,7 +15,6 @@ from typing import NamedTuple
 import psutil
 
 from orchestration.engines.engine import Engine, Program
-from orchestration.engines.kv import KV
 from orchestration.errors import ClusterError
 from orchestration.installation import command_to_install
 
@@ -116,7 +115,7 @@ class Availability(NamedTuple):
 
 def availability(engine: Engine) -> Availability:
     """Look for the engine's program and its client package."""
-    if engine is KV or not engine.program.name:
+    if not engine.program.name:
         return Availability()
     try:
         program, *_ = map(find_program, (engine.program, *engine.companions))

@@ -340,9 +340,9 @@ def test_background_cluster_is_used_unless_an_option_differs(running, options, d
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
-        ({"followers": 2}, "--followers 2"),
-        ({"place": "compose"}, "--in compose --followers 5"),
-        ({"links": links("b=1,b=2", "a")}, "--leader-zone a --followers 2"),
+        ({"followers": 2}, "--engine kv --followers 2"),
+        ({"place": "compose"}, "--engine kv --in compose --followers 5"),
+        ({"links": links("b=1,b=2", "a")}, "--engine kv --leader-zone a --followers 2"),
         ({"engine": "etcd", "sizes": "3"}, "--engine etcd --size 3"),
         (
             POSTGRES | {"acks": ("apply",), "settings": ("synchronous_standbys=FIRST",)},
