@@ -17,6 +17,7 @@ RUN pip install --require-hashes -r requirements/node.txt
 
 COPY pyproject.toml README.md ./
 COPY orchestration/__init__.py orchestration/__main__.py orchestration/
+COPY orchestration/compat/__init__.py orchestration/compat/imports.py orchestration/compat/
 COPY kv_app kv_app
 # The package build expects a docs folder, but a node does not need the manual.
 RUN mkdir docs && pip install --no-deps .
