@@ -38,7 +38,7 @@ def test_table_of_faults_has_every_fault_and_engine():
     assert [row[0] for row in rows] == [f"`{fault}`" for fault in FAULTS]
     for fault, _, own, others, _ in rows:
         for engine in ENGINES.values():
-            cell = own if engine.is_own else others
+            cell = own if engine.name == "kv" else others
             is_there = fault.strip("`") in injectable(engine, [*engine.acks][-1], has_relays=True)
             assert (cell.startswith("yes") or cell == f"`{engine.name}`") == is_there, fault
     attached = {row[0]: row[-1] for row in rows if row[-1] != "no"}

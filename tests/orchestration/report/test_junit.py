@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import Any
 from xml.etree import ElementTree as ET
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace as replace_fields
 
-from orchestration.analysis.links import same_links
+from orchestration.analysis.links import Link, same_links
+from orchestration.commands.chaos import report as chaos_report
+from orchestration.commands.chaos.plan import make_plan
+from orchestration.commands.chaos.results import summarise as summarise_chaos
 from orchestration.commands.sweep.report import suite as suite_of
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import to_scenario, with_environment
 from orchestration.report import junit
 from orchestration.runs.records import Manifest, Run
+from tests.orchestration.commands.test_advise import run_with_losses
 from tests.orchestration.report import approval, simulated
-from tests.orchestration.requests import sweep_request
+from tests.orchestration.requests import chaos_request, sweep_request
 
 Rows = list[dict[str, Any]]
 
@@ -100,11 +106,15 @@ def fault_of(case):
 def suite_with(make_run, **options):
     """Return the parsed document of a sweep with these options."""
     request = with_environment(sweep_request(**options), {})
-    scenario = to_scenario(request, followers=options.get("followers", 5), fresh_seed=3)
+    spec = request.cluster.to_spec()
+    scenario = to_scenario(
+        request, replace(spec, followers=5) if spec.attached else None, fresh_seed=3
+    )
+    engine = scenario.as_dict()["engine"]
     run = make_run(
-        simulated.sweep(scenario.quorums, trials=1, engine=scenario.cluster_kind),
+        simulated.sweep(scenario.quorums, trials=1, engine=engine),
         run=f"{scenario.name}/now",
-        engine=scenario.cluster_kind,
+        engine=engine,
         leader_url=options.get("attach_url", "http://127.0.0.1:20001"),
         scenario=scenario.as_dict(),
     )
@@ -241,3 +251,29 @@ def test_cells_of_hostile_rows_become_a_document_that_parses(render):
     case = render(rows)["k=0"]
     assert "[31m<b>]]>&amp;" in case[0].attrib["message"]
     assert "\x1b" not in case[0].attrib["message"]
+
+
+def chaos_settings(**options):
+    plan = make_plan(chaos_request(**options), fresh_seed=1)
+    run = run_with_losses(1)
+    run.manifest = replace_fields(run.manifest, plan=plan, started_at="2025-06-01T12:00:00Z")
+    return settings_of(parse(chaos_report.files(run, summarise_chaos(run))["junit.xml"]))
+
+
+@pytest.mark.parametrize(
+    ("options", "settings"),
+    [
+        ({}, ""),
+        ({"engine": "postgres", "followers": 2}, "engine=postgres, followers=2"),
+        (
+            {"links": (Link(((0.0, 0.0), (1.0, 100.0)), zone="a"),), "followers": 1},
+            (
+                "followers=1, links={'delay_ms': ((0.0, 0.0), (1.0, 100.0)), 'ack_ms': 0.0, "
+                "'zone': 'a', 'leader_zone': ''}"
+            ),
+        ),
+        ({"delay_model": "fifo"}, "delay_model=fifo"),
+    ],
+)
+def test_settings_of_a_chaos_run_keep_their_released_text(options, settings):
+    assert chaos_settings(**options) == settings
