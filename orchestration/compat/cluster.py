@@ -265,10 +265,10 @@ class _WithCurrentInterface(_Adapter):
         """A released class may have a method of this name that means something else."""
         for base in (ElectingCluster, LocalCluster):
             if isinstance(self._cluster, base):
-                return base.status(self._cluster)  # type: ignore[arg-type] # checked just above
+                return base.status(self._cluster)
         with suppress(ClusterError):
             self.find_leader()
-        self._status = observe(self, self._status)  # type: ignore[arg-type] # it adapts to that
+        self._status = observe(self, self._status)
         return self._status
 
     def info(self) -> Facts:

@@ -47,18 +47,20 @@ def observe(
         except ClusterError as error:
             problem = str(error)
     reported = _by_name(positions)
+    unnamed: list[str] = []
     if not nodes:
         # In an existing cluster, only the leader knows which followers there are.
         known = [node.name for node in previous.nodes[1:]] if previous else []
-        names = [*dict.fromkeys([*known, *reported])]
-        names += [f"follower{index + 1}" for index in range(len(names), quorum.followers)]
+        # Some leaders report only how many are connected.
+        unnamed = [f"follower{index + 1}" for index in range(len(reported), quorum.followers)]
+        names = dict.fromkeys([*known, *reported, *unnamed * (has_leader or not known)])
         nodes = [Node("leader", leader_url, None), *(Node(name, "", None) for name in names)]
 
     def describe(node: Node) -> NodeStatus:
         position, lag, detail = None, None, ""
         if node.url == leader_url:
             position, detail = positions.leader if positions else None, problem
-        elif positions:
+        elif positions and node.node_id not in unnamed:
             position = reported.get(node.node_id, reported.get(node.url))
             if position is None:
                 detail = "it is not replicating from the leader"
