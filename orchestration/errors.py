@@ -80,7 +80,7 @@ class ClusterError(QuorumeterError):
 
 
 class RefusedError(ClusterError):
-    """A node refused a request, or its answer cannot be read."""
+    """A node refused a request, or its response cannot be parsed."""
 
 
 class NotNowError(RefusedError):
@@ -88,11 +88,11 @@ class NotNowError(RefusedError):
 
 
 class OutcomeUnknownError(ClusterError):
-    """A node did not confirm a change: it may have happened, or may still happen."""
+    """A node did not acknowledge a change. It may have taken effect, or may still do so."""
 
 
 class PortTakenError(ClusterError):
-    """A node could not listen on its port because another program does."""
+    """A node could not listen on its port because another program is using it."""
 
 
 def bad_value(name: str, given: object, allowed: str) -> UsageError:

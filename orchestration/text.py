@@ -41,10 +41,10 @@ def latency_decimals(values: Iterable[float | None]) -> int:
 
     Trials of one configuration differ by a few percent, so further digits would be noise.
     """
-    known = [abs(value) for value in values if value]
-    if known and max(known) >= 100 and min(known) >= 10:  # noqa: PLR2004 - see the examples
+    sizes = [abs(value) for value in values if value]
+    if sizes and max(sizes) >= 100 and min(sizes) >= 10:  # noqa: PLR2004 - see the examples
         return 0
-    return max(1, decimals_for(known, digits=2))
+    return max(1, decimals_for(sizes, digits=2))
 
 
 def decimals_apart(values: Iterable[float], least: int) -> int:

@@ -1,8 +1,9 @@
 """What a write quorum guarantees, from k and the zones alone.
 
-Link delays play no part. They decide which followers usually acknowledge a write, but any k of
-those that count may be the ones. All guarantees assume that the leader never acknowledges a write
-without its quorum, and that a follower that has every acknowledged write is promoted.
+Link delays are irrelevant here. They determine which followers usually acknowledge a write, but any
+k of the counted followers can form the quorum. All guarantees assume that the leader never
+acknowledges a write without its quorum, and that a follower that has every acknowledged write is
+promoted.
 """
 
 from collections.abc import Sequence
@@ -32,7 +33,7 @@ class Layout:
         return [zone for zone in dict.fromkeys([self.leader_zone, *self.zones]) if zone]
 
     def counted_followers(self, zone: str | None = None) -> int:
-        """How many followers count toward k, in all or in one zone."""
+        """Return how many followers count toward k, in total or in one zone."""
         indexes = range(len(self.zones)) if self.counted is None else self.counted
         return sum(zone is None or self.zones[index] == zone for index in indexes)
 

@@ -45,7 +45,7 @@ def same_links(followers: int, delay_ms: Sequence[float]) -> tuple[Link, ...]:
 
 
 def each_of(links: Sequence[Link], followers: int) -> tuple[Link, ...]:
-    """Return a link for each follower, of links that name one for all or one for each."""
+    """Return one link per follower, given either one shared link or one link for each."""
     return tuple(links) * followers if len(links) == 1 else tuple(links)
 
 
@@ -57,17 +57,17 @@ def leaders_zone(links: Sequence[Link]) -> tuple[str, frozenset[int]]:
 
 
 def nearest_first(links: Sequence[Link]) -> list[int]:
-    """Return the indexes of the followers, that with the shortest median delay first."""
+    """Return the indexes of the followers in ascending order of median delay."""
     return sorted(range(len(links)), key=lambda index: links[index].median_ms)
 
 
 def range_of(links: Sequence[Link]) -> tuple[float, float]:
-    """Return the least and the longest delay of any of these links."""
+    """Return the shortest and the longest delay of these links."""
     return min(link.min_ms for link in links), max(link.max_ms for link in links)
 
 
 def zones_of_nodes(links: Sequence[Link]) -> dict[str, str]:
     """Return the zone of each node, the leader's first and the nearest followers next."""
     zone, _ = leaders_zone(links)
-    found = {f"follower{index + 1}": links[index].zone for index in nearest_first(links)}
-    return {"leader": zone} | found if zone else {}
+    follower_zones = {f"follower{index + 1}": links[index].zone for index in nearest_first(links)}
+    return {"leader": zone} | follower_zones if zone else {}

@@ -1,8 +1,8 @@
 """Predicts how long an acknowledged write is on no node that survives a fault.
 
-A write is sent at 0 and acknowledged with the k-th answer, at T. Survivor i has it at S(i), when it
-has arrived. A fault that cuts the leader's links between T and the first S(i) takes the write: that
-are rate * E[max(0, min S(i) - T)] writes a fault.
+A write is sent at time 0 and acknowledged at T, when the k-th follower's acknowledgment arrives. It
+reaches survivor i at S(i). A fault that isolates the leader between T and the earliest S(i) loses
+the write, so the expected loss is rate * E[max(0, min S(i) - T)] writes per fault.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from orchestration.analysis.links import Link
 
-# Of which the mean of a heavy tail is known to about 1%.
+# With this many samples, the mean of a heavy-tailed distribution is accurate to about 1%.
 DRAWN_WRITES = 100_000
 
 
@@ -29,9 +29,9 @@ def exposed_ms(
     """Return the mean time for which an acknowledged write has reached none of the survivors.
 
     Args:
-        links: One a follower.
+        links: One per follower.
         k: The write quorum.
-        survivors: Indexes of links. The new leader is the one of them that has the write.
+        survivors: Indexes into ``links``. A survivor that has the write is promoted.
         spacing_ms: The mean time between writes, if no entry overtakes another one on its link.
     """
     first_ms = _first_arrival_ms(links, frozenset(survivors), spacing_ms)
@@ -68,13 +68,13 @@ def _first_arrival_ms(
 
 @lru_cache(maxsize=4)
 def _arrivals_ms(links: tuple[Link, ...], spacing_ms: float | None) -> NDArray[np.float64]:
-    """Return when drawn writes arrive, a row for each link."""
-    source = np.random.default_rng(0)
+    """Return the simulated arrival times of writes, one row per link."""
+    rng = np.random.default_rng(0)
     # Stratified: each part of a link's distribution is drawn as often as it occurs.
     middles = (np.arange(DRAWN_WRITES) + 0.5) / DRAWN_WRITES
-    drawn = [np.interp(source.permutation(middles), *np.array(link.delay_ms).T) for link in links]
-    found: NDArray[np.float64] = np.array(drawn)
+    drawn = [np.interp(rng.permutation(middles), *np.array(link.delay_ms).T) for link in links]
+    arrivals_ms: NDArray[np.float64] = np.array(drawn)
     if spacing_ms is not None:
-        sent_ms = np.cumsum(source.exponential(spacing_ms, DRAWN_WRITES))
-        found = np.maximum.accumulate(found + sent_ms, axis=1) - sent_ms
-    return found
+        sent_ms = np.cumsum(rng.exponential(spacing_ms, DRAWN_WRITES))
+        arrivals_ms = np.maximum.accumulate(arrivals_ms + sent_ms, axis=1) - sent_ms
+    return arrivals_ms

@@ -1,27 +1,27 @@
-"""Searches for the highest rate that meets an objective, one trial after another; pure.
+"""Searches for the highest rate that meets an SLO, one trial at a time. Does no I/O.
 
-The rates are the rungs of a ladder, numbered, each a little above the one below. The search climbs
-until a rung is not met, then halves the gap until two neighbours are left, and confirms the lower
-one. Its only state is the list of attempts so far, and the result does not depend on why a rung was
-tried. So a report can repeat the search from the run's files, even if another version took larger
-or smaller steps.
+The candidate rates are the numbered rungs of a ladder, each slightly above the previous one. The
+search climbs until a rung is not met, bisects until two adjacent rungs remain, and confirms the
+lower one. Its only state is the list of attempts so far, and the result does not depend on why a
+rung was tried. A report can therefore replay the search from the run's files, even if the version
+that ran it took larger or smaller steps.
 
-Sometimes the machine disturbs a trial. A search that believed every trial would end far too low, or
-a little too high. Two rules prevent that:
+Other activity on the machine sometimes disturbs a trial. A search that trusted every trial would
+end far too low, or slightly too high. Two rules prevent that:
 
-- A rung that was missed is believed only until the search has come up to it. Then it is tried
-  again, until two trials have missed it for the same reason; if one meets it, the climb goes on.
-- The found rung has to be met by most of `confirm` further trials. The trial that led there does
-  not count, since it may have been lucky.
+- A missed rung is trusted only until the search has climbed up to it. It is then retried until two
+  trials have missed it for the same reason. If a trial meets it, the climb continues.
+- The final rung must be met by a majority of `confirm` additional trials. The trial that led there
+  does not count, because it may have been lucky.
 
-Why most trials, and not all? If all of three had to meet the rung, the search would find the rate
-that is met in four trials of five, and a lower rate with each further confirmation. With "most" it
-finds the rate that is met more often than not, whatever their number.
+A majority is required rather than all trials. If three of three had to meet the rung, the search
+would find the rate that is met in four of five trials, and each additional confirmation would lower
+the result. A majority finds the rate that is met more often than not, for any number of trials.
 
-A void trial is repeated. If the second one is void too, the rung ends the climb like a missed one,
-but says nothing about the store; if no rung was met yet, or a confirmation was void, the search
-ends. If a rung is not confirmed, and as many trials blame the store as the generator, one more
-trial decides. After another tie the generator is blamed.
+A void (invalid) trial is repeated. If the repetition is void too, the rung ends the climb like a
+missed rung, but is no evidence about the store. If no rung was met yet, or a confirmation was void,
+the search ends. If a confirmation fails, and equally many trials blame the store and the load
+generator, one more trial decides. After a second tie, the load generator is blamed.
 """
 
 import math
@@ -30,11 +30,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Literal
 
-# The result of a trial: the store met the objective, or missed it; the load generator could not
-# offer that rate; or the trial is not valid.
+# The result of a trial: the store met the SLO or missed it, the load generator could not offer the
+# rate, or the trial is invalid.
 Answer = Literal["met", "missed", "generator-bound", "void"]
 Purpose = Literal["search", "confirm"]
-Kind = Literal["sustained", "at-least", "none", "void", "unsettled", "unfinished"]
+FindingKind = Literal["sustained", "at-least", "none", "void", "unsettled", "unfinished"]
 
 # The rung above the result counts as not met once this many trials agree on the reason. After as
 # many void trials in a row, the search stops trying a rung.
@@ -50,15 +50,15 @@ SIGNIFICANT_DIGITS: Final = 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
-    precision: float  # neighbouring rates differ by at most this share, such as 0.05
-    confirm: int  # further trials at the found rate, at least 1
+    precision: float  # adjacent rates differ by at most this fraction, such as 0.05
+    confirm: int  # additional trials at the final rate, at least 1
     first_rate_per_s: float  # where the climb begins, within the range
     lowest_rate_per_s: float
     highest_rate_per_s: float
 
     @property
     def doubling(self) -> int:
-        """How many rungs a rate is below twice that rate."""
+        """The number of rungs over which the rate doubles."""
         return math.ceil(math.log(2) / math.log1p(self.precision))
 
     @property
@@ -77,7 +77,7 @@ class Search:
         return AGREEING * climb + CONFIRMATIONS * (AGREEING * halvings + self.confirm)
 
     def rate_per_s(self, rung: int) -> float:
-        """The rate of a rung, in few digits; the first rate has rung 0."""
+        """Return the rounded rate of a rung. The first rate is rung 0."""
         exact = self.first_rate_per_s * 2 ** (rung / self.doubling)
         return float(f"{exact:.{SIGNIFICANT_DIGITS}g}")
 
@@ -106,11 +106,11 @@ class Next:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    # "sustained": `rung` is met, and the one above is not, because of the store; "at-least": `rung`
-    # is met, and something else ended the climb: the load generator, void trials, or the range of
-    # rates; "none": not even the lowest rate is met; "void": trials said nothing; "unsettled": they
-    # contradicted each other for too long; "unfinished": there is more to try.
-    kind: Kind
+    # "sustained": `rung` is met, and the store misses the next one. "at-least": `rung` is met, and
+    # the load generator, void trials or the range of rates ended the climb. "none": even the lowest
+    # rate is missed. "void": the trials were invalid. "unsettled": the trials kept contradicting
+    # each other. "unfinished": more trials are needed.
+    kind: FindingKind
     rung: int | None  # the highest rung that is met
     above: int | None  # the lowest rung that is not met
     why_above: Answer | None
@@ -120,7 +120,7 @@ class Finding:
 def next_step(
     search: Search, attempts: Sequence[Attempt], guess: int | None = None
 ) -> Next | Finding:
-    """The trial to make after these, or their result.
+    """Return the next trial to run after these attempts, or the final result.
 
     With a guess, the climb begins at that rung, in small steps. A good guess saves trials, a bad
     one costs a few; the result stays the same.
@@ -132,11 +132,11 @@ def next_step(
 
 
 def known(search: Search, attempts: Sequence[Attempt]) -> Finding:
-    """The result so far of a search that has not ended."""
+    """Return the result so far of an unfinished search."""
     answers = answers_of(search, attempts)
     above = min((rung for rung, answer in answers.items() if answer in NOT_MET), default=None)
     met = [rung for rung, answer in answers.items() if answer == "met"]
-    rung = max((each for each in met if above is None or each < above), default=None)
+    rung = max((met_rung for met_rung in met if above is None or met_rung < above), default=None)
     votes = _answers(attempts, rung, "confirm")
     why_above = None if above is None else answers[above]
     return Finding("unfinished", rung, above, why_above, (votes.count("met"), len(votes)))
@@ -149,10 +149,10 @@ def answers_of(search: Search, attempts: Sequence[Attempt]) -> dict[int, Answer 
 
 
 def follow(search: Search, tried: Iterable[tuple[int, Answer]]) -> list[Attempt]:
-    """The attempts of a search that tried these rungs and got these answers, in their order.
+    """Replay a search that tried these rungs with these answers, and return its attempts.
 
-    Run files do not have the purpose of a trial: it confirms a rung if the search had nothing else
-    to do then. Trials after the end of the search are left out.
+    Run files do not record the purpose of a trial. A trial confirms a rung if the search had
+    nothing else to do at that point. Trials after the end of the search are ignored.
     """
     attempts: list[Attempt] = []
     for rung, answer in tried:
@@ -176,82 +176,88 @@ def _step(search: Search, attempts: Sequence[Attempt], guess: int | None) -> Nex
     for rung, answer in answers_of(search, attempts).items():
         if answer is None:
             return Next(rung, "confirm" if _answers(attempts, rung, "confirm") else "search")
-    found = known(search, attempts)
-    if found.why_above == "void" and (found.rung is None or attempts[-1].purpose == "confirm"):
-        return replace(found, kind="void")
-    further = _rung_to_try(search, attempts, found, guess)
-    if further is not None:
-        return Next(further, "search")
-    if found.rung is None:
+    finding = known(search, attempts)
+    if finding.why_above == "void" and (finding.rung is None or attempts[-1].purpose == "confirm"):
+        return replace(finding, kind="void")
+    next_rung = _rung_to_try(search, attempts, finding, guess)
+    if next_rung is not None:
+        return Next(next_rung, "search")
+    if finding.rung is None:
         # A generator that is too slow for the lowest rate says nothing about the store.
-        return replace(found, kind="none" if found.why_above == "missed" else "void")
-    if found.votes[1] < search.confirm:
-        return Next(found.rung, "confirm")
-    return replace(found, kind="sustained" if found.why_above == "missed" else "at-least")
+        return replace(finding, kind="none" if finding.why_above == "missed" else "void")
+    if finding.votes[1] < search.confirm:
+        return Next(finding.rung, "confirm")
+    return replace(finding, kind="sustained" if finding.why_above == "missed" else "at-least")
 
 
 def _rung_to_try(
-    search: Search, attempts: Sequence[Attempt], found: Finding, guess: int | None
+    search: Search, attempts: Sequence[Attempt], finding: Finding, guess: int | None
 ) -> int | None:
-    """The next rung to try; None if both neighbours are known, or no rung is left."""
-    rung, above = found.rung, found.above
-    tried = len({each.rung for each in attempts})
+    """The next rung to try; None if both neighbors are known, or no rung is left."""
+    rung, above = finding.rung, finding.above
+    tried = len({attempt.rung for attempt in attempts})
     step = max(1, search.doubling // SMALLEST_STEP) * 2 ** max(0, tried - 1)
     if rung is not None and above is not None:
-        further = (rung + above) // 2
+        next_rung = (rung + above) // 2
     elif rung is not None:
-        # At most a doubling: far above the store's limit the load generator has no core left.
-        further = rung + (search.doubling if guess is None else min(step, search.doubling))
+        # At most one doubling: far above the store's limit, the load generator runs out of CPU.
+        next_rung = rung + (search.doubling if guess is None else min(step, search.doubling))
     elif above is not None:
-        further = above - step
+        next_rung = above - step
     else:
-        further = guess or 0
-    further = max(search.lowest, min(search.highest, further))
-    if further not in {rung, above}:
-        return further
+        next_rung = guess or 0
+    next_rung = max(search.lowest, min(search.highest, next_rung))
+    if next_rung not in {rung, above}:
+        return next_rung
     return None if above is None or _is_settled(search, attempts, above) else above
 
 
 def _answer(search: Search, attempts: Sequence[Attempt], rung: int) -> Answer | None:
-    tried = [each.answer for each in attempts if each.rung == rung]
+    tried = [attempt.answer for attempt in attempts if attempt.rung == rung]
     if tried[-AGREEING:] == ["void"] * AGREEING:
         return "void"
     votes = _answers(attempts, rung, "confirm")
-    if _has_lost(search, votes):
-        return _why_lost(search, votes)
-    found = _answers(attempts, rung, "search")
-    if "met" in found:
+    if _has_failed_confirmation(search, votes):
+        return _failure_reason(search, votes)
+    answers = _answers(attempts, rung, "search")
+    if "met" in answers:
         return "met"
-    return Counter(found).most_common(1)[0][0] if found else None
+    return Counter(answers).most_common(1)[0][0] if answers else None
 
 
 def _is_settled(search: Search, attempts: Sequence[Attempt], rung: int) -> bool:
     """Whether enough trials agree that a rung is not met."""
     agreeing = max(Counter(_answers(attempts, rung, "search")).values(), default=0)
     is_void = _answer(search, attempts, rung) == "void"
-    has_lost = _has_lost(search, _answers(attempts, rung, "confirm"))
-    return is_void or agreeing >= AGREEING or has_lost
+    has_failed = _has_failed_confirmation(search, _answers(attempts, rung, "confirm"))
+    return is_void or agreeing >= AGREEING or has_failed
 
 
 def _answers(attempts: Sequence[Attempt], rung: int | None, purpose: Purpose) -> list[Answer]:
     """The answers of all trials at a rung that were not void."""
-    tried = [each.answer for each in attempts if each.rung == rung and each.purpose == purpose]
+    tried = [
+        attempt.answer
+        for attempt in attempts
+        if attempt.rung == rung and attempt.purpose == purpose
+    ]
     return [answer for answer in tried if answer != "void"]
 
 
-def _has_lost(search: Search, votes: Sequence[Answer]) -> bool:
-    return len(votes) - votes.count("met") >= _losing(search)
+def _has_failed_confirmation(search: Search, votes: Sequence[Answer]) -> bool:
+    return len(votes) - votes.count("met") >= _votes_to_reject(search)
 
 
-def _losing(search: Search) -> int:
-    """The number of confirming trials against a rung that decides."""
+def _votes_to_reject(search: Search) -> int:
+    """Return how many confirming trials must fail to reject a rung."""
     return (search.confirm + 1) // 2
 
 
-def _why_lost(search: Search, votes: Sequence[Answer]) -> Answer | None:
-    """The answer of most votes against a rung; None if one more is due."""
+def _failure_reason(search: Search, votes: Sequence[Answer]) -> Answer | None:
+    """Return the most common answer against a rung; None if a tie needs one more trial."""
     missed, bound = votes.count("missed"), votes.count("generator-bound")
-    is_first_tie = missed == bound and missed + bound == _losing(search) and votes[-1] != "met"
+    is_first_tie = (
+        missed == bound and missed + bound == _votes_to_reject(search) and votes[-1] != "met"
+    )
     if is_first_tie:
         return None
     return "missed" if missed > bound else "generator-bound"

@@ -19,8 +19,9 @@ from orchestration.load.contract.results import LatencyCounts, new_histogram
 
 CONFIDENCE = 0.95
 STATISTICS = ("mean", "p50", "p95", "p99")
-# A percentile needs ten samples beyond it: 10 / (1 - p). With fewer it is too low on average, and
-# more trials do not help: the p99 of 100 exponential response times is 9% too low, of 1,000 1%.
+# A percentile needs ten samples beyond it: 10 / (1 - p). With fewer it is biased low, and more
+# trials do not help. The p99 of 100 exponential response times is 9% too low; that of 1,000 is 1%
+# too low.
 SAMPLES_NEEDED = {"mean": 1, "p50": 20, "p95": 200, "p99": 1_000}
 # The first version planned its trials for one sample beyond a percentile.
 FIRST_SAMPLES_NEEDED = {"mean": 1, "p50": 2, "p95": 20, "p99": 100}
@@ -35,16 +36,16 @@ class Estimate:
 
     @property
     def half_width(self) -> float | None:
-        """The figure after "±"."""
+        """The value after "±"."""
         return None if self.interval is None else (self.interval[1] - self.interval[0]) / 2
 
     def not_below(self, least: float) -> "Estimate":
-        """The estimate of a figure that cannot be less than `least`."""
+        """Return the estimate for a metric that cannot be less than `least`."""
         interval = self.interval and (max(least, self.interval[0]), self.interval[1])
         return Estimate(self.value, interval)
 
     def shifted(self, by: float) -> "Estimate":
-        """The estimate of value + `by`, a number without an error of its own."""
+        """Return the estimate of value + `by`, where `by` is exact."""
         interval = self.interval and (self.interval[0] + by, self.interval[1] + by)
         return Estimate(self.value + by, interval)
 
@@ -71,7 +72,7 @@ def half_width(standard_error: float, freedom: float, confidence: float = CONFID
 
 
 def least_share(count: int, total: int) -> float:
-    """Return the lowest true share that is compatible with the count, with 95% confidence.
+    """Return the 95% lower confidence bound of a probability, given `count` events in `total`.
 
     The one-sided bound of Clopper and Pearson (1934), exact for independent events: one error in 40
     requests is 2.5%, but the store may fail only one in 780.
@@ -84,7 +85,7 @@ def least_share(count: int, total: int) -> float:
 
 
 def greatest_share(count: int, total: int) -> float:
-    """Return the highest true share that is compatible with the count, with 95% confidence.
+    """Return the 95% upper confidence bound of a probability, given `count` events in `total`.
 
     0 of 300 may still be 1% (the "rule of three": 3 of 300); 0 of 0 may be anything.
     """
@@ -97,7 +98,7 @@ def greatest_share(count: int, total: int) -> float:
 # The recorder's histograms hold integers from 1 ns to 1 h with 3 significant digits, so a value is
 # known to within one part in 1,024. The mean is taken from bucket midpoints: at most one part in
 # 2,048 off, in practice far less, since the errors of many values cancel. A percentile is the upper
-# edge of its bucket, as in HdrHistogram: that share of all values is at or below it.
+# edge of its bucket, as in HdrHistogram: that fraction of all values is at or below it.
 
 NS_PER_MS = 1e6
 PERCENTILES = (50.0, 95.0, 99.0)
@@ -131,8 +132,8 @@ def percentiles_ns(histogram: HdrHistogram, levels: Sequence[float]) -> list[int
         raise ValueError("an empty histogram has no percentiles: look at its count first")
     wanted = [histogram.get_target_count_at_percentile(level) for level in levels]
     index = np.searchsorted(np.cumsum(counts), wanted)
-    found: list[int] = (lowest_ns + width_ns - 1)[index].tolist()
-    return found
+    values_ns: list[int] = (lowest_ns + width_ns - 1)[index].tolist()
+    return values_ns
 
 
 def filled_buckets(
@@ -153,23 +154,23 @@ def filled_buckets(
 
 
 def delayed(histogram: HdrHistogram, waits_ms: Mapping[float, int]) -> HdrHistogram:
-    """Return the latencies that the same requests would have had with a wait in addition.
+    """Return the latencies that the same requests would have had with an additional wait.
 
     Requests and waits are paired at random, since neither depends on the other. Requests whose wait
     is infinite are left out.
 
     Args:
-        waits_ms: Each with its frequency; there may be more or fewer of them than requests.
+        waits_ms: The frequency of each wait. The total need not equal the number of requests.
     """
     lowest_ns, width_ns, counts = filled_buckets(histogram)
     latencies_ns = np.repeat(lowest_ns + (width_ns - 1) // 2, counts)
     waits_ns = np.sort(np.repeat([*waits_ms], [*waits_ms.values()])) * NS_PER_MS
     places = (np.arange(latencies_ns.size) + 0.5) * (waits_ns.size / max(latencies_ns.size, 1))
     sums_ns = latencies_ns + np.random.default_rng(0).permutation(waits_ns[places.astype(int)])
-    found = LatencyCounts()
+    delayed_counts = LatencyCounts()
     for latency_ns in sums_ns[np.isfinite(sums_ns)].astype(int).tolist():
-        found.add(latency_ns)
-    return found.to_histogram()
+        delayed_counts.add(latency_ns)
+    return delayed_counts.to_histogram()
 
 
 def merge_histograms(histograms: Iterable[Any]) -> HdrHistogram:
@@ -180,7 +181,7 @@ def merge_histograms(histograms: Iterable[Any]) -> HdrHistogram:
 
 
 # --------------------------------------------------------------------------------------------------
-# How much a figure changed between two runs, and the word for that change.
+# How much a metric changed between two runs, and how that change is classified.
 #
 # Trials of two runs are not paired, so the interval is a two-sample one: Welch's (Biometrika 34,
 # 1947), which lets the runs differ in spread, with Satterthwaite's degrees of freedom. It is taken
@@ -190,7 +191,8 @@ def merge_histograms(histograms: Iterable[Any]) -> HdrHistogram:
 Direction = Literal["higher", "lower", "no change", "within noise", "unclear"]
 
 TRIALS_NEEDED = 2
-# With two trials a run, an interval can be of any width: it is cut off at a factor of 1,000.
+# With two trials per run, an interval can be arbitrarily wide, so it is capped at a factor of
+# 1,000.
 MAX_LOG_RATIO = math.log(1_000.0)
 
 
@@ -206,11 +208,11 @@ class Change:
     high: float
 
 
-def change(base: Sequence[float], new: Sequence[float], of_restarts: float = 0.0) -> Change:
-    """Return the change of a figure between two runs, from one value a trial.
+def change(base: Sequence[float], new: Sequence[float], restart_noise: float = 0.0) -> Change:
+    """Return the change in a metric between two runs, given one value per trial.
 
-    `of_restarts` is the distance, in logarithms, that 95% of identical runs do not exceed. The
-    interval reaches at least that far, since the trials of one run do not show a restart's effect.
+    `restart_noise` is the log ratio that 95% of identical runs do not exceed. The interval extends
+    at least that far, because the trials of one run do not show the effect of a restart.
     """
     old_logs, new_logs = logarithms(base), logarithms(new)
     if min(old_logs.size, new_logs.size) < TRIALS_NEEDED:
@@ -219,33 +221,33 @@ def change(base: Sequence[float], new: Sequence[float], of_restarts: float = 0.0
             f"not {old_logs.size} and {new_logs.size}"
         )
     ratio = float(new_logs.mean() - old_logs.mean())
-    half = max(_welch_half_width(old_logs, new_logs), of_restarts)
+    half = max(_welch_half_width(old_logs, new_logs), restart_noise)
     return Change(*(percent_of(ratio + part) for part in (-half, 0.0, half)))
 
 
-def judge(found: Change, floor_percent: float, margin_percent: float | None = None) -> Direction:
-    """Return the word for a change.
+def judge(observed: Change, floor_percent: float, margin_percent: float | None = None) -> Direction:
+    """Classify a change.
 
     ``no change``: the whole interval lies within the user's margin, if there is one. ``higher`` or
-    ``lower``: the estimate lies beyond the noise floor. Else ``within noise`` if the interval
-    contains 0, and ``unclear`` if not. To exchange BASE and NEW gives the opposite word.
+    ``lower``: the estimate lies beyond the noise floor. Otherwise ``within noise`` if the interval
+    contains 0, and ``unclear`` if not. Swapping BASE and NEW gives the opposite direction.
     """
     if margin_percent is not None:
         least, most = both_ways(margin_percent)
-        if least <= found.low and found.high <= most:
+        if least <= observed.low and observed.high <= most:
             return "no change"
     lowest, highest = both_ways(floor_percent)
-    if found.estimate > highest:
+    if observed.estimate > highest:
         return "higher"
-    if found.estimate < lowest:
+    if observed.estimate < lowest:
         return "lower"
-    return "within noise" if found.low <= 0 <= found.high else "unclear"
+    return "within noise" if observed.low <= 0 <= observed.high else "unclear"
 
 
 def both_ways(percent: float) -> tuple[float, float]:
     """Return the fall and the rise, in percent, that cancel each other out.
 
-    25 gives -20 and +25: after a rise by a quarter, a fall by a fifth leads back.
+    For example, 25 gives -20 and +25: a 20% decrease undoes a 25% increase.
     """
     return -100 * percent / (100 + percent), percent
 
@@ -272,21 +274,21 @@ def _welch_half_width(old: np.ndarray, new: np.ndarray) -> float:
     total = sum(errors)
     if total == 0:
         return 0.0
-    # Shares of the total, since the squares of tiny variances would be 0.
+    # Use fractions of the total, because the squares of tiny variances underflow to 0.
     shares = [error / total for error in errors]
     freedom = 1 / sum(s * s / (logs.size - 1) for s, logs in zip(shares, (old, new), strict=True))
     return half_width(math.sqrt(total), freedom)
 
 
 # --------------------------------------------------------------------------------------------------
-# The noise floor: by how much a figure differs between identical runs.
+# The noise floor: how much a metric differs between identical runs.
 #
-# A comparison has dozens of figures, and by chance one in twenty lies outside its 95% interval. So
-# a change counts only if it is larger than the differences of identical runs, with a confidence
-# that holds for a whole table. Two things make identical runs differ:
+# A comparison has dozens of metrics, and one in twenty lies outside its 95% interval by chance. A
+# change therefore counts only if it exceeds the differences between identical runs, with a
+# confidence that holds for a whole table. Identical runs differ for two reasons:
 #
-# - chance between trials, which the trials of both runs show;
-# - restarts: new processes, another hour. Only further runs show that: `quorumeter calibrate` makes
+# - random variation between trials, which the trials of both runs show;
+# - restarts (new processes, another time), which only more runs show. `quorumeter calibrate` makes
 #   them, and without them a floor is assumed. The bound is a prediction for the next difference of
 #   two runs: t·√2·s, where s is the standard deviation of the runs' means (Hahn and Meeker,
 #   Statistical Intervals, 1991, chapter 4). A quantile of the differences between the calibration's
@@ -298,12 +300,12 @@ FloorSource = Literal["least", "trials", "calibrated", "assumed"]
 LEAST_PERCENT = 1.0
 # The assumed effect of a restart, if it was not measured.
 ASSUMED_PERCENT = 10.0
-# A machine changes slowly, so neighbouring trials are alike and do not show how far it drifts. With
-# a correlation of 0.6 the mean of many trials scatters twice as much as that of independent trials:
-# by the square root of (1 + 0.6) / (1 - 0.6).
+# A machine changes slowly, so consecutive trials are similar and understate its drift. With a
+# correlation of 0.6, the mean of many trials varies twice as much as that of independent trials:
+# the factor is the square root of (1 + 0.6) / (1 - 0.6).
 DRIFT_RATIO = 2.0
-# The confidence for one figure. With it, at most one of fifty tables of identical runs (all figures
-# of six k) has a false alarm, as simulations showed.
+# The confidence level for one metric. In simulations, at most one in fifty tables of identical runs
+# (all metrics for six values of k) had a false alarm at this level.
 FLOOR_CONFIDENCE = 0.9995
 RUNS_NEEDED = 2
 
@@ -318,17 +320,17 @@ class Floor:
 
 @dataclass(frozen=True, slots=True)
 class Calibrated:
-    """How much the runs of one scenario scatter on a machine."""
+    """How much the runs of one scenario vary on a machine."""
 
     deviation: float  # the standard deviation of the mean logarithms of these runs
     runs: int  # how many there were, at least `RUNS_NEEDED`
     trials: int  # per run, at least 1
 
     def apart(self, compared: tuple[int, int], confidence: float = CONFIDENCE) -> float:
-        """Return how far apart two further runs lie at most, as a difference of logarithms.
+        """Return an upper bound on the difference between two future runs, as a log ratio.
 
-        Runs with fewer trials than those of the calibration scatter more, but runs with more trials
-        do not scatter less: the effect of a restart stays.
+        Runs with fewer trials than the calibration vary more. Runs with more trials do not vary
+        less, because the effect of a restart remains.
         """
         scale = [math.sqrt(max(1.0, self.trials / trials)) for trials in compared]
         return half_width(self.deviation * math.hypot(*scale), self.runs - 1, confidence)
@@ -338,7 +340,7 @@ class Calibrated:
 
 
 def calibrated(runs: Iterable[Sequence[float]]) -> Calibrated:
-    """Return how much the runs of one scenario scatter, from the per-trial values of each run."""
+    """Return how much the runs of one scenario vary, from the per-trial values of each run."""
     logs = [logarithms(run) for run in runs]
     if len(logs) < RUNS_NEEDED:
         raise ValueError(f"a calibration needs {RUNS_NEEDED} runs, not {len(logs)}")
@@ -355,21 +357,21 @@ def noise_floor(
     `LEAST_PERCENT`. If no restart was measured, it combines `ASSUMED_PERCENT` and `DRIFT_RATIO`
     times the difference between trials.
     """
-    by_chance = _by_chance(logarithms(base), logarithms(new))
+    trial_noise = _trial_noise(logarithms(base), logarithms(new))
     if restarts is None:
         # Independent deviations add up as squares. A calibration already contains both.
-        both = math.hypot(DRIFT_RATIO * by_chance, math.log1p(ASSUMED_PERCENT / 100))
+        both = math.hypot(DRIFT_RATIO * trial_noise, math.log1p(ASSUMED_PERCENT / 100))
         return Floor(percent_of(both), "assumed")
-    known = [
+    floors = [
         Floor(LEAST_PERCENT, "least"),
-        Floor(percent_of(by_chance), "trials"),
+        Floor(percent_of(trial_noise), "trials"),
         Floor(restarts.floor_percent((len(base), len(new))), "calibrated"),
     ]
-    return max(known, key=lambda floor: floor.percent)
+    return max(floors, key=lambda floor: floor.percent)
 
 
-def _by_chance(old: np.ndarray, new: np.ndarray) -> float:
-    """Return how far apart two identical runs lie by chance between trials.
+def _trial_noise(old: np.ndarray, new: np.ndarray) -> float:
+    """Return how much two identical runs can differ through variation between trials alone.
 
     This is Student's interval: identical runs have the same variance, which the trials of both
     show. With few trials it is much narrower than Welch's.

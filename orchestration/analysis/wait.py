@@ -1,4 +1,4 @@
-"""Predicts how long a write waits for its k-th acknowledgment if only the links took time."""
+"""Predicts how long a write waits for its k-th acknowledgment, from link delays alone."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ if TYPE_CHECKING:
 
 
 MS_PER_S = 1_000.0
-# Of a distribution, over all pieces between the points of its links.
+# The total number of points in a distribution, over all segments between its links' quantiles.
 CURVE_POINTS = 16_384
-# To a nanosecond, below which the curve is not exact.
+# Results are rounded to a nanosecond, the accuracy of the curve.
 DECIMALS = 6
-# A constant delay is a step; as a very steep line it needs no case of its own.
+# A constant delay is a step function. Modeling it as a very steep line avoids a special case.
 STEP_MS = 1e-9
-# Entries before one on a FIFO link that are looked at one by one; more are summed by an integral.
+# On a FIFO link, up to this many earlier entries are handled individually, and more by an integral.
 MAX_BEFORE = 300
 
 
 def _curve(link: Link) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return ascending round trips in ms, and the share of writes that take no longer."""
+    """Return ascending round-trip times in ms, and the cumulative probability of each."""
     shares, times_ms = np.array(link.delay_ms).T
     return times_ms + link.ack_ms + STEP_MS * np.arange(len(shares)), shares
 
@@ -41,10 +41,10 @@ def steady_spacing_ms(
     """Return the time between writes if it is constant and FIFO links are in their steady state.
 
     Args:
-        rate_per_s: Of an open loop that only writes; None for any other load.
+        rate_per_s: The rate of a write-only open loop; None for any other load.
         arrivals: "constant" or another distribution.
-        warmup_s: Not measured.
-        links: If known.
+        warmup_s: The time before the measurement begins.
+        links: None if they are unknown.
     """
     if rate_per_s is None or arrivals != "constant" or links is None:
         return None
@@ -77,7 +77,7 @@ class QuorumWait:
     """The wait for the k-th of n acknowledgments; with k = 0 a write does not wait.
 
     Attributes:
-        links: one a follower.
+        links: one per follower.
         write_quorum: k.
         spacing_ms: between two writes, on links where no entry overtakes another (FIFO), in the
             steady state; None if entries do not wait for each other.
@@ -113,19 +113,19 @@ class QuorumWait:
         times_ms, shares = _distribution(self.links, self.write_quorum, self.spacing_ms)
         beyond_ms, later = times_ms - times_ms[0], 1.0 - shares
         mean = float(np.trapezoid(later, beyond_ms))
-        of_squares = float(np.trapezoid(2 * beyond_ms * later, beyond_ms))
-        return float(times_ms[0]) + mean, max(0.0, of_squares - mean * mean)
+        second_moment = float(np.trapezoid(2 * beyond_ms * later, beyond_ms))
+        return float(times_ms[0]) + mean, max(0.0, second_moment - mean * mean)
 
     def percentiles_ms(self, percents: Sequence[float]) -> list[float]:
         """Return the waits that these percentages (0 to 100) of all writes do not exceed."""
         if not self.write_quorum:
             return [0.0] * len(percents)
         times_ms, shares = _distribution(self.links, self.write_quorum, self.spacing_ms)
-        found = np.interp(np.array(percents) / 100, shares, times_ms)
-        return [round(float(wait_ms), DECIMALS) for wait_ms in found]
+        waits_ms = np.interp(np.array(percents) / 100, shares, times_ms)
+        return [round(float(wait_ms), DECIMALS) for wait_ms in waits_ms]
 
     def independent_writes(self, writes: int) -> int:
-        """A number of independent waits with no more information than these consecutive writes.
+        """Return a conservative effective sample size for this many consecutive writes.
 
         On FIFO links every L-th write, sent the range of delays apart, waits independently. The
         writes are L such series, and their mean has no larger variance than that of one series.
@@ -171,7 +171,7 @@ def _distributions(
 def _share_by(
     link: Link, times_ms: NDArray[np.float64], spacing_ms: float | None
 ) -> NDArray[np.float64]:
-    """Return the share of writes that a follower has acknowledged after these times.
+    """Return the fraction of writes that a follower has acknowledged by each of these times.
 
     On a FIFO link an entry also waits for those sent s, 2 s, ... earlier. Delays are independent,
     so that all have arrived after t with probability F(t) F(t + s) F(t + 2 s) ...
@@ -193,22 +193,22 @@ def _share_by(
     # The sum of log F(t + j s) over all j, by Euler and Maclaurin's formula.
     steps = np.diff(times_ms) * (logs[1:] + logs[:-1]) / 2
     integral = np.append(np.cumsum(steps[::-1])[::-1], 0.0)
-    found: NDArray[np.float64] = np.exp(integral / spacing_ms + logs / 2)
-    return found
+    fifo_shares: NDArray[np.float64] = np.exp(integral / spacing_ms + logs / 2)
+    return fifo_shares
 
 
 # --------------------------------------------------------------------------------------------------
-# How far chance alone takes several figures from a model, all of them at once.
+# Simultaneous confidence bands: how far noise alone moves several metrics from a model.
 #
-# Of 6 bands that each hold their figure in 95% of runs, one fails in every fourth run. Bonferroni's
-# inequality makes them hold together: each may fail only in its part of the 5%.
+# If each of 6 bands contains its metric in 95% of runs, one of them fails in every fourth run. The
+# Bonferroni correction divides the 5% among the bands, so that they hold simultaneously.
 
 
 def tail_of(bands: int, confidence: float) -> float:
-    """The share of cases beyond one end of one band, if all bands hold with this confidence."""
+    """Return the tail probability at each end of a band, if all bands hold with this confidence."""
     return (1.0 - confidence) / (2 * bands)
 
 
 def standard_errors(tail: float) -> float:
-    """The distance from the mean to the end of a normal figure's band, in standard errors."""
+    """Return the half-width of a normally distributed metric's band, in standard errors."""
     return -NormalDist().inv_cdf(tail)

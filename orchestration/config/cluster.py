@@ -1,4 +1,4 @@
-"""Turns the cluster options of any command into a validated `ClusterSpec`; pure."""
+"""Turns the cluster options of any command into a validated `ClusterSpec`. Does no I/O."""
 
 from collections.abc import Collection
 from dataclasses import dataclass, fields, replace
@@ -73,10 +73,10 @@ class ClusterRequest:
                 "--attach uses an existing cluster, but --in (or --engine local or compose) "
                 "starts a new one. Pass only one of them."
             )
-        if (meant := engines_of(self.attach_url)) and self.selected_engine not in meant:
+        if (engines := engines_of(self.attach_url)) and self.selected_engine not in engines:
             raise UsageError(
-                f"The URL of --attach is for {meant[0].name}, but --engine is {self.engine}. Omit "
-                "--engine."
+                f"The URL of --attach is for {engines[0].name}, but --engine is {self.engine}. "
+                "Omit --engine."
             )
         if self.followers is not None:
             raise UsageError(
@@ -99,14 +99,14 @@ class ClusterRequest:
             base = replace(base, attach_url=None, engine=None, place=None)
         if self.attach_url is not None:
             base = replace(base, followers=None, links=None, delay_model=None)
-        given = {
+        overrides = {
             field.name: value
             for field in fields(self)
             if (value := getattr(self, field.name)) != field.default
         }
         if self.quorums is not None:
-            given["quorums_name"] = self.quorums_name
-        return replace(base, **given)
+            overrides["quorums_name"] = self.quorums_name
+        return replace(base, **overrides)
 
     def without_unused(self) -> tuple[Self, list[str]]:
         """Return this request without the options that have no effect, and a warning for each."""
@@ -147,8 +147,8 @@ class ClusterRequest:
     @property
     def selected_engine(self) -> Engine:
         """The engine, by its option or else by the URL of an existing cluster."""
-        meant = engine_of(self.attach_url) if self.attach_url and not self.engine else None
-        return meant or registry.find(self.engine)
+        url_engine = engine_of(self.attach_url) if self.attach_url and not self.engine else None
+        return url_engine or registry.find(self.engine)
 
     @property
     def selected_place(self) -> Place:
@@ -294,11 +294,11 @@ def check_quorums(quorums: Collection[int], possible: range, engine: Engine, opt
 
 def parse_acks(text: str, name: str) -> tuple[Ack, ...]:
     """Parse a list such as ``memory,fsync``. PostgreSQL's names for the levels are accepted too."""
-    known = {str(ack): ack for ack in ACKS}
+    acks_by_name = {str(ack): ack for ack in ACKS}
     levels = [limits.canonical(part) for part in text.replace(" ", "").split(",")]
-    if not set(levels) <= set(known):
-        raise bad_value(name, text, f"one or more of {series(known)}, separated by commas")
-    return tuple(dict.fromkeys(known[level] for level in levels))
+    if not set(levels) <= set(acks_by_name):
+        raise bad_value(name, text, f"one or more of {series(acks_by_name)}, separated by commas")
+    return tuple(dict.fromkeys(acks_by_name[level] for level in levels))
 
 
 def parse_engine(text: str, name: str) -> str:

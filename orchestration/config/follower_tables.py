@@ -68,12 +68,12 @@ def _links(table: Mapping[str, Any], index: int, beside: Path | None) -> list[Li
 
 
 def _link(value: object, beside: Path | None) -> Link:
-    given = value if isinstance(value, list) else [value]
-    if given and all(isinstance(point, list) for point in given):
-        return Link(_quantiles(given))
-    if not {*map(type, given)} <= {str, int, float}:
+    parts = value if isinstance(value, list) else [value]
+    if parts and all(isinstance(point, list) for point in parts):
+        return Link(_quantiles(parts))
+    if not {*map(type, parts)} <= {str, int, float}:
         raise bad_value("delay_ms", value, f"{limits.DELAY_MS.range}, a file, or {_QUANTILES}")
-    link, *others = parse_links(":".join(map(str, given)), "delay_ms", beside)
+    link, *others = parse_links(":".join(map(str, parts)), "delay_ms", beside)
     if others:
         raise bad_value(
             "delay_ms", value, "one delay. Use a decimal point, and a separate table per follower"

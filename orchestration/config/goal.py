@@ -1,4 +1,4 @@
-"""The objective and the search of a saturation run, as in its manifest; pure."""
+"""The SLO and the search settings of a saturation run, as stored in its manifest."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from orchestration.load.contract.plan import Arrivals
 
 OBJECTIVE_NAME: Final = "--slo"
-# Requests that fail, at most 1 in 100, must not take a trial below what its percentile needs.
+# Up to 1% of requests may fail, and a trial must still have enough samples for its percentile.
 SAMPLES_TO_SPARE: Final = 1.05
 # A mixed workload draws its operations at random, so a trial may have fewer writes than on average.
 # Even this many standard deviations fewer must be enough for the percentile.
@@ -38,7 +38,7 @@ SEARCH_SHARE: Final = 0.5
 
 
 class Goal(msgspec.Struct, frozen=True):
-    """An objective for the response time, and the search for the highest rate that meets it.
+    """A latency SLO, and the search for the highest rate that meets it.
 
     Attributes:
         objective: such as "p99 < 50ms".
@@ -55,16 +55,16 @@ class Goal(msgspec.Struct, frozen=True):
         return parse_threshold(self.objective, "The run's SLO")
 
     def search_duration_s(self, scenario: Scenario, rate_per_s: float) -> float:
-        """Measured window of a search trial at a rate; confirming trials last the full duration.
+        """Return the measured window of a search trial. Confirming trials last the full duration.
 
-        Long enough for the percentile's samples, and for an overload as small as the precision to
-        show: at 5% the queue grows by 50 ms each second, until it exceeds the objective.
+        The window is long enough to collect the percentile's samples, and to reveal an overload as
+        small as the precision. At 5%, the queue grows by 50 ms per second until it exceeds the SLO.
         """
-        whole_s = scenario.duration_s or 0.0
-        sampled_s = whole_s * self.search.lowest_rate_per_s / rate_per_s
+        full_s = scenario.duration_s or 0.0
+        sampled_s = full_s * self.search.lowest_rate_per_s / rate_per_s
         shown_s = self.threshold.limit / 1_000 / self.search.precision - scenario.warmup_s
-        needed_s = max(SEARCH_SHARE * whole_s, sampled_s, shown_s)
-        return min(whole_s, math.ceil(10 * needed_s) / 10)
+        needed_s = max(SEARCH_SHARE * full_s, sampled_s, shown_s)
+        return min(full_s, math.ceil(10 * needed_s) / 10)
 
 
 def make_goal(
@@ -76,14 +76,14 @@ def make_goal(
     start_per_s: float | None = None,
     say: Callable[[str], None] = lambda _: None,
 ) -> Goal:
-    """The goal of a run.
+    """Return the goal of a saturation run.
 
     Args:
         scenario: its seed decides the order of k.
-        precision: the largest ratio of neighbouring rates, less 1.
-        confirm: further trials at the rate that was found.
+        precision: the largest ratio between adjacent rates, minus 1.
+        confirm: the number of additional trials at the final rate.
         start_per_s: the first rate; raised if it gives too few requests for the percentile.
-        say: gets a sentence if the first rate was raised.
+        say: receives a message if the first rate was raised.
 
     Raises:
         UsageError: the objective is not about response times, or no rate gives enough samples.
@@ -124,13 +124,13 @@ def make_goal(
 
 
 def requests_needed(needed: float, share: float, arrivals: Arrivals = "constant") -> float:
-    """Requests after which one operation has enough samples, except in rare cases.
+    """Return how many requests almost always yield `needed` samples of one operation.
 
-    The x with x - SPARE_DEVIATIONS * sqrt(x * (1 - share)) = needed (binomial distribution), over
-    the share. Random arrivals have the variance x.
+    The result is x / share, where x - SPARE_DEVIATIONS * sqrt(x * (1 - share)) = needed (binomial
+    distribution). With Poisson arrivals, the variance is x.
     """
-    luck = SPARE_DEVIATIONS * math.sqrt(1 if arrivals == "poisson" else 1 - share)
-    root = (luck + math.sqrt(luck**2 + 4 * needed)) / 2
+    margin = SPARE_DEVIATIONS * math.sqrt(1 if arrivals == "poisson" else 1 - share)
+    root = (margin + math.sqrt(margin**2 + 4 * needed)) / 2
     return root**2 / share
 
 

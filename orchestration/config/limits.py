@@ -1,4 +1,4 @@
-"""Parsers of the values that a user writes, with their allowed ranges; pure.
+"""Parsers of the values that a user writes, with their allowed ranges. Does no I/O.
 
 An option, its variable and its key in a scenario file share one parser, and so its errors.
 """
@@ -160,17 +160,17 @@ DELAY_MS = _span(0.0, 60_000.0, float, "a range of delays in ms, such as 0:100, 
 
 
 def _limit_of(setting: Field[Any]) -> Limit[Any, Any] | Choice:
-    about = setting.metadata
-    if "choices" in about:
-        return Choice(about["choices"])
+    metadata = setting.metadata
+    if "choices" in metadata:
+        return Choice(metadata["choices"])
     if isinstance(setting.default, tuple):
         return VALUE_BYTES
     if isinstance(setting.default, int):
-        return whole(about["low"], about["high"])
-    return real(about["low"], about["high"], about.get("unit", ""))
+        return whole(metadata["low"], metadata["high"])
+    return real(metadata["low"], metadata["high"], metadata.get("unit", ""))
 
 
-LOAD = {one.name: _limit_of(one) for one in fields(plan.LoadSettings)}
+LOAD = {setting.name: _limit_of(setting) for setting in fields(plan.LoadSettings)}
 LOAD["record_count"] = RECORD_COUNT
 """What a sweep accepts for each of `LoadSettings`."""
 
@@ -203,16 +203,16 @@ def parse_sizes(text: str, name: str) -> tuple[int, ...]:
     """
     allowed = f"a list of odd cluster sizes up to {FOLLOWERS.high + 1}, such as 1,3,5"
     try:
-        found = sorted({int(part) for part in text.split(",")})
+        sizes = sorted({int(part) for part in text.split(",")})
     except ValueError:
         raise bad_value(name, text, allowed) from None
-    if any(size % 2 == 0 or not 1 <= size <= FOLLOWERS.high + 1 for size in found):
+    if any(size % 2 == 0 or not 1 <= size <= FOLLOWERS.high + 1 for size in sizes):
         raise bad_value(name, text, allowed)
-    return tuple(found)
+    return tuple(sizes)
 
 
 def format_duration(seconds: float) -> str:
-    """For people: ``95 s``, ``12 min``, ``3.5 h``, ``2.2 days``."""
+    """Format a duration for display: ``95 s``, ``12 min``, ``3.5 h``, ``2.2 days``."""
     for unit, length_s in (("days", 86_400), ("h", 3_600), ("min", 60)):
         if seconds >= 2 * length_s:
             digits = 0 if unit == "min" else 1
@@ -221,7 +221,7 @@ def format_duration(seconds: float) -> str:
 
 
 def format_quorums(quorums: Iterable[int]) -> str:
-    """As a user writes them: ``0-2,5``."""
+    """Format write quorums in the syntax of ``--k``: ``0-2,5``."""
     runs: list[list[int]] = []
     for k in sorted(set(quorums)):
         if runs and k == runs[-1][1] + 1:

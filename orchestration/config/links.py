@@ -21,7 +21,7 @@ ALLOWED = (
     f"{limits.DELAY_MS.range}, or a file of round-trip times. Pass one value for all followers, or "
     "one per follower separated by commas, optionally with its zone: a=0.3:0.6,b=1:2"
 )
-# A point per percent, and more at the top, where the slowest writes are decided.
+# One quantile per percent, and more in the tail, which determines the slowest writes.
 SHARES = (*(percent / 100 for percent in range(100)), 0.995, 0.999, 0.9995, 0.9999, 1.0)
 MAX_ZONE_CHARACTERS = 200
 # Round trips within one zone are shorter than this.
@@ -138,7 +138,7 @@ def followers_of(links: Sequence[Link] | None, wanted: int | None, usual: int) -
 
 
 def delays_of(links: Sequence[Link] | None) -> tuple[tuple[float, float] | None, tuple[Link, ...]]:
-    """Return the range of these links, and the links unless that range says everything."""
+    """Return the overall delay range, and the links unless that range fully describes them."""
     if not links:
         return None, ()
     is_range = tuple(links) == same_links(1, range_of(links))
@@ -185,7 +185,7 @@ def describe_layout(links: Sequence[Link]) -> str:
 
 
 def layout_warnings(links: Sequence[Link]) -> list[str]:
-    """Return sentences on what suggests that the layout is not the intended one."""
+    """Return warnings about signs that the layout is not the intended one."""
     zone, _ = leaders_zone(links)
     spellings: dict[str, list[str]] = {}
     for name in filter(None, dict.fromkeys([zone, *(link.zone for link in links)])):

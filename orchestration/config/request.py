@@ -1,4 +1,4 @@
-"""Turns the options of a sweep into a `Scenario`; pure.
+"""Turns the options of a sweep into a `Scenario`. Does no I/O.
 
 Options override the scenario file, which overrides environment variables and defaults.
 """
@@ -74,9 +74,9 @@ class SweepRequest:
     def from_options(cls, options: Mapping[str, Any]) -> Self:
         """Return the request with these options, which may include those of its cluster."""
         load = {name: options[name] for name in limits.LOAD if options.get(name) is not None}
-        of_cluster = {name: options[name] for name in CLUSTER_FIELDS & options.keys()}
-        others = _without(options, {*limits.LOAD, *of_cluster})
-        return cls(**{"cluster": ClusterRequest(**of_cluster), "load": load, **others})
+        cluster_options = {name: options[name] for name in CLUSTER_FIELDS & options.keys()}
+        others = _without(options, {*limits.LOAD, *cluster_options})
+        return cls(**{"cluster": ClusterRequest(**cluster_options), "load": load, **others})
 
     def with_cluster(self, **changes: Any) -> Self:
         return replace(self, cluster=replace(self.cluster, **changes))
@@ -100,16 +100,16 @@ class SweepRequest:
         For example, clients of a closed loop exclude a rate.
         """
         base = self._without_excluded(base)
-        given = {
-            one.name: value
-            for one in fields(self)
-            if (value := getattr(self, one.name)) != one.default
+        overrides = {
+            option.name: value
+            for option in fields(self)
+            if (value := getattr(self, option.name)) != option.default
         }
-        given["load"] = {**base.load, **self.load}
-        given["cluster"] = self.cluster.over(base.cluster)
+        overrides["load"] = {**base.load, **self.load}
+        overrides["cluster"] = self.cluster.over(base.cluster)
         if self.thresholds:
-            given["thresholds"] = base.thresholds + self.thresholds
-        return replace(base, **given)
+            overrides["thresholds"] = base.thresholds + self.thresholds
+        return replace(base, **overrides)
 
     def _without_excluded(self, base: Self) -> Self:
         """``base`` without the settings that this request excludes."""
@@ -131,9 +131,9 @@ class SweepRequest:
             for name, reason in ignored.items()
             if name in self.load
         ]
-        cluster, of_cluster = self.cluster.without_unused()
+        cluster, cluster_warnings = self.cluster.without_unused()
         request = replace(self, cluster=cluster, load=_without(self.load, ignored))
-        return request, warnings + of_cluster
+        return request, warnings + cluster_warnings
 
     @property
     def worker_options(self) -> WorkerOptions | None:
@@ -144,10 +144,10 @@ class SweepRequest:
             "--workers": self.workers,
             "--expect-workers": expected,
         }
-        given = [name for name, number in counts.items() if number is not None]
-        if len(given) > 1:
+        passed = [name for name, number in counts.items() if number is not None]
+        if len(passed) > 1:
             raise UsageError(
-                f"{series(given)} each set the number of load generator processes. Pass only one "
+                f"{series(passed)} each set the number of load generator processes. Pass only one "
                 "of them."
             )
         if self.master_bind is not None and expected is None:
@@ -193,16 +193,20 @@ def with_environment(request: SweepRequest, environment: Mapping[str, str]) -> S
     """
     if request.workload != "seed":
         return request
-    found = {name: text.strip() for name, text in environment.items() if text.strip()}
-    request = _attach(request, found)
-    if request.cluster.quorums is None and "QUORUM_VALUES" in found:
-        request = request.with_cluster(quorums=found["QUORUM_VALUES"], quorums_name="QUORUM_VALUES")
+    variables = {name: text.strip() for name, text in environment.items() if text.strip()}
+    request = _attach(request, variables)
+    if request.cluster.quorums is None and "QUORUM_VALUES" in variables:
+        request = request.with_cluster(
+            quorums=variables["QUORUM_VALUES"], quorums_name="QUORUM_VALUES"
+        )
     if request.users is None:
-        text = found.get("WRITE_CONCURRENCY", "10")
+        text = variables.get("WRITE_CONCURRENCY", "10")
         request = replace(request, users=limits.USERS.parse(text, "WRITE_CONCURRENCY"))
-    total_requests = limits.TOTAL_REQUESTS.parse(found.get("TOTAL_WRITES", "100"), "TOTAL_WRITES")
-    record_count = limits.RECORD_COUNT.parse(found.get("KEY_COUNT", "10"), "KEY_COUNT")
-    out = Path(found["REPORT_DIR"]) if "REPORT_DIR" in found else None
+    total_requests = limits.TOTAL_REQUESTS.parse(
+        variables.get("TOTAL_WRITES", "100"), "TOTAL_WRITES"
+    )
+    record_count = limits.RECORD_COUNT.parse(variables.get("KEY_COUNT", "10"), "KEY_COUNT")
+    out = Path(variables["REPORT_DIR"]) if "REPORT_DIR" in variables else None
     return replace(
         request,
         total_requests=request.total_requests or total_requests,
@@ -234,7 +238,7 @@ def to_scenario(
     workload, seed = request.workload or "writes", _or(request.seed, fresh_seed)
     is_seed, is_ycsb = workload == "seed", workload.startswith("ycsb")
     cluster = cluster or request.cluster.to_spec(default_delay_ms=default_delay_ms(request))
-    engine, order = registry.find(cluster.engine), request.worker_options
+    engine, workers = registry.find(cluster.engine), request.worker_options
     engine.check_reads(cluster, request.load.get("read_from", engine.reads[0]))
     if request.expected_workers and cluster.place == "local" and engine.has_password:
         raise UsageError(
@@ -263,7 +267,7 @@ def to_scenario(
         users=request.users,
         total_requests=request.total_requests,
         seed=seed,
-        processes=order.count if order else _or(request.processes, 1),
+        processes=workers.count if workers else _or(request.processes, 1),
         acks=request.cluster.acks or (cluster.ack,),
         is_pinned=bool(request.is_pinned),
         is_quick=request.is_quick,
@@ -285,16 +289,16 @@ def usual_settings(
     return to_scenario(request, existing, fresh_seed=0).as_dict()
 
 
-def _attach(request: SweepRequest, found: Mapping[str, str]) -> SweepRequest:
+def _attach(request: SweepRequest, variables: Mapping[str, str]) -> SweepRequest:
     if any((request.cluster.attach_url, request.cluster.engine, request.cluster.place)):
         return request
-    spawn = found.get("SPAWN_CLUSTER", "true").lower()
+    spawn = variables.get("SPAWN_CLUSTER", "true").lower()
     if spawn not in _TRUE | _FALSE:
-        raise bad_value("SPAWN_CLUSTER", found["SPAWN_CLUSTER"], "true or false")
+        raise bad_value("SPAWN_CLUSTER", variables["SPAWN_CLUSTER"], "true or false")
     if spawn in _TRUE:
         return request
-    urls = [url.strip() for url in found.get("FOLLOWER_URLS", "").split(",")]
-    leader_url = found.get("LEADER_URL", "http://127.0.0.1:8000")
+    urls = [url.strip() for url in variables.get("FOLLOWER_URLS", "").split(",")]
+    leader_url = variables.get("LEADER_URL", "http://127.0.0.1:8000")
     return request.with_cluster(
         attach_url=network.parse_load_url(leader_url, "LEADER_URL"),
         follower_urls=request.cluster.follower_urls

@@ -1,4 +1,4 @@
-"""The frozen, validated settings of a sweep, and the order of its trials; pure."""
+"""The frozen, validated settings of a sweep, and the order of its trials. Does no I/O."""
 
 import random
 from collections.abc import Mapping
@@ -48,21 +48,21 @@ class Scenario(LoadSettings):
             `clusters`, with the first of ``acks``.
         workload: the kind of load; ``locustfiles/`` has each.
         quorums: the write quorums k to measure, ascending, each within 0..n.
-        trials: trials per k; each is one block.
+        trials: the number of trials per k, which is also the number of blocks.
         warmup_s: discarded at the start of each trial.
         duration_s: the measured window; None ends a trial by ``total_requests`` alone.
         rate_per_s: arrivals per second of an open loop; None for a closed loop.
         users: clients of a closed loop, back to back; None for an open loop.
         total_requests: requests after which a trial ends; None ends it by ``duration_s``.
-        record_count: number of distinct keys; None takes the workload's own.
-        value_bytes: smallest and largest size of a value; None takes the workload's own.
+        record_count: number of distinct keys; None uses the workload's default.
+        value_bytes: smallest and largest size of a value; None uses the workload's default.
         processes: load processes that share the load.
         seed: decides the order of trials, the arrivals, the keys and the link delays.
         acks: when nodes acknowledge, such as "memory" or "fsync"; every k is measured with each.
             "" for a cluster that is not started here.
         is_pinned: nodes and load generator run on separate cores.
-        is_quick: all k of a block are measured by one run at k=0, and what the leader saw of its
-            followers' acknowledgments.
+        is_quick: one run at k=0 measures every k of a block, from the times at which the leader
+            received each follower's acknowledgment.
         thresholds: objectives that decide the exit code, such as "p99 < 50ms at k=3".
     """
 
@@ -166,7 +166,7 @@ class Scenario(LoadSettings):
             )
 
     def as_dict(self) -> dict[str, object]:
-        """For the manifest."""
+        """Return the settings as they are stored in the manifest."""
         values = {field.name: getattr(self, field.name) for field in fields(self)}
         values |= manifests.scenario_fields(values.pop("cluster"))
         plain = {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
@@ -179,7 +179,7 @@ class Scenario(LoadSettings):
 
     @property
     def shares(self) -> dict[str, float]:
-        """The share of each operation, by recorded name; inserts count as writes."""
+        """The fraction of each operation, by recorded name. Inserts count as writes."""
         if self.workload in YCSB:
             shares = YCSB[self.workload].shares
             return {"write" if name == "insert" else name: share for name, share in shares.items()}
@@ -255,7 +255,7 @@ class PlannedTrial:
 
 
 def plan(scenario: Scenario) -> tuple[PlannedTrial, ...]:
-    """The trials in the order they run, in randomised complete blocks.
+    """Return the trials in execution order, as randomized complete blocks.
 
     Each block has every k once, in shuffled order, so that a machine that becomes slower affects
     all k alike.
@@ -297,8 +297,8 @@ def expected_trial_s(scenario: Scenario, k: int) -> float:
     low, high = scenario.cluster.delay_ms or (0.0, 0.0)
     # On a fifo link a write waits for those of other clients: it takes about the longest delay.
     share = 1.0 if scenario.cluster.delay_model == "fifo" else k / (scenario.cluster.followers + 1)
-    answer_s = (low + (high - low) * share) / 1_000 if k else 0.0
-    writes_s = scenario.total_requests * answer_s / (scenario.users or 1)
+    wait_s = (low + (high - low) * share) / 1_000 if k else 0.0
+    writes_s = scenario.total_requests * wait_s / (scenario.users or 1)
     return min(writes_s + 1.0, scenario.warmup_s + (scenario.duration_s or writes_s + 1.0))
 
 

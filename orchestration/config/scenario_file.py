@@ -54,8 +54,8 @@ def read_scenario(name_or_path: str, noted: dict[str, str] | None = None) -> Swe
 def shipped_scenarios() -> dict[str, str]:
     """The shipped scenarios: names with descriptions."""
     files = (file for file in _folder().iterdir() if file.name.endswith(".toml"))
-    found = {file.name.removesuffix(".toml"): tomllib.loads(_text(file)) for file in files}
-    return {name: str(found[name].get("description", "")) for name in sorted(found)}
+    scenarios = {file.name.removesuffix(".toml"): tomllib.loads(_text(file)) for file in files}
+    return {name: str(scenarios[name].get("description", "")) for name in sorted(scenarios)}
 
 
 def _folder() -> Any:
@@ -173,7 +173,7 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "load.processes": ("processes", _typed(limits.PROCESSES.parse)),
     "load.warmup": ("warmup_s", _typed(limits.WARMUP.parse)),
     "load.duration": ("duration_s", _typed(limits.DURATION.parse)),
-    **{f"load.{name}": (name, _typed(one.parse)) for name, one in limits.LOAD.items()},
+    **{f"load.{name}": (name, _typed(limit.parse)) for name, limit in limits.LOAD.items()},
     "sweep.k": ("quorums", _typed(_quorums, ",")),
     "sweep.quick": ("is_quick", _of(bool, "true or false")),
     "sweep.size": ("sizes", _typed(_sizes, ",")),
@@ -202,7 +202,7 @@ class _Reader:
         options: dict[str, Any] = {"name": stem if _NAME.fullmatch(stem) else None}
         for key, value in values.items():
             if key not in KEYS:
-                self._fail(self._line(key), f"there is no setting {key}. {_meant(key)}")
+                self._fail(self._line(key), f"there is no setting {key}. {_suggest_setting(key)}")
             option, read = self._keys[key]
             try:
                 options[option] = read(value, key)
@@ -284,7 +284,7 @@ class _Reader:
     def _first_line(self, is_defined: Callable[[Mapping[str, Any]], bool]) -> int:
         """The line on which a definition ends, counted from 1.
 
-        TOML can write a key in many ways, so this searches for the shortest part that has it.
+        TOML can spell a key in many ways, so this searches for the shortest prefix that defines it.
         """
         lines = self._text.split("\n")
 
@@ -313,11 +313,11 @@ def _by_key(values: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
             yield name, value
 
 
-def _meant(key: str) -> str:
+def _suggest_setting(key: str) -> str:
     """A hint about an unknown setting: the right table, or a similar name."""
     wanted = key.lower().replace("-", "_")
     name = wanted.rpartition(".")[2]
-    same_name = [known for known in KEYS if known.rpartition(".")[2] == name]
+    same_name = [candidate for candidate in KEYS if candidate.rpartition(".")[2] == name]
     similar = same_name or difflib.get_close_matches(wanted, KEYS, 1)
     if not similar:
         return "See docs/reference/scenarios.md for all settings."

@@ -2,7 +2,7 @@
 
 ``QUANTITY [of OPERATION] COMPARISON NUMBER UNIT [at k=LIST]``. The quantities are ``mean``, ``max``
 and any percentile of the response time, such as ``p99`` or ``p99.9`` (``us``, ``ms``, ``s``), the
-share of failed requests, ``errors`` (``%``), and the achieved ``rate`` (``/s``). Comparisons are
+fraction of failed requests, ``errors`` (``%``), and the achieved ``rate`` (``/s``). Comparisons are
 ``<``, ``<=``, ``>`` and ``>=``. Without ``of``, the operation is the headline of reports: writes,
 if the workload has any. Without ``at``, the threshold applies to every k of a run.
 """
@@ -89,9 +89,9 @@ class Threshold:
     def text(self) -> str:
         """The objective in its normal spelling, whatever the user wrote."""
         number = f"{Decimal(repr(self.value)).normalize():f}{self.written_unit}"
-        where = "" if self.quorums is None else f" at k={limits.format_quorums(self.quorums)}"
-        of = f" of {self.operation}" if self.operation else ""
-        return f"{self.quantity}{of} {self.comparison} {number}{where}"
+        at_clause = "" if self.quorums is None else f" at k={limits.format_quorums(self.quorums)}"
+        of_clause = f" of {self.operation}" if self.operation else ""
+        return f"{self.quantity}{of_clause} {self.comparison} {number}{at_clause}"
 
     @property
     def is_response_time(self) -> bool:
@@ -109,9 +109,9 @@ class Threshold:
     def limit(self) -> float:
         return self.value * self._kind.factors[self.written_unit]
 
-    def is_met_by(self, figure: float) -> bool:
-        """Whether a figure, in `unit`, meets the objective."""
-        return COMPARISONS[self.comparison](figure, self.limit)
+    def is_met_by(self, measured: float) -> bool:
+        """Return whether a measured value, in `unit`, meets the threshold."""
+        return COMPARISONS[self.comparison](measured, self.limit)
 
     @property
     def _kind(self) -> Kind:
@@ -128,12 +128,12 @@ def parse_thresholds(texts: Sequence[str], name: str) -> tuple[Threshold, ...]:
 
 
 def parse_threshold(text: str, name: str) -> Threshold:
-    """The threshold in a text such as ``p99 < 50ms at k=3``; spaces are free.
+    """Parse a threshold such as ``p99 < 50ms at k=3``. Whitespace between tokens is optional.
 
     ``name`` is the option, or the place in a file, with which an error begins.
     """
     reader = Reader(text, name)
-    quantity = _in_one_way(reader.take(_QUANTITY, QUANTITIES))
+    quantity = _normalize_quantity(reader.take(_QUANTITY, QUANTITIES))
     kind = _KINDS.get(quantity, TIME)
     operation = ""
     if reader.has(_OF):
@@ -147,7 +147,7 @@ def parse_threshold(text: str, name: str) -> Threshold:
     return Threshold(quantity, comparison, value, unit, quorums, operation)
 
 
-def _in_one_way(quantity: str) -> str:
+def _normalize_quantity(quantity: str) -> str:
     """The normal spelling of a percentile: p99 for p99.0."""
     if quantity[1:2].isdigit():
         return f"p{Decimal(quantity[1:]).normalize():f}"
@@ -172,7 +172,7 @@ def _any_of(words: Iterable[str]) -> re.Pattern[str]:
 
 
 class Reader:
-    """Takes tokens from a text; errors name the position, and have an example."""
+    """A tokenizer whose errors give the position and an example."""
 
     def __init__(self, text: str, name: str, example: str = EXAMPLE) -> None:
         self._text = text

@@ -1,4 +1,4 @@
-"""The Locust workers that a user asks for, on this machine or on others; pure."""
+"""The Locust workers that a user asks for, on this machine or on others. Does no I/O."""
 
 import ipaddress
 from dataclasses import dataclass

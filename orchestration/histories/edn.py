@@ -44,7 +44,7 @@ _NAMED = {"nil": "null", "true": "true", "false": "false"}
 
 
 def read_edn(text: str) -> tuple[Iterator[Any], bool]:
-    """Return the values in a text, and whether the last one was cut off and is left out.
+    """Return the values in a text, and whether the last one was truncated and dropped.
 
     If the text consists of vectors, lists or sets, their items are returned. Keywords and symbols
     become texts, keywords with their colon.
@@ -67,20 +67,20 @@ def _values(data: bytes) -> Iterator[Any]:
     parts = msgspec.json.decode(data, type=list[msgspec.Raw])[1:]
     is_map = f'["{MAP}"'.encode()
 
-    def each() -> Iterator[Any]:
+    def generate() -> Iterator[Any]:
         for part in map(bytes, parts):
             if part[:1] == b"[" and not part.startswith(is_map):
                 yield from map(decode, msgspec.json.decode(part, type=list[msgspec.Raw]))
             else:
                 yield decode(part)
 
-    return each()
+    return generate()
 
 
 def _to_json(text: str) -> bytes:
     """A JSON list of 0 and all values in a text."""
     translate = _Translations().__getitem__
-    found, at, size = [b"[0"], 0, _PIECE
+    pieces, at, size = [b"[0"], 0, _PIECE
     while at < len(text):
         end = text.find("\n", at + size) + 1 or len(text)
         # With a blank at both ends, each number and string stands between two other tokens.
@@ -91,9 +91,9 @@ def _to_json(text: str) -> bytes:
         tokens[1::3] = map(translate, tokens[1::3])
         piece = "".join(tokens).removesuffix(",").encode()
         if piece:
-            found.append(piece.removeprefix(b",") if found[-1].endswith(b"[") else piece)
+            pieces.append(piece.removeprefix(b",") if pieces[-1].endswith(b"[") else piece)
         at, size = end, _PIECE
-    return b"".join([*found, b"]"])
+    return b"".join([*pieces, b"]"])
 
 
 class _Translations(dict[str, str]):
@@ -105,8 +105,8 @@ class _Translations(dict[str, str]):
             return token if token.isprintable() else json.dumps(json.loads(token, strict=False))
         if "\\" in token or _WORD.fullmatch(token):
             return _scalar(token)
-        found = self[token] = _between(token)
-        return found
+        translation = self[token] = _between(token)
+        return translation
 
 
 def _scalar(word: str) -> str:
@@ -121,21 +121,21 @@ def _scalar(word: str) -> str:
 
 def _between(text: str) -> str:
     """Translate the text between two numbers or strings."""
-    found = []
+    parts = []
     comma = ","
     for word in _BETWEEN.findall(text):
         if word in ")]}":
-            found.append("]")
+            parts.append("]")
         elif word[-1] in "([{":
-            found.append(f'{comma}["{MAP}"' if word == "{" else f"{comma}[")
+            parts.append(f'{comma}["{MAP}"' if word == "{" else f"{comma}[")
         else:
-            found.append(comma + _scalar(word))
-        comma = "" if found[-1][-1] == "[" else ","
-    return "".join([*found, comma])
+            parts.append(comma + _scalar(word))
+        comma = "" if parts[-1][-1] == "[" else ","
+    return "".join([*parts, comma])
 
 
 def _without_open(text: str) -> str:
-    """Leave out the map that is not closed at the end of a text; other faults are errors."""
+    """Drop an unclosed map at the end of a text. Any other syntax problem is an error."""
     opened: list[int] = []
     for token in _BRACKET.finditer(text):
         if token[0] in _CLOSES:

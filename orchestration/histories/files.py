@@ -92,7 +92,7 @@ def parse(data: bytes) -> History:
     if _ARRAY.match(data):
         return _read_records(*_elements(data))
     try:
-        # A file that was cut off may end within a character.
+        # A truncated file may end in the middle of a character.
         text, _ = codecs.utf_8_decode(data)
     except UnicodeDecodeError:
         raise HistoryError(_NO_UTF8) from None
@@ -171,7 +171,7 @@ def _read_records(records: Sequence[bytes], unit: str) -> History:
     names = {name for record in sample for name in _object(record)}
     if {"type", "f"} <= names and "kind" not in names:
         return _with_cut(jepsen.parse_events(_events(records, unit)), is_cut=is_cut)
-    # Not strict: where some ends are missing, tools for tables often write 4000000.0 for 4000000.
+    # Not strict: if some end times are missing, dataframe tools write 4000000.0 for 4000000.
     decode = msgspec.json.Decoder(Operation, strict=False).decode
     for number, record in enumerate(records, 1):
         try:
@@ -179,7 +179,7 @@ def _read_records(records: Sequence[bytes], unit: str) -> History:
         except ValueError as error:
             if _is_head(record):
                 continue
-            # A file's last line may be cut off, and followed by the first line of an appended file.
+            # A truncated last line may be followed by the first line of an appended file.
             at = bytes(record).rfind(b'{"')
             try:
                 operations.append(decode(record[at:] if at > 0 else b""))
@@ -200,12 +200,12 @@ def _events(records: Sequence[bytes], unit: str) -> Iterator[Any]:
 
 
 def _object(record: bytes) -> dict[str, Any]:
-    """The fields of a record; none if it is no object."""
+    """Return the fields of a record, or none if it is not a JSON object."""
     try:
-        found = msgspec.json.decode(record)
+        decoded = msgspec.json.decode(record)
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return decoded if isinstance(decoded, dict) else {}
 
 
 def _is_head(record: bytes) -> bool:
@@ -228,28 +228,28 @@ def _problem(record: bytes, error: ValueError) -> str:
     if isinstance(error, UnicodeDecodeError):
         return "is not valid UTF-8. Convert the file to UTF-8"
     try:
-        found = msgspec.json.decode(record)
+        decoded = msgspec.json.decode(record)
     except ValueError:
         return "is not valid JSON. Each line must be one complete operation, as `jq -c .` writes it"
-    if not isinstance(found, dict):
+    if not isinstance(decoded, dict):
         return "is not a JSON object"
-    others = excerpt(", ".join(sorted(found.keys() - _FIELDS.keys())))
+    others = excerpt(", ".join(sorted(decoded.keys() - _FIELDS.keys())))
     unknown = f" (unknown fields: {others})" if others else ""
     for name, field in _FIELDS.items():
-        if name not in found:
+        if name not in decoded:
             if field.required:
                 return f"is missing the field {name}{unknown}"
             continue
         try:
-            msgspec.convert(found[name], field.type, strict=False)
+            msgspec.convert(decoded[name], field.type, strict=False)
         except ValueError:
-            given = excerpt(msgspec.json.encode(found[name]).decode())
-            return f"has an invalid {name}, {given}. It must be {_EXPECTED[name]}"
+            shown_value = excerpt(msgspec.json.encode(decoded[name]).decode())
+            return f"has an invalid {name}, {shown_value}. It must be {_EXPECTED[name]}"
     return f"is invalid, because {error}{unknown}"
 
 
 def write_history(path: Path, operations: Iterable[Operation]) -> None:
-    """Write a history: in Jepsen's form if the name has ``.edn``, gzipped if it ends in ``.gz``."""
+    """Write a history: in Jepsen's format if the name has ``.edn``, gzipped if it ends in .gz."""
     if ".edn" in map(str.lower, path.suffixes):
         data = jepsen.format_history(operations).encode()
     else:

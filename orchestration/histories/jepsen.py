@@ -46,8 +46,8 @@ _UNDER_ACKNOWLEDGED: Final = Keyword("under-acknowledged")
 _TOO_FEW: Final = f":{_UNDER_ACKNOWLEDGED}"
 _SCALARS: Final = frozenset({int, str, type(None)})
 _PAIR: Final = 2
-# Jepsen writes an event shortly after it has taken the event's time. So if times go back by up to
-# this, the order of the events is right.
+# Jepsen writes an event shortly after it takes the timestamp. If timestamps go backward by at most
+# this much, the order of the events is still correct.
 _LATE_NS: Final = 10_000_000
 
 
@@ -87,7 +87,7 @@ def parse_events(events: Iterable[object]) -> History:
 
 
 class _Layouts:
-    """Reads events; it looks up the places of the fields only once for all events alike."""
+    """Reads events, and looks up field positions only once for each distinct layout."""
 
     def __init__(self) -> None:
         self.names = set[str]()
@@ -114,7 +114,7 @@ class _Layouts:
 
 
 class _Clock:
-    """Returns the time of each event, or one by its place if it has none."""
+    """Returns the time of each event, or derives one from its position if it has none."""
 
     def __init__(self) -> None:
         self._now_ns = -1
@@ -149,8 +149,9 @@ class _Clock:
 
 class _Reader:
     def __init__(self) -> None:
-        self._found: list[Operation | None] = []
-        # By process the operation that has not ended: its place in `_found`, its start, its event.
+        self._operations: list[Operation | None] = []
+        # Each process's pending operation: its index in `_operations`, its start time and its
+        # event.
         self._running: dict[int | str, tuple[int, int, _Event]] = {}
         self._clock = _Clock()
         self._has_keys = self._learns_keys = self._has_versions = False
@@ -168,11 +169,11 @@ class _Reader:
                     "completed. Put the events in chronological order, and use a separate process "
                     "for each client"
                 )
-            self._running[process] = len(self._found), now_ns, event
-            self._found.append(None)
+            self._running[process] = len(self._operations), now_ns, event
+            self._operations.append(None)
         elif call is not None:
             place, start_ns, invocation = call
-            self._found[place] = self._operation(start_ns, invocation, now_ns, event)
+            self._operations[place] = self._operation(start_ns, invocation, now_ns, event)
         elif _OUTCOMES.get(outcome) is not Outcome.UNKNOWN:
             raise HistoryError(
                 f"process {_edn(process)} completes an operation that it never invoked. Put the "
@@ -183,7 +184,7 @@ class _Reader:
         """Return all operations, including those that never ended."""
         for place, start_ns, event in self._running.values():
             nothing = event._replace(type="info", value=None, error=None, position=None)
-            self._found[place] = self._operation(start_ns, event, None, nothing)
+            self._operations[place] = self._operation(start_ns, event, None, nothing)
         self._clock.check()
         if self._has_keys and self._learns_keys:
             raise HistoryError(
@@ -195,7 +196,7 @@ class _Reader:
             if self._has_versions
             else ()
         )
-        return History([op for op in self._found if op is not None], notes)
+        return History([op for op in self._operations if op is not None], notes)
 
     def _operation(
         self, start_ns: int, invocation: _Event, end_ns: int | None, completion: _Event
@@ -241,7 +242,7 @@ class _Reader:
         if lock and asked is None:
             asked = lock
         if kind is not Kind.READ and asked is not None:
-            value = asked  # some clients record another value in the answer
+            value = asked  # some clients record another value in the completion
         expected = None
         if kind is Kind.CAS:
             if type(value) is not list or len(value) != _PAIR:
@@ -256,8 +257,9 @@ class _Reader:
     def _without_key(self, kind: Kind, key: Any, asked: Any, answered: Any) -> tuple[Any, Any, Any]:
         """Return the key of an operation, and its values without keys and versions.
 
-        The first item of a pair is the key if call and answer have the same. If it is nil in the
-        call and a number in the answer, as in Jepsen's test of etcd, it is the value's version.
+        The first item of a pair is the key if the invocation and the completion agree on it. If it
+        is nil in the invocation and a number in the completion, as in Jepsen's etcd test, it is a
+        version.
         """
         while _is_pair(kind, asked):
             first, asked = asked
@@ -300,7 +302,7 @@ def _edn(value: Any) -> str:
 
 
 def format_history(operations: Iterable[Operation]) -> str:
-    """Return a history in Jepsen's form, an event a line."""
+    """Return a history in Jepsen's format, one event per line."""
     events: list[tuple[int, int, dict[str, Any]]] = []
     last: dict[int | str, tuple[float, int]] = {}
     for operation in sorted(operations, key=_times):

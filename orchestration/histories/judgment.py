@@ -40,14 +40,14 @@ class Model(StrEnum):
 
 class Judgment(NamedTuple):
     verdict: Verdict
-    reason: str  # without a full stop
+    reason: str  # without a final period
     witness: Sequence[Operation]  # the few operations that show a violation, or all lost writes
     findings: RegisterFindings | SessionFindings | OrderFindings  # about the reads
     endings: Endings  # about the writes
 
     @property
     def contradiction(self) -> Witness | None:
-        """Why the reads violate the promise, if they do; lost writes are not considered."""
+        """Why the reads violate the model, if they do. Lost writes are not considered."""
         return self.findings.witness or self.endings.unwritten
 
 
@@ -57,17 +57,17 @@ def judge(
     steps: int | None = None,
     initial: Value = None,
 ) -> Judgment:
-    """Judge a history: its reads by the model, its acknowledged writes by the final reads.
+    """Check a history's reads against the model, and its acknowledged writes against final reads.
 
     A lost write is a violation under each model.
 
     Args:
         operations: In any order.
-        model: What the store promises.
+        model: The consistency model that the store guarantees.
         steps: The budget of `check_register`.
         initial: The value with which each register begins, if any.
     """
-    # To append an empty text changes nothing.
+    # Appending an empty string changes nothing.
     operations = [op for op in operations if op.value != "" or op.kind is not Kind.APPEND]
     if initial is not None and operations:
         operations = [*_initial_writes(operations, initial), *operations]
@@ -81,17 +81,17 @@ def judge(
             findings = check_sessions(operations)
     endings = find_endings(operations)
     witness = findings.witness or endings.unwritten
-    few: Sequence[Operation] = ()
+    evidence: Sequence[Operation] = ()
     if witness is not None:
-        verdict, reason, few = Verdict.VIOLATED, witness.sentence, witness.operations
+        verdict, reason, evidence = Verdict.VIOLATED, witness.sentence, witness.operations
     elif endings.lost:
         verdict, reason = Verdict.VIOLATED, lost(endings)
-        few = sorted(endings.lost, key=lambda op: op.start_ns)
+        evidence = sorted(endings.lost, key=lambda op: op.start_ns)
     elif not operations:
         verdict, reason = Verdict.UNKNOWN, "the history contains no operations"
     else:
         verdict, reason = _without_violation(findings, endings)
-    return Judgment(verdict, reason, few, findings, endings)
+    return Judgment(verdict, reason, evidence, findings, endings)
 
 
 def _initial_writes(operations: Sequence[Operation], initial: Value) -> list[Operation]:
@@ -182,13 +182,13 @@ def window(operations: Sequence[Operation], witness: Sequence[Operation]) -> lis
 
     # Without the final reads of other keys, which are all at about the same time.
     near = (op for op in operations if not (keys and op.is_final and op.key not in keys))
-    found: list[Operation] = []
+    selected: list[Operation] = []
     processes = {op.process for op in witness}
     for op in heapq.nsmallest(MOST_OPERATIONS, near, key=distance):
         if op.process in processes or len(processes) < MOST_PROCESSES:
             processes.add(op.process)
-            found.append(op)
-    return sorted(found, key=lambda op: op.start_ns)
+            selected.append(op)
+    return sorted(selected, key=lambda op: op.start_ns)
 
 
 def _end_ns(operation: Operation) -> int:
@@ -200,7 +200,7 @@ def _end_ns(operation: Operation) -> int:
 
 
 def parse_value(text: str) -> Value:
-    """Parse a value of the command line: a whole number, or a text with or without quotes."""
+    """Parse a command-line value: an integer, or a string with or without quotes."""
     try:
         value = json.loads(text)
     except ValueError:
@@ -228,12 +228,12 @@ def hints(operations: Sequence[Operation], witness: Sequence[Operation]) -> list
 
 
 def _twins(operations: Sequence[Operation], witness: Sequence[Operation]) -> set[str]:
-    """Sentences on keys and values that differ only in how they are written, such as 1 and "1"."""
+    """Describe keys and values that differ only in how they are written, such as 1 and "1"."""
     keys = {_folded(op.key): op.key for op in witness}
     values = {(op.key, _folded(value)): value for op in witness for value in op.observed}
-    found = set[str]()
+    sentences = set[str]()
     if len({op.key is None for op in operations}) > 1:
-        found.add(
+        sentences.add(
             "some operations have a key and others have none, so they use different registers"
         )
     for op in operations:
@@ -241,8 +241,8 @@ def _twins(operations: Sequence[Operation], witness: Sequence[Operation]) -> set
         if op.is_write:
             read = values.get((op.key, _folded(op.value)), op.value)
             pairs.append(("value", op.value, read))
-        found.update(_alike(name, this, that) for name, this, that in pairs if this != that)
-    return found
+        sentences.update(_alike(name, this, that) for name, this, that in pairs if this != that)
+    return sentences
 
 
 def _folded(value: Key | Value) -> str | None:

@@ -174,9 +174,9 @@ class Newest:
 
     def above(self, version: Version) -> Operation | None:
         """An operation that wrote or saw a newer version than this one, or None."""
-        for known in (self._by_time, self._by_position):
-            if known is not None and version.is_older(known):
-                return known.operation
+        for newest in (self._by_time, self._by_position):
+            if newest is not None and version.is_older(newest):
+                return newest.operation
         return None
 
 
@@ -202,13 +202,13 @@ class Versions:
     def writes_of(self, value: Value) -> Writes:
         """The writes that a value may come from; for an append the value ends with its text."""
         if value not in self._writes:
-            found = [*self._written.get(value, ())]
+            sources = [*self._written.get(value, ())]
             if isinstance(value, str):
                 for end in {value[-length:] for length in self._lengths}:
-                    found += self._appended.get(end, ())
-            found.sort(key=lambda op: op.start_ns)
-            done = accumulate((op.done_by_ns for op in found), max)
-            self._writes[value] = Writes([op.start_ns for op in found], [*done], found)
+                    sources += self._appended.get(end, ())
+            sources.sort(key=lambda op: op.start_ns)
+            done = accumulate((op.done_by_ns for op in sources), max)
+            self._writes[value] = Writes([op.start_ns for op in sources], [*done], sources)
         return self._writes[value]
 
     def seen_by(self, operation: Operation) -> Version | None:
@@ -235,10 +235,10 @@ def written(write: Operation) -> Version:
 
 
 def by_key(operations: Iterable[Operation]) -> Iterable[list[Operation]]:
-    found: defaultdict[Key, list[Operation]] = defaultdict(list)
+    groups: defaultdict[Key, list[Operation]] = defaultdict(list)
     for op in operations:
-        found[op.key].append(op)
-    return found.values()
+        groups[op.key].append(op)
+    return groups.values()
 
 
 def in_turn(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Newest]]:
@@ -255,7 +255,7 @@ def in_turn(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Newest
 class Witness(NamedTuple):
     """The evidence of a violation."""
 
-    sentence: str  # without a full stop
+    sentence: str  # without a final period
     operations: Sequence[Operation]  # the few operations that show it, by their start
 
 
@@ -274,7 +274,7 @@ def printable(text: str) -> str:
 def excerpt(text: str) -> str:
     """Return a text that is safe to print and fits in a message.
 
-    A long text loses its middle. Its checksum tells it apart from others with the same ends.
+    A long text is shortened in the middle. A checksum distinguishes texts with the same ends.
     """
     if len(text) <= LONGEST_TEXT:
         return printable(text)

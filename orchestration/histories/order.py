@@ -1,8 +1,8 @@
-"""Are all keys together strictly serializable, by the positions that the store reports?
+"""Checks strict serializability across all keys, using the positions that the store reports.
 
-Positions show in which order the versions of a key followed each other. So the operations form a
-graph, and a history is strictly serializable if and only if this has no cycle (Adya, Weak
-Consistency, 1999). Writes of one process with the same start are a batch: they happen at once.
+Positions give the order of a key's versions. The operations therefore form a graph, and a history
+is strictly serializable if and only if that graph has no cycle (Adya, Weak Consistency, 1999).
+Writes of one process with the same start time form a batch, which is atomic.
 
 The graph has an edge
 
@@ -10,10 +10,10 @@ The graph has an edge
 - from each read to the write of the version after the one that it saw;
 - from A to B if A had ended before B began.
 
-An order that explains the history keeps all edges, so that there is none if the graph has a cycle.
-Without a cycle there is an order that keeps all edges: no other version of a key comes between a
-version and its reads. The third kind takes only O(n) edges: one from each operation to the next
-start of an operation after its end, and one from each start to the next.
+A valid order respects all edges, so none exists if the graph has a cycle. An acyclic graph has an
+order that respects all edges, and in it no other version of a key comes between a version and its
+reads. The third kind needs only O(n) edges: one from each operation to the first start time after
+its end, and one from each start time to the next.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ class OrderFindings(NamedTuple):
     # Unknown if some operation has no position, and none can be found for it; or if several reads
     # may have seen deletes without a position, and not all combinations were tried.
     verdict: Verdict
-    reads: int  # how many reads were judged
+    reads: int  # how many reads were checked
     # How many reads found no value, and may have seen a delete with an unknown outcome. They are
-    # not judged, and may hide a violation.
+    # not checked, and may hide a violation.
     unjudged: int
     witness: Witness | None  # the operations that contradict each other, if any do
 
 
-class _ContradictionFound(Exception):  # noqa: N818 - a result, no error
+class _ContradictionFound(Exception):  # noqa: N818 - a result, not an error
     def __init__(self, sentence: str, *operations: Operation) -> None:
         super().__init__(sentence)
         part = sorted(dict.fromkeys(operations), key=lambda op: op.start_ns)
@@ -63,9 +63,10 @@ class _UndecidedError(Exception):
 
 
 def check_order(operations: Iterable[Operation]) -> OrderFindings:
-    """Judge a history by its positions, without the final reads.
+    """Check a history by its positions, ignoring final reads.
 
-    Unknown writes that no client saw are left out, too: that can hide a violation, not cause one.
+    Unknown writes that no client saw are also ignored. That can hide a violation, but cannot cause
+    one.
     """
     considered, unjudged = _without_doubtful(
         [
@@ -79,19 +80,19 @@ def check_order(operations: Iterable[Operation]) -> OrderFindings:
         _Graph(_find_versions(considered)).check()
     except _UndecidedError:
         verdict = Verdict.UNKNOWN
-    except _ContradictionFound as found:
-        verdict, witness = Verdict.VIOLATED, found.witness
+    except _ContradictionFound as contradiction:
+        verdict, witness = Verdict.VIOLATED, contradiction.witness
     reads = sum(not op.is_write for op in considered)
     return OrderFindings(verdict, reads, unjudged, witness)
 
 
 def _without_doubtful(operations: Sequence[Operation]) -> tuple[list[Operation], int]:
-    """Leave out reads that may have seen an unknown delete; returns also how many these are."""
+    """Drop reads that may have seen an unknown delete. Also return how many were dropped."""
     deletes: dict[Key, int] = {}
     for op in operations:
         if op.kind is Kind.DELETE and op.position is None and not op.is_ok:
             deletes[op.key] = min(op.start_ns, deletes.get(op.key, op.start_ns))
-    left = [
+    remaining = [
         op
         for op in operations
         if op.is_write
@@ -99,7 +100,7 @@ def _without_doubtful(operations: Sequence[Operation]) -> tuple[list[Operation],
         or op.position is not None
         or deletes.get(op.key, math.inf) > op.done_by_ns
     ]
-    return left, len(operations) - len(left)
+    return remaining, len(operations) - len(remaining)
 
 
 class _Graph:
@@ -113,15 +114,15 @@ class _Graph:
         # later delete.
         self._movable: dict[int, tuple[_KeyVersions, int]] = {}
         nodes: dict[object, int] = {}
-        for of_key in versions:
-            for op in (*filter(None, of_key.writes), *chain(*of_key.reads)):
+        for key_versions in versions:
+            for op in (*filter(None, key_versions.writes), *chain(*key_versions.reads)):
                 same = _batch_of(op) if op.is_write else id(op)
                 node = self._node[id(op)] = nodes.setdefault(same, len(nodes))
                 if node == len(self._members):
                     self._members.append([])
                 self._members[node].append(op)
-            absent = (read for read in of_key.reads[0] if read.position is None)
-            self._movable.update((self._node[id(read)], (of_key, 0)) for read in absent)
+            absent = (read for read in key_versions.reads[0] if read.position is None)
+            self._movable.update((self._node[id(read)], (key_versions, 0)) for read in absent)
 
     def check(self) -> None:
         """Look for cycles; one may vanish if a read without a value saw a later delete instead."""
@@ -156,7 +157,7 @@ class _Graph:
     def _move(self, read: int, version: int) -> None:
         """Assume that a read saw a later version.
 
-        If no other read on the cycle can have done so, this one must have: so no move is undone.
+        If no other read on the cycle can have done so, this one must have, so no move is undone.
         """
         versions, index = self._movable[read]
         (operation,) = self._members[read]
@@ -173,7 +174,7 @@ class _Graph:
         return [node for node in min(cycles, key=len, default=[]) if node < len(self._members)]
 
     def _edges(self) -> list[list[int]]:
-        """For each node those to which it has an edge."""
+        """Return the successors of each node."""
         starts = sorted({members[0].start_ns for members in self._members})
         first = len(self._members)
         after: list[list[int]] = [[] for _ in range(first + len(starts))]
@@ -212,12 +213,12 @@ def _find_cycle(after: Sequence[Sequence[int]]) -> list[int]:
                 free.append(other)
     # Each remaining node has a remaining one before it, so that going back ends in a cycle.
     previous = {other: node for node in left for other in after[node]}
-    way: dict[int, int] = {}
+    path: dict[int, int] = {}
     node = min(left, default=-1)
-    while left and node not in way:
-        way[node] = len(way)
+    while left and node not in path:
+        path[node] = len(path)
         node = previous[node]
-    return [*way][way.get(node, 0) :]
+    return [*path][path.get(node, 0) :]
 
 
 def _shortest_cycle(start: int, after: Sequence[Sequence[int]]) -> list[int]:
@@ -229,10 +230,10 @@ def _shortest_cycle(start: int, after: Sequence[Sequence[int]]) -> list[int]:
             if other not in came_from:
                 came_from[other] = node
                 waiting.append(other)
-    way = [came_from[start]]
-    while way[-1] != start:
-        way.append(came_from[way[-1]])
-    return way[::-1]
+    path = [came_from[start]]
+    while path[-1] != start:
+        path.append(came_from[path[-1]])
+    return path[::-1]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -247,7 +248,7 @@ class _Placed:
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self.writes: dict[Position, Operation] = {}
-        self.unknown: list[Operation] = []  # writes without an answer, and so without a position
+        self.unknown: list[Operation] = []  # writes without a response, and so without a position
         for op in operations:
             if not op.is_write:
                 continue
@@ -287,10 +288,10 @@ class _Placed:
         for position, read in self.reads:
             if position is _START:
                 continue
-            known = first.setdefault(position, read)
-            if known.value != read.value:
-                raise _ContradictionFound(_same_position(read, known), read, known)
-            if read.done_by_ns < known.done_by_ns:
+            earliest = first.setdefault(position, read)
+            if earliest.value != read.value:
+                raise _ContradictionFound(_same_position(read, earliest), read, earliest)
+            if read.done_by_ns < earliest.done_by_ns:
                 first[position] = read
         self.unknown.sort(key=lambda op: op.start_ns)
         doubtful = []
@@ -313,7 +314,7 @@ def _same_position(first: Operation, second: Operation) -> str:
 
 
 def _batch_of(write: Operation) -> tuple[int | str, int]:
-    """What only the writes of one batch have in common: their process and their start."""
+    """Return the identity of a write's batch: its process and its start time."""
     return write.process, write.start_ns
 
 
@@ -334,7 +335,7 @@ class _KeyVersions:
             self.reads[bisect_left(positions, position)].append(read)
 
     def next_without_value(self, version: int, before_ns: float) -> int | None:
-        """The first delete from this version on that had begun by then."""
+        """Return the first delete at or after this version that had begun by `before_ns`."""
         for index, write in enumerate(self.writes[version:], version):
             if write and write.kind is Kind.DELETE and write.start_ns <= before_ns:
                 return index
@@ -342,7 +343,7 @@ class _KeyVersions:
 
 
 def _find_versions(operations: Iterable[Operation]) -> list[_KeyVersions]:
-    placed = [_Placed(of_key) for of_key in by_key(operations)]
+    placed = [_Placed(key_operations) for key_operations in by_key(operations)]
     _complete_batches(placed)
     return [_KeyVersions(key) for key in placed]
 
@@ -353,14 +354,17 @@ def _complete_batches(keys: Sequence[_Placed]) -> None:
     If there was a choice, it may be wrong for the other keys.
     """
     doubtful = {_batch_of(write) for key in keys for write in key.doubtful}
-    found: dict[tuple[int | str, int], Position] = {}
+    batch_positions: dict[tuple[int | str, int], Position] = {}
     for key in keys:
         for position, write in key.writes.items():
-            if write.position is None and found.setdefault(_batch_of(write), position) != position:
+            if (
+                write.position is None
+                and batch_positions.setdefault(_batch_of(write), position) != position
+            ):
                 raise _UndecidedError
     for key in keys:
         for write in key.unknown:
-            common = found.get(_batch_of(write))
+            common = batch_positions.get(_batch_of(write))
             if common is None:
                 continue
             if _batch_of(write) in doubtful:

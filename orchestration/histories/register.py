@@ -1,8 +1,8 @@
-"""Is each key of a history linearizable, and which few operations show that it is not?
+"""Checks whether each key of a history is linearizable, and finds a small counterexample if not.
 
-Keys are judged one by one, since a history is linearizable if each of its keys is (Herlihy and
-Wing, 1990). A register begins without a value. Final reads are left out, since any replica may have
-answered them.
+Keys are checked separately, because a history is linearizable if each of its keys is (Herlihy and
+Wing, 1990). A register initially has no value. Final reads are ignored, because any replica may
+have served them.
 """
 
 from __future__ import annotations
@@ -79,23 +79,23 @@ def check_register(operations: Iterable[Operation], steps: int | None = None) ->
     if steps is None:
         steps = max(LEAST_STEPS, STEPS_PER_OPERATION * sum(map(len, by_key.values())))
     budget = Budget(steps)
-    first: Witness | None = None
-    found: dict[Verdict, list[Key]] = {verdict: [] for verdict in Verdict}
+    first_witness: Witness | None = None
+    keys_by_verdict: dict[Verdict, list[Key]] = {verdict: [] for verdict in Verdict}
     # Keys with few operations first, so that a long search does not use up their budget.
-    for key, of_key in sorted(by_key.items(), key=lambda item: len(item[1])):
-        verdict, witness = _judge(of_key, budget)
-        found[verdict].append(key)
-        first = first or witness
-    violated, undecided = found[Verdict.VIOLATED], found[Verdict.UNKNOWN]
+    for key, key_operations in sorted(by_key.items(), key=lambda item: len(item[1])):
+        verdict, witness = _check_key(key_operations, budget)
+        keys_by_verdict[verdict].append(key)
+        first_witness = first_witness or witness
+    violated, undecided = keys_by_verdict[Verdict.VIOLATED], keys_by_verdict[Verdict.UNKNOWN]
     verdict = Verdict.UNKNOWN if undecided else Verdict.VALID
     verdict = Verdict.VIOLATED if violated else verdict
-    findings = RegisterFindings(verdict, reads, violated, undecided, first)
+    findings = RegisterFindings(verdict, reads, violated, undecided, first_witness)
     findings.compared, findings.steps = compared, steps
     return findings
 
 
-def _judge(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict, Witness | None]:
-    """Judge one key, and explain a violation."""
+def _check_key(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict, Witness | None]:
+    """Check one key, and explain a violation."""
     zones = _zones(operations)
     if zones is None:
         operations = _without_unseen(operations)
@@ -118,15 +118,17 @@ def _judge(operations: Sequence[Operation], budget: Budget) -> tuple[Verdict, Wi
     verdict = find_order(operations, budget)
     if verdict is not Verdict.VIOLATED:
         return verdict, None
-    left = Budget(_SHRINKING_STEPS)
-    part = _smallest_part(operations, lambda some: find_order(some, left) is Verdict.VIOLATED)
+    shrinking_budget = Budget(_SHRINKING_STEPS)
+    part = _smallest_part(
+        operations, lambda some: find_order(some, shrinking_budget) is Verdict.VIOLATED
+    )
     last = next(op for op in reversed(part) if op.observed)
     sentence = f"{acted(last)}, but that is impossible in every valid order of the operations"
     return verdict, Witness(sentence, part)
 
 
 def _without_unseen(operations: Sequence[Operation]) -> list[Operation]:
-    """Leave out unknown writes whose value no client saw: they may not have happened."""
+    """Drop unknown writes whose value no client saw, because they may not have happened."""
     seen = {value for op in operations for value in op.observed}
     if any(op.kind is Kind.APPEND for op in operations):
         # A value may consist of several appended texts.
@@ -150,11 +152,11 @@ def find_unwritten(operations: Iterable[Operation], versions: Versions) -> Witne
 def _find_outdated(operations: Sequence[Operation], versions: Versions) -> Witness | None:
     """Find a read of a value that a later write had certainly replaced.
 
-    Most violations in practice are of this kind, and finding them takes no search.
+    Most violations in practice are of this kind, and finding them requires no search.
     """
     for read, newest in in_turn(operations):
         seen = versions.seen_by(read) if read.is_ok and not read.is_write else None
-        # By times alone: positions may be wrong.
+        # Compare times only, because positions may be wrong.
         missed = newest.above(seen._replace(position=None)) if seen else None
         if missed is not None:
             sources = [op for op in operations if op.is_write and op.value == read.value]
@@ -164,16 +166,16 @@ def _find_outdated(operations: Sequence[Operation], versions: Versions) -> Witne
 
 
 # --------------------------------------------------------------------------------------------------
-# Judges histories in which each value is written once, in the time that sorting takes.
+# Checks histories in which each value is written once, in O(n log n) time.
 #
 # Gibbons and Korach, Testing Shared Memories (1997). A write and the reads of its value are a zone.
 # Let f be the first end and s the last start within a zone: A has to precede B if f(A) < s(B).
 #
 # Two zones contradict each other if each has to precede the other: the register would go from one
 # value to the other and back, but nothing writes the first value again. If no two zones contradict
-# each other, all can be put in order, since there is no longer cycle either. For on a cycle let A
-# have the largest f, and let B and C follow it. Then f(C) <= f(A) < s(B): C has to precede B, which
-# has to precede C, so that these two contradict each other.
+# each other, all zones can be ordered, because there is then no longer cycle either. Proof: on a
+# cycle, let A have the largest f, and let B and C follow it. Then f(C) <= f(A) < s(B), so C must
+# precede B. B must also precede C, so these two contradict each other.
 
 
 class _Zone(NamedTuple):
@@ -229,21 +231,25 @@ def _contradiction(zones: Iterable[_Zone]) -> tuple[_Zone, _Zone] | None:
     return None
 
 
-def _explain_contradiction(operations: Sequence[Operation], one: _Zone, other: _Zone) -> Witness:
+def _explain_contradiction(
+    operations: Sequence[Operation], zone_a: _Zone, zone_b: _Zone
+) -> Witness:
     """Explain why one value cannot have been there both before and after the other.
 
-    Often a single operation on the other value shows it. Otherwise it takes two of each value; the
-    last of these four is a read, since a write would have begun after reads of its own value.
+    A single operation on the other value often shows it. Otherwise two per value are required. The
+    last of these four is a read, because a write would have begun after reads of its own value.
     """
-    same = {zone: [op for op in operations if op.value == zone.value] for zone in (one, other)}
-    first = {zone: min(found, key=lambda op: op.done_by_ns) for zone, found in same.items()}
-    last = {zone: max(found, key=lambda op: op.start_ns) for zone, found in same.items()}
-    for old, new in ((one, other), (other, one)):
-        for between in same[new]:
+    by_zone = {
+        zone: [op for op in operations if op.value == zone.value] for zone in (zone_a, zone_b)
+    }
+    first = {zone: min(ops, key=lambda op: op.done_by_ns) for zone, ops in by_zone.items()}
+    last = {zone: max(ops, key=lambda op: op.start_ns) for zone, ops in by_zone.items()}
+    for old, new in ((zone_a, zone_b), (zone_b, zone_a)):
+        for between in by_zone[new]:
             if old.end_ns < between.start_ns and between.done_by_ns < old.start_ns:
                 before = [] if old.value is None else [first[old]]
                 return Witness(outdated(last[old], between), [*before, between, last[old]])
-    new, old = sorted((one, other), key=lambda zone: zone.start_ns)
+    new, old = sorted((zone_a, zone_b), key=lambda zone: zone.start_ns)
     part = [*first.values(), *last.values()]
     return Witness(outdated(last[old], last[new]), sorted(part, key=lambda op: op.start_ns))
 
@@ -253,8 +259,9 @@ def _smallest_part(
 ) -> list[Operation]:
     """Reduce the operations of one key to a few that already contradict each other.
 
-    An operation may be left out if no remaining one can have seen its value. An order that explains
-    all operations would then explain the remaining ones, too: if these have none, all have none.
+    An operation can be dropped if no remaining operation can have seen its value. Any valid order
+    of all operations is then also valid for the remaining ones, so a violation among the remaining
+    ones is a violation of the whole history.
     """
     ordered = sorted(operations, key=lambda op: op.start_ns)
     sources = _Sources(ordered)
@@ -284,16 +291,16 @@ class _Sources:
 
     def added_to(self, kept: Iterable[int]) -> set[int]:
         """Add the writes whose values these operations may have seen, and so on for the writes."""
-        waiting, found = list(kept), set[int]()
-        while waiting:
-            index = waiting.pop()
-            if index not in found:
-                found.add(index)
+        pending, closure = list(kept), set[int]()
+        while pending:
+            index = pending.pop()
+            if index not in closure:
+                closure.add(index)
                 for value in self._ordered[index].observed:
-                    waiting += self._of(self._ordered[index], value)
-        return found
+                    pending += self._writes_seen(self._ordered[index], value)
+        return closure
 
-    def _of(self, reader: Operation, value: Value) -> list[int]:
+    def _writes_seen(self, reader: Operation, value: Value) -> list[int]:
         """The writes of a value that an operation may have seen; at least the last one before."""
         if self._has_appends:  # all that began before may have added to the value
             return [
@@ -306,21 +313,21 @@ class _Sources:
         newest = self._newest[ended - 1] if ended else 0
         writes = self._versions.writes_of(value)
         at = bisect_right(writes.starts, reader.done_by_ns)
-        found: list[int] = []
-        while at and (writes.done[at - 1] >= newest or not found):
+        indexes: list[int] = []
+        while at and (writes.done[at - 1] >= newest or not indexes):
             at -= 1
             if writes.operations[at] is not reader:
-                found.append(self._index[id(writes.operations[at])])
-        return found
+                indexes.append(self._index[id(writes.operations[at])])
+        return indexes
 
 
 # --------------------------------------------------------------------------------------------------
 # Searches for an order of the operations on one register that explains what they saw.
 #
-# The search of Wing and Gong (1993), with Lowe's memory of the states that were tried (2017). It
-# adds one operation after the other to an order. An operation may come next if no remaining one had
-# ended before it began. If none of these fits the register's value, the search goes back. It is
-# quick enough by these rules:
+# This is the search of Wing and Gong (1993), with Lowe's memoization of visited states (2017). It
+# extends an order by one operation at a time. An operation can come next if no remaining operation
+# ended before it began. If no such operation matches the register's value, the search backtracks.
+# These rules prune it:
 #
 # - a read that fits is added at once, since it changes nothing;
 # - of unknown writes with the same effect the earliest comes first, so that only a count is kept;
@@ -328,14 +335,15 @@ class _Sources:
 # - an unknown write is added only if its value is needed next: otherwise it may not have happened;
 # - where texts are appended, the value has to be the beginning of what the next reads saw.
 #
-# Still the time grows exponentially with the number of concurrent writes, so that it has a budget.
+# The time still grows exponentially with the number of concurrent writes, so the search has a
+# budget.
 
 # How many of the next reads are compared with an appended text.
 _AHEAD = 8
 
 
 class Budget:
-    """How many steps all searches together may still take; a step looks at one operation."""
+    """The number of steps left for all searches together. A step examines one operation."""
 
     def __init__(self, steps: int) -> None:
         self.steps = steps
@@ -349,10 +357,10 @@ class Budget:
 class _State(NamedTuple):
     """The operations in the order so far, and the register's value after them."""
 
-    low: int  # it has all certain operations before this index
-    above: int  # those that it has from there on, as bits
+    low: int  # all certain operations before this index are in the order
+    above: int  # a bitmask of the later operations that are in the order
     value: Value
-    used: tuple[int, ...]  # how many unknown writes it has of each slot
+    used: tuple[int, ...]  # for each slot, how many unknown writes are in the order
 
 
 class _Unknown(NamedTuple):
@@ -366,7 +374,7 @@ class _Unknown(NamedTuple):
 
 
 def find_order(operations: Iterable[Operation], budget: Budget) -> Verdict:
-    """Whether a register that begins without a value may have had this history of one key.
+    """Check whether this history of one key is linearizable, starting without a value.
 
     The verdict is unknown if the budget was too small.
     """
@@ -415,7 +423,7 @@ class _Search:
         self.unknown: dict[Value, list[_Unknown]] = {}
         self.slots = 0
         unknown = [op for op in operations if op.is_write and not op.is_ok]
-        # The time from which on an unknown write may have replaced a text.
+        # The earliest time at which an unknown write may have replaced a text.
         self.replaced_ns = min(
             (op.start_ns for op in unknown if op.kind is not Kind.APPEND), default=math.inf
         )
@@ -432,25 +440,25 @@ class _Search:
             if self.texts or times[value] > 1 or value in self.compared or value in replaced:
                 slot = self.slots
                 self.slots += 1
-            found = _Unknown(same[0], sorted(op.start_ns for op in same), slot)
-            self.unknown.setdefault(value, []).append(found)
+            group = _Unknown(same[0], sorted(op.start_ns for op in same), slot)
+            self.unknown.setdefault(value, []).append(group)
 
     def candidates_at(self, low: int, above: int) -> list[int]:
         """The certain operations that may come next: no remaining one ended before they began."""
-        found: list[int] = []
+        candidates: list[int] = []
         first_end = math.inf
         left = ~above
         while True:
             bit = left & -left
             index = low + bit.bit_length() - 1
             if index >= len(self.starts) or self.starts[index] > first_end:
-                return found
-            found.append(index)
+                return candidates
+            candidates.append(index)
             first_end = min(first_end, self.ends[index])
             left ^= bit
 
     def add_reads(self, state: _State) -> tuple[_State, list[int]]:
-        """Add all reads that fit; returns also which certain operations may come next."""
+        """Add all matching reads. Also return the certain operations that may come next."""
         while True:
             candidates = self.candidates_at(state.low, state.above)
             fitting = [
@@ -526,5 +534,5 @@ def _counted(used: tuple[int, ...], slot: int | None) -> tuple[int, ...]:
 def _added(state: _State, index: int, value: Value) -> _State:
     """The state after one more certain operation, which leaves this value."""
     above = state.above | 1 << (index - state.low)
-    done = (~above & (above + 1)).bit_length() - 1
-    return _State(state.low + done, above >> done, value, state.used)
+    prefix_length = (~above & (above + 1)).bit_length() - 1
+    return _State(state.low + prefix_length, above >> prefix_length, value, state.used)

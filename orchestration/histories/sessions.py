@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 class SessionFindings(NamedTuple):
     verdict: Verdict
-    reads: int  # how many reads were judged
+    reads: int  # how many reads were checked
     stale: int  # how many of them were stale
     own_writes_missed: int  # how many missed a write of their own process
     backward: int  # how many saw an older version than an earlier read of their process
@@ -49,16 +49,16 @@ class SessionFindings(NamedTuple):
 
 
 def check_sessions(operations: Iterable[Operation]) -> SessionFindings:
-    """Judge the reads of a history, except final reads, which belong to no session."""
+    """Check the reads of a history, except final reads, which belong to no session."""
     reads = stale = own_writes_missed = backward = 0
     unwritten: list[Witness] = []
     broken: Witness | None = None
-    for of_key in by_key(op for op in operations if not op.is_final):
-        versions = Versions(of_key)
-        unwritten += filter(None, [find_unwritten(of_key, versions)])
+    for key_operations in by_key(op for op in operations if not op.is_final):
+        versions = Versions(key_operations)
+        unwritten += filter(None, [find_unwritten(key_operations, versions)])
         own_writes: defaultdict[int | str, Newest] = defaultdict(Newest)
         own_reads: defaultdict[int | str, Newest] = defaultdict(Newest)
-        for op, acknowledged in in_turn(of_key):
+        for op, acknowledged in in_turn(key_operations):
             if op.is_write and op.is_ok:
                 own_writes[op.process].add(written(op))
             seen = versions.seen_by(op) if op.is_ok and not op.is_write else None
@@ -91,14 +91,14 @@ def behind(read: Operation, before: Operation) -> Witness:
 # Which acknowledged writes are lost, and which unknown ones happened.
 #
 # Final reads show the last version of a key. An acknowledged write is lost if all final reads show
-# an older version. It is not judged if a later acknowledged write has replaced it, which would hide
-# the loss. So the count is exact for keys that are written once.
+# an older version. A write is not checked if a later acknowledged write replaced it, because that
+# would hide the loss. The count is therefore exact for keys that are written once.
 
 
 class Endings(NamedTuple):
-    """What became of the writes of a history."""
+    """The final state of a history's writes."""
 
-    judged: int  # how many acknowledged writes were judged
+    judged: int  # how many acknowledged writes were checked
     lost: Sequence[Operation]  # those of them that are lost
     happened: int  # how many unknown writes a client has read
     absent: int  # how many of the others the final reads did not show
@@ -118,7 +118,7 @@ class _Key:
     def versions(self) -> Versions:
         return Versions(self.operations)
 
-    def is_left(self, write: Operation) -> bool | None:
+    def has_survived(self, write: Operation) -> bool | None:
         """Whether a final read shows this write or a newer one; None without a later final read."""
         end_ns = write.end_ns
         later = [read for read in self.final if end_ns is None or end_ns < read.start_ns]
@@ -133,7 +133,7 @@ class _Key:
         value = write.value
         if value is not None and value in self._observed and self._sources[value] == 1:
             return "happened"
-        return "absent" if self.is_left(write) is False else "open"
+        return "absent" if self.has_survived(write) is False else "open"
 
 
 def find_endings(operations: Iterable[Operation]) -> Endings:
@@ -142,8 +142,8 @@ def find_endings(operations: Iterable[Operation]) -> Endings:
     lost: list[Operation] = []
     unwritten: Witness | None = None
     fates = dict.fromkeys(("happened", "absent", "open"), 0)
-    for of_key in by_key(operations):
-        key = _Key(of_key)
+    for key_operations in by_key(operations):
+        key = _Key(key_operations)
         for write in key.writes:
             if not write.is_ok:
                 fates[key.fate(write)] += 1
@@ -156,14 +156,14 @@ def find_endings(operations: Iterable[Operation]) -> Endings:
             newest.add(written(write))
         for write in acknowledged:
             if write.process != START and newest.above(written(write)) is None:
-                is_left = key.is_left(write)
-                judged += is_left is not None
-                lost += [write] if is_left is False else []
+                has_survived = key.has_survived(write)
+                judged += has_survived is not None
+                lost += [write] if has_survived is False else []
     return Endings(judged, lost, **fates, unwritten=unwritten)
 
 
 def first_loss(operations: Iterable[Operation], endings: Endings) -> Witness | None:
-    """Return the first lost write, and the read from which on no client saw it."""
+    """Return the first lost write, and the read after which no client saw it again."""
     if not endings.lost:
         return None
     write = min(endings.lost, key=lambda op: op.start_ns)
@@ -172,7 +172,7 @@ def first_loss(operations: Iterable[Operation], endings: Endings) -> Witness | N
     reads = (op for op in key.operations if op.kind is Kind.READ and op.is_ok)
     later = sorted((op for op in reads if op.start_ns > since), key=lambda op: -op.start_ns)
     missing = [*takewhile(lambda read: key.misses(read, write), later)]
-    # If a client saw the write after the final reads, one of these is shown: they alone decide.
+    # If a client saw the write after the final reads, show a final read: only those decide.
     read = (missing or [op for op in later if op.is_final])[-1]
     return lost_write(write, read)
 

@@ -1,8 +1,8 @@
-"""Figures of runs that never happened, with the noise that real ones have.
+"""Simulated run results with realistic noise.
 
-A write waits for the k-th of five uniform link delays, drawn anew, and for a system whose cost per
-write is lognormal. That cost drifts from block to block (an autoregressive load on the machine),
-and some trials are disturbed: a few of their writes meet a pause.
+A write waits for the k-th of five independent uniform link delays, plus a lognormal processing
+time. The processing time drifts from block to block (an autoregressive load on the machine). In
+some trials, a few writes are also delayed by a pause.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ DISTURBED_SHARE, PAUSE_MS = 0.1, (5.0, 30.0)
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """What decides a run's figures besides chance.
+    """The parameters that determine a run's results, apart from noise.
 
     Attributes:
-        max_delay_ms: Of the link delays; the least is 0.
-        writes: In each trial.
-        slowness: What every response time is multiplied by.
+        max_delay_ms: The longest link delay; the shortest is 0.
+        writes: The number of writes per trial.
+        slowness: A factor applied to every response time.
     """
 
     max_delay_ms: float = 20.0
@@ -40,7 +40,7 @@ class Store:
 def figures_of_run(
     store: Store, k: int, blocks: int, rng: np.random.Generator
 ) -> Mapping[str, np.ndarray]:
-    """Return by statistic one value a block, in ms, in the order of time."""
+    """Return one value in ms per block for each statistic, in chronological order."""
     load = 0.0
     trials = []
     for _ in range(blocks):

@@ -1,8 +1,8 @@
-"""Comparisons of a store with itself, a table of six k with seven figures each.
+"""Simulated comparisons of a store with itself: six values of k with seven metrics each.
 
-A figure of a trial is, on the scale of logarithms, what its run has in common (a restart changes
-it) and what the trial adds, which may drift from trial to trial. Figures are drawn apart from each
-other, though those of one k move together: so there are more tables with an alarm than in reality.
+On a log scale, a trial's metric is the sum of a per-run effect, which a restart changes, and a
+per-trial effect, which may drift. Metrics are drawn independently, although real metrics of one k
+are correlated, so the simulation overestimates the false alarm rate.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ import numpy as np
 from orchestration.analysis.stats import ASSUMED_PERCENT, Calibrated, change, judge, noise_floor
 
 CELLS, FIGURES = 6, 7
-# No floor of a calibration is below this many deviations of the difference between two runs. So
-# smaller ones need not be judged, which is nearly all.
+# No calibrated floor is below this many standard deviations of the difference between two runs.
+# Smaller differences, which are nearly all of them, need not be checked.
 LEAST_DEVIATIONS = 3.0
 
 
@@ -25,9 +25,9 @@ class Noise:
     """What makes identical runs differ, as standard deviations of logarithms (0.02 is 2%).
 
     Attributes:
-        restart: Of what the trials of a run have in common.
-        trial: Of what each trial adds.
-        memory: The correlation of what neighbouring trials add.
+        restart: The per-run effect.
+        trial: The per-trial effect.
+        memory: The correlation between the effects of consecutive trials.
     """
 
     restart: float
@@ -38,7 +38,7 @@ class Noise:
 def runs_of(
     noise: Noise | list[Noise], shape: tuple[int, ...], trials: int, rng: np.random.Generator
 ) -> np.ndarray:
-    """Return logarithms of figures by `shape`, whose last axis is of `noise` if that is a list."""
+    """Return log metrics of this shape. If `noise` is a list, it applies along the last axis."""
     kinds = noise if isinstance(noise, list) else [noise]
     restart, trial, memory = (
         np.array([getattr(kind, name) for kind in kinds]) for name in ("restart", "trial", "memory")
@@ -46,8 +46,8 @@ def runs_of(
     added = rng.normal(size=(trials, *shape))
     for index in range(1, trials):
         added[index] = memory * added[index - 1] + np.sqrt(1 - memory**2) * added[index]
-    found: np.ndarray = np.moveaxis(trial * added, 0, -1)
-    return found + (restart * rng.normal(size=shape))[..., None]
+    trial_effects: np.ndarray = np.moveaxis(trial * added, 0, -1)
+    return trial_effects + (restart * rng.normal(size=shape))[..., None]
 
 
 def share_with_alarm(
@@ -58,13 +58,13 @@ def share_with_alarm(
     calibrated_runs: int | None,
     tables: int = 1_000,
 ) -> float:
-    """Return in which share of tables any figure is called changed, though nothing changed.
+    """Return the fraction of tables that report a change although nothing changed.
 
     Args:
-        noise: Of all figures, or of each.
-        trials: Of each run.
-        rng: Where chance is from.
-        calibrated_runs: How many runs there are to calibrate with, if any.
+        noise: One value for all metrics, or one per metric.
+        trials: The number of trials per run.
+        rng: The random number generator.
+        calibrated_runs: The number of calibration runs, if any.
         tables: How many comparisons are made.
     """
     shape = (tables, CELLS * FIGURES)

@@ -1,4 +1,4 @@
-"""Changes between two runs and what they are called, against scipy and by simulation."""
+"""Changes between two runs and their classification, checked against scipy and by simulation."""
 
 from __future__ import annotations
 
@@ -40,28 +40,28 @@ def test_interval_is_that_of_welch_on_logarithms(base, new):
     expected = reference.ttest_ind(np.log(new), np.log(base), equal_var=False)
     limits = expected.confidence_interval(0.95)
     assume(max(abs(limits.low), abs(limits.high)) < math.log(1000))
-    found = change(base, new)
+    observed = change(base, new)
     ratio = np.mean(np.log(new)) - np.mean(np.log(base))
-    assert found.estimate == pytest.approx(100 * np.expm1(ratio), rel=1e-6, abs=1e-6)
-    assert found.low == pytest.approx(100 * np.expm1(limits.low), rel=1e-6, abs=1e-6)
-    assert found.high == pytest.approx(100 * np.expm1(limits.high), rel=1e-6, abs=1e-6)
+    assert observed.estimate == pytest.approx(100 * np.expm1(ratio), rel=1e-6, abs=1e-6)
+    assert observed.low == pytest.approx(100 * np.expm1(limits.low), rel=1e-6, abs=1e-6)
+    assert observed.high == pytest.approx(100 * np.expm1(limits.high), rel=1e-6, abs=1e-6)
 
 
 @given(per_trial, per_trial)
 def test_change_back_undoes_the_change(base, new):
-    """NEW against BASE and BASE against NEW are reciprocal, interval and all."""
+    """Swapping BASE and NEW gives the reciprocal estimate and interval."""
     there, back = change(base, new), change(new, base)
-    for one, other in ((there.low, back.high), (there.estimate, back.estimate)):
-        assert (1 + one / 100) * (1 + other / 100) == pytest.approx(1, rel=1e-6)
+    for forward, backward in ((there.low, back.high), (there.estimate, back.estimate)):
+        assert (1 + forward / 100) * (1 + backward / 100) == pytest.approx(1, rel=1e-6)
 
 
 @given(per_trial, per_trial, st.floats(0.001, 1000))
 def test_change_does_not_depend_on_the_unit(base, new, factor):
     """Seconds or milliseconds: the change in percent is the same."""
-    one = change(base, new)
+    original = change(base, new)
     other = change([factor * value for value in base], [factor * value for value in new])
     assert (other.low, other.estimate, other.high) == pytest.approx(
-        (one.low, one.estimate, one.high), rel=1e-5, abs=1e-5
+        (original.low, original.estimate, original.high), rel=1e-5, abs=1e-5
     )
 
 
@@ -72,9 +72,9 @@ def test_equal_trials_have_a_change_of_no_width():
 
 
 def test_two_trials_that_differ_wildly_give_a_finite_interval():
-    """Nothing is known then, and that can be written as JSON."""
-    found = change([0.001, 1e6], [0.001, 1e6])
-    assert (found.low, found.high) == (pytest.approx(-99.9), pytest.approx(99_900))
+    """The interval is uninformative, but can be written as JSON."""
+    observed = change([0.001, 1e6], [0.001, 1e6])
+    assert (observed.low, observed.high) == (pytest.approx(-99.9), pytest.approx(99_900))
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def test_two_trials_that_differ_wildly_give_a_finite_interval():
         ([1.0, 2.0], [1.0, math.inf], "finite"),
     ],
 )
-def test_change_of_what_has_no_ratio_is_refused(base, new, complaint):
+def test_change_without_a_defined_ratio_is_refused(base, new, complaint):
     """One trial, zero, and what is not finite raise instead of giving a NaN."""
     with pytest.raises(ValueError, match=complaint):
         change(base, new)
@@ -102,8 +102,8 @@ def test_estimate_can_be_checked_by_hand():
     assert change(base, new).estimate == pytest.approx(200)
 
 
-def test_interval_knows_what_a_restart_changes_if_that_was_measured():
-    """It is never narrower than that, and not widened where trials differ by more."""
+def test_interval_includes_measured_restart_noise():
+    """It is never narrower than the restart noise, and is not widened if trials vary more."""
     calm = change([2.0, 2.0], [3.0, 3.0], math.log(1.1))
     assert calm == Change(near(150 / 1.1 - 100), near(50), near(65))
     assert change([2.0, 2.2], [3.0, 3.5], 0.001) == change([2.0, 2.2], [3.0, 3.5])
@@ -123,7 +123,7 @@ def test_interval_knows_what_a_restart_changes_if_that_was_measured():
     ],
 )
 def test_outcome_follows_from_estimate_interval_and_floor(low, estimate, high, outcome):
-    """Beside a floor of 3%: beyond it, or within it, with or without more than chance shows."""
+    """With a floor of 3%: beyond the floor, or within it with or without significance."""
     assert judge(Change(low, estimate, high), 3.0) == outcome
 
 
@@ -138,20 +138,20 @@ def test_outcome_follows_from_estimate_interval_and_floor(low, estimate, high, o
         (-40.0, 40.0, "within noise"),
     ],
 )
-def test_no_change_takes_a_margin_that_holds_the_whole_interval(low, high, outcome):
-    """A margin of 5% is the user's word that 4% do not matter, also where they are certain."""
-    found = Change(low, (low + high) / 2, high)
-    assert judge(found, 3.0, 5.0) == outcome
-    assert judge(found, 3.0) != "no change"
+def test_no_change_requires_the_whole_interval_within_the_margin(low, high, outcome):
+    """A margin of 5% means that a change of 4% does not matter, even if it is significant."""
+    observed = Change(low, (low + high) / 2, high)
+    assert judge(observed, 3.0, 5.0) == outcome
+    assert judge(observed, 3.0) != "no change"
 
 
 @given(percents, percents, st.floats(0.1, 100), st.floats(0.1, 100))
-def test_higher_floor_never_declares_more(one, other, f, g):
-    """What is no change beyond a floor is none beyond a higher one."""
-    found = Change(min(one, other), (one + other) / 2, max(one, other))
+def test_higher_floor_never_declares_more(first, second, f, g):
+    """A change within one floor is also within any higher floor."""
+    observed = Change(min(first, second), (first + second) / 2, max(first, second))
     declared = {"higher", "lower"}
-    if judge(found, max(f, g)) in declared:
-        assert judge(found, min(f, g)) == judge(found, max(f, g))
+    if judge(observed, max(f, g)) in declared:
+        assert judge(observed, min(f, g)) == judge(observed, max(f, g))
 
 
 MIRROR = {"higher": "lower", "lower": "higher"}
@@ -159,11 +159,11 @@ log_ratios = st.floats(-2, 2)
 
 
 @given(log_ratios, log_ratios, st.floats(0.1, 300))
-def test_outcome_is_mirrored_where_base_and_new_change_places(one, other, floor):
-    """What is lower there is higher back, and what is unclear stays so, whatever the floor."""
-    low, high = sorted((one, other))
+def test_outcome_is_mirrored_when_base_and_new_are_swapped(first, second, floor):
+    """Lower becomes higher, and unclear stays unclear, for any floor."""
+    low, high = sorted((first, second))
     ends = [size * math.log1p(floor / 100) for size in (-1, 0, 1)]
-    # Past 12 digits, rounding says on which side of an end something lies.
+    # Beyond 12 digits, rounding decides on which side of a bound a value lies.
     assume(min(abs(at - end) for at in (low, (low + high) / 2, high) for end in ends) > 1e-12)
     there, back = of_logs(low, high), of_logs(-high, -low)
     for margin in (None, 30.0):
@@ -194,8 +194,11 @@ def test_interval_of_a_change_covers_the_truth(trials, spread):
     rng = np.random.default_rng(23)
     base = rng.lognormal(0, 0.04, (2_000, trials))
     new = rng.lognormal(math.log(1.1), 0.04 * spread, (2_000, trials))
-    found = [change(one.tolist(), other.tolist()) for one, other in zip(base, new, strict=True)]
-    assert sum(each.low <= 10 <= each.high for each in found) / 2_000 >= 0.93
+    intervals = [
+        change(base_run.tolist(), new_run.tolist())
+        for base_run, new_run in zip(base, new, strict=True)
+    ]
+    assert sum(interval.low <= 10 <= interval.high for interval in intervals) / 2_000 >= 0.93
 
 
 @pytest.mark.parametrize("trials", [3, 5, 10])
@@ -203,17 +206,20 @@ def test_interval_of_skewed_percentiles_covers_the_truth(trials):
     """At least 93% too where the per-trial values are p99s of lognormal response times."""
     rng = np.random.default_rng(24)
     base, new = skewed(rng, (2_000, trials)), 1.1 * skewed(rng, (2_000, trials))
-    found = [change(one.tolist(), other.tolist()) for one, other in zip(base, new, strict=True)]
-    assert sum(each.low <= 10 <= each.high for each in found) / 2_000 >= 0.93
+    intervals = [
+        change(base_run.tolist(), new_run.tolist())
+        for base_run, new_run in zip(base, new, strict=True)
+    ]
+    assert sum(interval.low <= 10 <= interval.high for interval in intervals) / 2_000 >= 0.93
 
 
-# The median of the fastest of five delays scatters most: it takes more to see its change.
+# The median of the fastest of five delays varies most, so its change needs more samples.
 @pytest.mark.parametrize(
     ("k", "writes", "trials", "calibrating"),
     [(1, 2_000, 20, 20), (2, 1_600, 10, 10), (3, 400, 10, 10), (4, 400, 10, 10), (5, 400, 10, 10)],
 )
 def test_median_that_is_a_tenth_slower_is_declared(k, writes, trials, calibrating):
-    """Delays 0:20: 9 of 10 comparisons say so, ten beside each of five calibrations."""
+    """With delays of 0:20, 9 in 10 comparisons detect it (ten for each of five calibrations)."""
     rng = np.random.default_rng(41)
     stores = Store(writes=writes), Store(writes=writes, slowness=1.1)
     verdicts = []

@@ -1,4 +1,4 @@
-"""How often 95% intervals hold the truth, on trials like those that a sweep measures."""
+"""Coverage of 95% intervals, on trials like those that a sweep measures."""
 
 from collections.abc import Callable
 

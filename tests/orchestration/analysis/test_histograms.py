@@ -1,4 +1,4 @@
-"""Figures of histograms, against the recorded values and hdrh's own slow walk."""
+"""Histogram statistics, checked against the recorded values and hdrh's own slow iterator."""
 
 import math
 from collections import Counter
@@ -35,7 +35,7 @@ def test_figures_are_exact_to_three_digits(values_ns):
 @settings(max_examples=15)  # hdrh's walk takes 70 ms
 @given(latencies_ns)
 def test_filled_buckets_are_those_of_the_library(values_ns):
-    """The vectorised index arithmetic finds the same buckets as hdrh's iterator."""
+    """The vectorized index arithmetic finds the same buckets as hdrh's iterator."""
     histogram = recorded(values_ns)
     lowest, width, counts = stats.filled_buckets(histogram)
     slow = [(item.value_iterated_to, item.count_at_value_iterated_to) for item in histogram]
@@ -62,13 +62,13 @@ def test_merged_histogram_describes_all_values(parts):
 
 
 def test_delayed_latencies_are_those_of_all_pairs():
-    """Against every latency with every wait; what waits for ever has none."""
+    """Compared with every pair of a latency and a wait. Infinite waits are omitted."""
     rng = np.random.default_rng(3)
     latencies_ms, waits_ms = rng.exponential(2, 3_000), rng.uniform(0, 100, 1_000).round(1)
     waits = Counter(waits_ms.tolist()) + Counter({math.inf: 500})
-    found = stats.delayed(recorded((latencies_ms * 1e6).astype(int).tolist()), waits)
-    assert found.get_total_count() == 2_000
-    figures, pairs_ms = stats.describe_ms(found), np.add.outer(latencies_ms, waits_ms)
+    delayed = stats.delayed(recorded((latencies_ms * 1e6).astype(int).tolist()), waits)
+    assert delayed.get_total_count() == 2_000
+    figures, pairs_ms = stats.describe_ms(delayed), np.add.outer(latencies_ms, waits_ms)
     assert figures["mean"] == pytest.approx(pairs_ms.mean(), rel=0.005)
     for name, percent in (("p50", 50), ("p95", 95), ("p99", 99)):
         assert figures[name] == pytest.approx(np.percentile(pairs_ms, percent), rel=0.02)

@@ -1,4 +1,4 @@
-"""Noise floors: how often identical runs exceed them, and which of them counts."""
+"""Noise floors: how often identical runs exceed them, and which floor applies."""
 
 from __future__ import annotations
 
@@ -17,34 +17,34 @@ near: Any = pytest.approx  # in the place of a float
 
 
 def share_beyond(runs, confidence, rng, tries):
-    """How often two further runs lie further apart than a calibration of some runs allows."""
+    """Return how often two new runs differ by more than a calibration allows."""
     beyond = 0
     for scatter in rng.normal(0, 0.03, (tries, runs + 2)):
-        known = calibrated([[value] for value in np.exp(scatter[:runs])])
-        beyond += abs(scatter[-1] - scatter[-2]) > known.apart((1, 1), confidence)
+        calibration = calibrated([[value] for value in np.exp(scatter[:runs])])
+        beyond += abs(scatter[-1] - scatter[-2]) > calibration.apart((1, 1), confidence)
     return beyond / tries
 
 
 @pytest.mark.parametrize("runs", [2, 3, 5, 10, 20])
-def test_calibration_is_exceeded_as_seldom_as_it_says(runs):
-    """Of 3,000 pairs of identical runs 5% differ by more, however many runs were calibrated with.
+def test_calibration_is_exceeded_at_its_stated_rate(runs):
+    """Of 3,000 pairs of identical runs, 5% exceed it, for any number of calibration runs.
 
     The largest difference among the calibration's own runs would be exceeded by 16% with 5 runs.
     """
-    found = share_beyond(runs, 0.95, np.random.default_rng([51, runs]), 3_000)
-    assert found == pytest.approx(0.05, abs=0.012)
+    exceeded = share_beyond(runs, 0.95, np.random.default_rng([51, runs]), 3_000)
+    assert exceeded == pytest.approx(0.05, abs=0.012)
 
 
 def test_floor_is_exceeded_in_one_of_two_thousand():
-    """Two further runs of ten calibrated ones: at most 4 of 4,000 lie beyond the table's floor."""
+    """After ten calibration runs, at most 4 of 4,000 new pairs exceed the table's floor."""
     rng = np.random.default_rng(52)
     assert share_beyond(10, stats.FLOOR_CONFIDENCE, rng, 4_000) <= 0.001
 
 
 def test_scatter_is_that_of_the_runs_geometric_means():
-    """Their number and the fewest trials are kept with it."""
-    found = calibrated([[1.0, 4.0], [2.0 * math.e], [2.0, 2.0, 2.0]])
-    assert found == Calibrated(near(np.std([0, 1, 0], ddof=1)), 3, 1)
+    """The calibration also records the number of runs and their smallest number of trials."""
+    calibration = calibrated([[1.0, 4.0], [2.0 * math.e], [2.0, 2.0, 2.0]])
+    assert calibration == Calibrated(near(np.std([0, 1, 0], ddof=1)), 3, 1)
 
 
 @pytest.mark.parametrize("runs", [[], [[1.0, 2.0]]])
@@ -55,8 +55,8 @@ def test_one_run_has_no_scatter(runs):
 
 
 @pytest.mark.parametrize("bad", [[1.0, 0.0, 1.0, 1.0], [1.0, math.nan, 1.0, 1.0], []])
-def test_scatter_of_what_has_no_ratio_is_refused(bad):
-    """Zero, what is not finite, and nothing raise."""
+def test_calibration_without_defined_ratios_is_refused(bad):
+    """Zero, non-finite and empty inputs raise an error."""
     with pytest.raises(ValueError, match="above zero"):
         calibrated([bad, bad])
 
@@ -70,14 +70,14 @@ def test_fewer_trials_than_calibrated_scatter_more_and_more_do_not_scatter_less(
 
 
 def test_assumed_floor_stays_until_a_restart_was_measured():
-    """However many trials the runs have, and however alike these are: they know no restart."""
+    """Trials cannot show the effect of a restart, however many and however similar they are."""
     assert noise_floor(CALM * 10, CALM * 10) == Floor(near(stats.ASSUMED_PERCENT), "assumed")
     measured = noise_floor(CALM, CALM, Calibrated(0.0, 8, 4))
     assert measured == Floor(stats.LEAST_PERCENT, "least")
 
 
-def test_what_trials_differ_by_comes_on_top_of_an_assumed_floor():
-    """As independent deviations do, with room for drift; a calibration has all in it already."""
+def test_trial_noise_is_added_to_an_assumed_floor():
+    """It adds in quadrature, with an allowance for drift. A calibration already includes both."""
     wild = [10.0, 10.0, 12.0, 12.0]
     by_trials = noise_floor(wild, wild, Calibrated(0.0, 8, 4)).percent
     drift = stats.DRIFT_RATIO * math.log1p(by_trials / 100)
@@ -86,13 +86,13 @@ def test_what_trials_differ_by_comes_on_top_of_an_assumed_floor():
 
 
 def test_largest_floor_counts():
-    """What trials differ by, what restarts change, and never less than the least."""
+    """The floor is the largest of trial noise, restart noise and the minimum."""
     wild, calmer = [10.0, 10.0, 12.0, 12.0], [10.0, 10.0, 10.5, 10.5]
     still = Calibrated(0.0, 8, 4)
     by_trials = noise_floor(calmer, wild, still)
     assert by_trials == noise_floor(wild, calmer, still)
-    found = reference.ttest_ind(np.log(wild), np.log(calmer), equal_var=True)
-    limits = found.confidence_interval(stats.FLOOR_CONFIDENCE)
+    t_test = reference.ttest_ind(np.log(wild), np.log(calmer), equal_var=True)
+    limits = t_test.confidence_interval(stats.FLOOR_CONFIDENCE)
     apart = (limits.high - limits.low) / 2
     assert by_trials == Floor(near(100 * math.expm1(apart)), "trials")
     assert noise_floor(calmer, wild, Calibrated(0.0001, 8, 4)) == by_trials

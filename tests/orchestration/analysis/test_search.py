@@ -1,4 +1,4 @@
-"""The search for the highest rate, on stores whose truth is known."""
+"""The search for the highest rate, on simulated stores with a known capacity."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def exact(sustained_per_s, generator_per_s=1e9):
 
 
 def highest_by_walking(search, store):
-    """The slow obvious way: rung after rung from the lowest, until one is not met."""
+    """The reference: try each rung from the lowest until one is not met."""
     best = None
     for rung in range(search.lowest, search.highest + 1):
         if store(search.rate_per_s(rung)) != "met":
@@ -97,17 +97,21 @@ def test_rungs_rise_by_no_more_than_the_precision(search):
 def test_search_without_noise_finds_what_walking_finds(search, sustained):
     """The highest rung that is met, confirmed by all trials, and the one above it is not."""
     store = exact(sustained)
-    found, attempts = find(search, store)
+    finding, attempts = find(search, store)
     expected = highest_by_walking(search, store)
-    assert found.rung == expected
+    assert finding.rung == expected
     if expected is None:
-        assert (found.kind, found.above) == ("none", search.lowest)
+        assert (finding.kind, finding.above) == ("none", search.lowest)
     elif expected == search.highest:
-        assert (found.kind, found.above) == ("at-least", None)
+        assert (finding.kind, finding.above) == ("at-least", None)
     else:
-        assert (found.kind, found.above, found.why_above) == ("sustained", expected + 1, "missed")
+        assert (finding.kind, finding.above, finding.why_above) == (
+            "sustained",
+            expected + 1,
+            "missed",
+        )
     if expected is not None:
-        assert found.votes == (search.confirm, search.confirm)
+        assert finding.votes == (search.confirm, search.confirm)
     assert len(attempts) == search_rules.trials_to_find(search, sustained)
     # One confirmation, and a halving for each bit of the gap.
     halvings = search_rules.AGREEING * (search.doubling - 1).bit_length()
@@ -116,17 +120,17 @@ def test_search_without_noise_finds_what_walking_finds(search, sustained):
 
 
 @given(searches, rates, rates)
-def test_generator_that_gives_up_first_is_not_taken_for_the_store(search, sustained, generator):
+def test_generator_limit_is_not_attributed_to_the_store(search, sustained, generator):
     """Below the generator's limit the store is blamed, at it the result is "at least"."""
-    found, _ = find(search, exact(sustained, generator))
+    finding, _ = find(search, exact(sustained, generator))
     limited = highest_by_walking(search, exact(generator))
-    if found.kind == "at-least":
-        assert found.rung == limited
-        assert sustained >= search.rate_per_s(found.rung or 0)
-        assert found.why_above in {"generator-bound", None}
-    if found.kind in {"sustained", "none"}:
-        assert generator >= search.rate_per_s(found.above or 0)
-    if found.kind == "void":
+    if finding.kind == "at-least":
+        assert finding.rung == limited
+        assert sustained >= search.rate_per_s(finding.rung or 0)
+        assert finding.why_above in {"generator-bound", None}
+    if finding.kind in {"sustained", "none"}:
+        assert generator >= search.rate_per_s(finding.above or 0)
+    if finding.kind == "void":
         assert generator < search.rate_per_s(search.lowest)
 
 
@@ -134,7 +138,7 @@ def test_generator_that_gives_up_first_is_not_taken_for_the_store(search, sustai
 def test_noise_within_a_band_moves_the_result_within_that_band(search, sustained, width, chance):
     """Latency grows with the rate and is off by a bounded share, in the worst order.
 
-    What is always met is never taken for too much, nor what is always missed for the result.
+    A rate that is always met is never rejected, and one that is always missed is never the result.
     """
     always_met, always_missed = sustained / (1 + width), sustained * (1 + width)
 
@@ -143,14 +147,14 @@ def test_noise_within_a_band_moves_the_result_within_that_band(search, sustained
             return "met" if chance.random() < 0.5 else "missed"
         return "met" if rate_per_s <= always_met else "missed"
 
-    found, _ = find(search, store)
+    finding, _ = find(search, store)
     low = highest_by_walking(search, exact(always_met))
-    if found.rung is None:
+    if finding.rung is None:
         assert low is None
     else:
-        assert low is None or found.rung >= low
-        assert search.rate_per_s(found.rung) < always_missed * 1.001
-    if found.kind == "unsettled":
+        assert low is None or finding.rung >= low
+        assert search.rate_per_s(finding.rung) < always_missed * 1.001
+    if finding.kind == "unsettled":
         fuzzy = [
             rung
             for rung in range(search.lowest, search.highest + 1)
@@ -164,7 +168,7 @@ def queue(chance, capacity_per_s):
 
     def answer(rate_per_s):
         busy = rate_per_s / capacity_per_s
-        # Past its capacity a backlog grows for as long as the trial lasts.
+        # Past its capacity, a backlog grows for as long as the trial lasts.
         true_ms = 5.0 / (1 - busy) if busy < 0.999 else 5_000.0 * busy
         return "met" if true_ms * chance.lognormvariate(0, 0.1) < 50 else "missed"
 
@@ -172,7 +176,7 @@ def queue(chance, capacity_per_s):
 
 
 def disturbed(chance, bad, store):
-    """The store, but for one trial in twenty."""
+    """Return the store with one trial in twenty disturbed."""
     return lambda rate_per_s: bad if chance.random() < 0.05 else store(rate_per_s)
 
 
@@ -182,30 +186,30 @@ def test_knee_of_a_noisy_queue_is_found_within_the_precision():
     errors = []
     for _ in range(100):
         capacity_per_s = chance.uniform(80, 15_000)
-        found, _ = find(SEARCH, queue(chance, capacity_per_s))
+        finding, _ = find(SEARCH, queue(chance, capacity_per_s))
         # 5 / (1 - busy) = 50 at 90% of the capacity.
         truth = highest_by_walking(SEARCH, exact(0.9 * capacity_per_s))
-        assert found.kind == "sustained"
-        errors.append(abs((found.rung or 0) - (truth or 0)))
+        assert finding.kind == "sustained"
+        errors.append(abs((finding.rung or 0) - (truth or 0)))
     assert sum(error <= 2 for error in errors) >= 95
     assert max(errors) <= 3
 
 
 @pytest.mark.parametrize("bad", ["missed", "generator-bound", "void"])
-def test_trials_that_are_disturbed_now_and_then_do_not_spoil_the_result(bad):
-    """Of 200 searches in which one trial in twenty goes wrong, 19 in 20 find the very rung."""
+def test_occasional_disturbed_trials_do_not_change_the_result(bad):
+    """With one trial in twenty disturbed, 95% of 200 searches find the exact rung."""
     chance = random.Random(11)
     right = 0
     for _ in range(200):
         sustained = chance.uniform(100, 15_000)
         truth = exact(sustained)
-        found, _ = find(SEARCH, disturbed(chance, bad, truth))
-        right += found.rung == highest_by_walking(SEARCH, truth) and found.kind == "sustained"
+        finding, _ = find(SEARCH, disturbed(chance, bad, truth))
+        right += finding.rung == highest_by_walking(SEARCH, truth) and finding.kind == "sustained"
     assert right >= 190
 
 
-def test_search_that_believed_each_trial_would_be_spoilt():
-    """The promise above is one: with single trials a tenth of the searches would go astray."""
+def test_search_that_trusted_each_trial_would_often_be_wrong():
+    """The control for the previous test: without retries, a tenth of the searches fail."""
     chance = random.Random(11)
     right = 0
     for _ in range(200):
@@ -224,20 +228,20 @@ answers: st.SearchStrategy[Answer] = st.sampled_from(["met", "missed", "generato
 
 @given(searches, st.data())
 def test_any_answers_lead_to_an_end_within_the_stated_number(search, data):
-    """Whatever trials say, the search ends, and a report can follow it again."""
-    found, attempts = find(search, lambda _: data.draw(answers))
+    """For any answers, the search ends, and a report can replay it."""
+    finding, attempts = find(search, lambda _: data.draw(answers))
     assert len(attempts) <= search.most_trials
     tried = [(attempt.rung, attempt.answer) for attempt in attempts]
     assert search_rules.follow(search, tried) == attempts
-    if found.kind in {"sustained", "at-least"}:
-        met, votes = found.votes
+    if finding.kind in {"sustained", "at-least"}:
+        met, votes = finding.votes
         assert votes == search.confirm
         assert 2 * met > votes
-        assert found.above is None or found.above == (found.rung or 0) + 1
+        assert finding.above is None or finding.above == (finding.rung or 0) + 1
 
 
 def test_confirmation_that_fails_sends_the_search_down():
-    """A rate that was met once by luck is not the result; the next lower one is confirmed anew."""
+    """A rate that was met once by luck is rejected, and the next lower one is confirmed."""
     luck: Iterator[Answer] = iter(["met"])
 
     def store(rate_per_s):
@@ -245,11 +249,13 @@ def test_confirmation_that_fails_sends_the_search_down():
             return next(luck, "missed")
         return "met" if rate_per_s <= 1_000 else "missed"
 
-    found, attempts = find(SEARCH, store)
-    assert found.kind == "sustained"
-    assert SEARCH.rate_per_s(found.rung or 0) <= 1_000 < SEARCH.rate_per_s((found.rung or 0) + 1)
+    finding, attempts = find(SEARCH, store)
+    assert finding.kind == "sustained"
+    assert (
+        SEARCH.rate_per_s(finding.rung or 0) <= 1_000 < SEARCH.rate_per_s((finding.rung or 0) + 1)
+    )
     confirmed = dict.fromkeys(a.rung for a in attempts if a.purpose == "confirm")
-    assert list(confirmed) == [(found.rung or 0) + 1, found.rung]
+    assert list(confirmed) == [(finding.rung or 0) + 1, finding.rung]
 
 
 def test_store_that_breaks_each_confirmation_leaves_the_search_unsettled():
@@ -262,7 +268,7 @@ def test_store_that_breaks_each_confirmation_leaves_the_search_unsettled():
     assert len(attempts) == SEARCH.most_trials
 
 
-def test_confirmation_by_most_is_told_with_its_votes():
+def test_majority_confirmation_reports_its_votes():
     """One of three confirming trials may be disturbed; the report says 2 of 3."""
     attempts = answered(SEARCH, _climb_to_confirmation())
     for answer in ("met", "missed", "met"):
@@ -270,21 +276,21 @@ def test_confirmation_by_most_is_told_with_its_votes():
         assert isinstance(step, Next)
         assert step.purpose == "confirm"
         attempts.append(Attempt(step.rung, step.purpose, answer))
-    found = next_step(SEARCH, attempts)
-    assert isinstance(found, Finding)
-    assert (found.kind, found.votes) == ("sustained", (2, 3))
+    finding = next_step(SEARCH, attempts)
+    assert isinstance(finding, Finding)
+    assert (finding.kind, finding.votes) == ("sustained", (2, 3))
 
 
-def test_confirming_trial_that_says_nothing_is_repeated():
+def test_void_confirming_trial_is_repeated():
     """It is neither for nor against the rate, and two in a row end the search."""
     base = _climb_to_confirmation()
     attempts = answered(SEARCH, [*base, "void", "met", "met", "met"])
-    found = next_step(SEARCH, attempts)
-    assert isinstance(found, Finding)
-    assert (found.kind, found.votes) == ("sustained", (3, 3))
-    found = next_step(SEARCH, answered(SEARCH, [*base, "met", "void", "void"]))
-    assert isinstance(found, Finding)
-    assert found.kind == "void"
+    finding = next_step(SEARCH, attempts)
+    assert isinstance(finding, Finding)
+    assert (finding.kind, finding.votes) == ("sustained", (3, 3))
+    finding = next_step(SEARCH, answered(SEARCH, [*base, "met", "void", "void"]))
+    assert isinstance(finding, Finding)
+    assert finding.kind == "void"
 
 
 def test_confirmation_that_cannot_succeed_any_more_is_cut_short():
@@ -309,18 +315,22 @@ def test_confirmation_that_cannot_succeed_any_more_is_cut_short():
         (["missed", "void", "void"], "void"),
     ],
 )
-def test_failed_confirmation_is_laid_to_what_most_of_its_trials_say(votes, kind):
-    """A tie gets one more trial, and then the store the benefit of the doubt; void is no vote."""
+def test_failed_confirmation_is_attributed_by_majority(votes, kind):
+    """A tie gets one more trial, and a second tie blames the generator. Void is not a vote."""
     base = _climb_to_confirmation()
     rung = answered(SEARCH, [*base, "met"])[-1].rung
-    given = iter([*base, *votes])
+    scripted = iter([*base, *votes])
     sustained = SEARCH.rate_per_s(rung - 1)
-    found, attempts = find(
-        SEARCH, lambda rate: next(given, "met" if rate <= sustained else "missed")
+    finding, attempts = find(
+        SEARCH, lambda rate: next(scripted, "met" if rate <= sustained else "missed")
     )
-    assert found.kind == kind
-    of_rung = [each.answer for each in attempts if (each.rung, each.purpose) == (rung, "confirm")]
-    assert of_rung == votes
+    assert finding.kind == kind
+    rung_answers = [
+        attempt.answer
+        for attempt in attempts
+        if (attempt.rung, attempt.purpose) == (rung, "confirm")
+    ]
+    assert rung_answers == votes
 
 
 @pytest.mark.parametrize(
@@ -331,20 +341,20 @@ def test_failed_confirmation_is_laid_to_what_most_of_its_trials_say(votes, kind)
         (["missed", "missed"], "unfinished", -(SEARCH.doubling // 4)),
     ],
 )
-def test_what_is_known_of_an_unfinished_search(given, kind, above):
-    """A search that was stopped tells how far it came."""
-    found = search_rules.known(SEARCH, answered(SEARCH, given))
-    assert (found.kind, found.above) == (kind, above)
-    assert found.rung == ({2: SEARCH.doubling}.get(len(given)) if "met" in given else None)
+def test_unfinished_search_has_a_partial_result(given, kind, above):
+    """A search that was stopped reports how far it got."""
+    finding = search_rules.known(SEARCH, answered(SEARCH, given))
+    assert (finding.kind, finding.above) == (kind, above)
+    assert finding.rung == ({2: SEARCH.doubling}.get(len(given)) if "met" in given else None)
 
 
 def test_answers_beyond_the_end_of_a_search_are_left_out():
     """More trials than a search asked for, as a changed manifest would have them, do no harm."""
-    found, attempts = find(SEARCH, exact(1_000))
+    finding, attempts = find(SEARCH, exact(1_000))
     tried = [(attempt.rung, attempt.answer) for attempt in attempts]
     longer = search_rules.follow(SEARCH, [*tried, (0, "met"), (0, "met")])
     assert longer == attempts
-    assert next_step(SEARCH, longer) == found
+    assert next_step(SEARCH, longer) == finding
 
 
 SLOW = TrialLatency(10, 11, 30, 50, 80)
@@ -391,7 +401,7 @@ def row(**changes):
         ({"operations": {"write": OperationRow(999), "read": OperationRow(901)}}, "void"),
         ({"samples": 999, "response_ms": SLOW}, "void"),
         ({"stamp": "saturated", "reason": "dropped"}, "missed"),
-        # Waiting makes nothing quicker: what was met beside a late generator is met.
+        # Scheduling lag only adds latency, so an SLO that was met despite it is met.
         ({"stamp": "generator-bound", "reason": "late"}, "met"),
         ({"stamp": "generator-bound", "response_ms": SLOW}, "generator-bound"),
         ({"stamp": "generator-bound", "samples": 999}, "void"),
@@ -400,7 +410,7 @@ def row(**changes):
         ({"stamp": "generator-bound", "errors": {"timeout": 1}}, "generator-bound"),
         ({"stamp": "generator-bound", "offered": 1_000, "open_at_end": 50}, "met"),
         ({"stamp": "generator-bound", "offered": 1_000, "open_at_end": 51}, "generator-bound"),
-        # Waiting for a core has an owner: the store on this machine, or the load generator.
+        # CPU contention is attributed to the local store or to the load generator.
         ({"stamp": "machine-bound", "reason": "busy"}, "met"),
         ({"stamp": "machine-bound", "response_ms": SLOW}, "missed"),
         ({"stamp": "machine-bound", "response_ms": SLOW, "samples": 999}, "void"),
@@ -413,8 +423,8 @@ def row(**changes):
         ),
     ],
 )
-def test_a_trial_answers_by_stamp_errors_and_objective(changes, answer):
-    """Only a valid trial can meet it; what the generator spoilt is not held against the store."""
+def test_answer_of_a_trial_depends_on_status_errors_and_slo(changes, answer):
+    """Only a valid trial meets the SLO. The store is not blamed for the generator's problems."""
     assert judge_answers(row(**changes), parse_threshold("p99 < 50ms", "--slo")) == answer
 
 

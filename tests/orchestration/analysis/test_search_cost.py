@@ -1,4 +1,4 @@
-"""How long the search for the highest rate takes, and searches that took other steps."""
+"""How long the search for the highest rate takes, and replays of older versions' searches."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ ANSWERS: dict[str, Answer] = {
 
 
 class NoisyStore:
-    """A store on a busy machine: its p99 is off by 10%, and one trial in twenty is spoilt."""
+    """A store on a busy machine: its p99 is off by 10%, and one trial in twenty is disturbed."""
 
     def __init__(self, chance, capacity_per_s):
         self._chance = chance
@@ -49,7 +49,7 @@ class NoisyStore:
     def highest(self):
         """The rung at which p99 is just below 50 ms: 5 / (1 - busy) is 50 at 90%."""
         rungs = range(SEARCH.lowest, SEARCH.highest + 1)
-        return max(one for one in rungs if SEARCH.rate_per_s(one) <= 0.9 * self.capacity_per_s)
+        return max(rung for rung in rungs if SEARCH.rate_per_s(rung) <= 0.9 * self.capacity_per_s)
 
     def answer(self, rate_per_s):
         if self._chance.random() < 0.05:
@@ -70,7 +70,7 @@ def find(store, guess):
 
 
 def test_two_k_take_less_than_three_minutes_and_are_found_within_the_precision():
-    """In 19 of 20 runs, and half a minute less than two on average; the rates are as right."""
+    """This holds in 19 of 20 runs, with a mean under two minutes and no loss of accuracy."""
     chance = random.Random(17)
     times_s, errors = [], []
     for _ in range(300):
@@ -80,9 +80,9 @@ def test_two_k_take_less_than_three_minutes_and_are_found_within_the_precision()
         ]
         guess, took_s = None, 0.0
         for store in stores:
-            found, search_s = find(store, guess)
-            guess, took_s = found.rung, took_s + search_s
-            errors.append(abs((found.rung or 0) - store.highest))
+            finding, search_s = find(store, guess)
+            guess, took_s = finding.rung, took_s + search_s
+            errors.append(abs((finding.rung or 0) - store.highest))
         times_s.append(took_s)
     assert statistics.quantiles(times_s, n=20)[-1] < BUDGET_S
     assert statistics.mean(times_s) < 120
@@ -91,7 +91,7 @@ def test_two_k_take_less_than_three_minutes_and_are_found_within_the_precision()
 
 @pytest.mark.parametrize("guess", [-20, 0, 3, 200])
 def test_bad_guess_costs_trials_and_changes_nothing(guess):
-    """What is found is what would be found without it."""
+    """The result is the same as without the guess."""
     store = NoisyStore(random.Random(1), 4_000)
     truth = store.highest
     attempts: list[Attempt] = []
@@ -103,11 +103,11 @@ def test_bad_guess_costs_trials_and_changes_nothing(guess):
 
 
 def test_climb_begins_at_a_guess_and_never_more_than_doubles_the_rate():
-    """Far beyond what a store can do, the load generator has no core left to tell so."""
+    """Far above the store's capacity, the load generator has no CPU left to measure it."""
     attempts: list[Attempt] = []
     while isinstance(step := next_step(SEARCH, attempts, 10), Next) and len(attempts) < 8:
         attempts.append(Attempt(step.rung, step.purpose, "met"))
-    rungs = [each.rung for each in attempts]
+    rungs = [attempt.rung for attempt in attempts]
     steps = [after - before for before, after in itertools.pairwise(rungs)]
     assert rungs[0] == 10
     assert steps[0] < SEARCH.doubling / 2
@@ -139,13 +139,13 @@ DOUBLINGS = [(rate, "+") for rate in (100.0, 200.0, 400.0)]
         ([(100, "--"), (50, "--"), (27.42, "--")], "none", (None, 27.42), (0, 0)),
     ],
 )  # fmt: skip
-def test_search_in_other_steps_is_read_as_what_it_found(trials, kind, rates, votes):
+def test_search_with_other_steps_keeps_its_result(trials, kind, rates, votes):
     """A run of an earlier version keeps its result, though today's search would go another way."""
     tried = [(OLD.rung_of(rate) or 0, ANSWERS[sign]) for rate, signs in trials for sign in signs]
     attempts = search_rules.follow(OLD, tried)
     assert len(attempts) == len(tried)
-    found = next_step(OLD, attempts)
-    assert isinstance(found, Finding)
-    assert (found.kind, found.votes) == (kind, votes)
-    rungs = (found.rung, found.above)
+    finding = next_step(OLD, attempts)
+    assert isinstance(finding, Finding)
+    assert (finding.kind, finding.votes) == (kind, votes)
+    rungs = (finding.rung, finding.above)
     assert tuple(None if rung is None else OLD.rate_per_s(rung) for rung in rungs) == rates

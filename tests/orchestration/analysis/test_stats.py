@@ -15,13 +15,13 @@ values = st.floats(-1e6, 1e6)
 def test_trials_have_a_student_interval(per_trial):
     """However many trials, the interval is scipy's own Student-t interval of the mean."""
     expected = reference.ttest_1samp(per_trial, 0).confidence_interval(0.95)
-    found = estimate(per_trial)
-    assert found.value == pytest.approx(np.mean(per_trial), abs=1e-6)
-    assert found.interval == pytest.approx((expected.low, expected.high), rel=1e-6, abs=1e-6)
+    estimated = estimate(per_trial)
+    assert estimated.value == pytest.approx(np.mean(per_trial), abs=1e-6)
+    assert estimated.interval == pytest.approx((expected.low, expected.high), rel=1e-6, abs=1e-6)
 
 
 def test_one_trial_has_no_interval():
-    """A single trial gives a value and admits that it knows no spread."""
+    """A single trial gives a value, but no spread."""
     assert estimate([4.5]) == Estimate(4.5, None)
     assert estimate([4.5]).half_width is None
     assert estimate([4.5]).shifted(-1) == Estimate(3.5, None)

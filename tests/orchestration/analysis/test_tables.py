@@ -1,4 +1,4 @@
-"""Whole tables of comparisons whose truth is that nothing changed: how many have an alarm."""
+"""The false alarm rate of whole comparison tables in which nothing changed."""
 
 import numpy as np
 import pytest
@@ -16,10 +16,10 @@ pytestmark = pytest.mark.extended  # thousands of simulated experiments
     ids=["restarts", "trials", "drift"],
 )
 def test_calibrated_tables_seldom_have_an_alarm(noise, trials):
-    """Whatever makes runs differ, and however much: in at most 2% of 1,000 tables of six k."""
+    """For any source and amount of noise, at most 2% of 1,000 tables of six k have an alarm."""
     rng = np.random.default_rng([61, trials])
-    found = share_with_alarm(noise, trials, rng, calibrated_runs=DEFAULT_RUNS)
-    assert found <= 0.02
+    alarm_rate = share_with_alarm(noise, trials, rng, calibrated_runs=DEFAULT_RUNS)
+    assert alarm_rate <= 0.02
 
 
 @pytest.mark.parametrize("trials", [3, 4, 5, 10])

@@ -1,4 +1,4 @@
-"""The model of the wait for a quorum, against closed forms and links drawn entry by entry."""
+"""The quorum wait model, checked against closed forms and simulated links."""
 
 import math
 
@@ -51,8 +51,8 @@ def test_equal_uniform_links_give_the_order_statistic(n, data, low_ms, span_ms):
     wait = QuorumWait(same_links(n, (low_ms, low_ms + span_ms)), k)
     beta = stats.beta(k, n - k + 1)
     expected = [beta.mean(), *beta.ppf(np.array(PERCENTS) / 100)]
-    found = (np.array([wait.mean_ms, *wait.percentiles_ms(PERCENTS)]) - low_ms) / span_ms
-    assert found == pytest.approx(expected, abs=1e-5)
+    normalized = (np.array([wait.mean_ms, *wait.percentiles_ms(PERCENTS)]) - low_ms) / span_ms
+    assert normalized == pytest.approx(expected, abs=1e-5)
     assert wait.deviation_ms / span_ms == pytest.approx(beta.std(), abs=1e-3)
 
 
@@ -76,8 +76,8 @@ def test_figures_lie_within_the_links_and_above_those_without_a_queue(n, spacing
     figures = fifo.percentiles_ms([0, *PERCENTS, 100])
     assert figures == sorted(figures)
     assert 5.0 <= figures[0] <= figures[-1] <= fifo.max_ms + 1e-6 == pytest.approx(55.0)
-    for found, least in zip(figures, plain.percentiles_ms([0, *PERCENTS, 100]), strict=True):
-        assert found >= least - 0.02
+    for fifo_ms, least in zip(figures, plain.percentiles_ms([0, *PERCENTS, 100]), strict=True):
+        assert fifo_ms >= least - 0.02
 
 
 @pytest.mark.parametrize("spacing_ms", [None, 1.0])
@@ -93,7 +93,7 @@ def test_nothing_to_wait_for_or_constant_links_leave_nothing_to_chance(spacing_m
 @pytest.mark.parametrize("k", [1, 3, 5])
 @pytest.mark.parametrize("spacing_ms", [2.0, 10.0, 33.0])
 def test_error_of_the_mean_is_not_understated(k, spacing_ms):
-    """Means of 500 writes in a row scatter no more than the model says, and a quarter at least."""
+    """Means of 500 consecutive writes vary at most as predicted, and at least a quarter of it."""
     links = same_links(FOLLOWERS, (0.0, 100.0))
     scatter = drawn_ms(links, k, 150_000, spacing_ms).reshape(300, 500).mean(axis=1).std()
     assert 0.9 * scatter <= QuorumWait(links, k, spacing_ms).mean_error_ms(500) < 4 * scatter
@@ -117,7 +117,7 @@ def test_impossible_wait_is_refused(k, spacing_ms):
         (LAYOUT, "lossy", 4.0, "On a lossy link"),
     ],
 )
-def test_what_has_no_model_says_why(links, model, spacing_ms, words):
+def test_unpredictable_load_has_a_reason(links, model, spacing_ms, words):
     """A sentence that a report can print."""
     why = choose_wait(links, 3, model, spacing_ms=spacing_ms)
     assert isinstance(why, str)
@@ -147,18 +147,18 @@ def test_spacing_is_that_of_steady_even_writes(rate_per_s, arrivals, warmup_s, d
 
 @pytest.fixture(scope="module")
 def strays():
-    """How many standard errors the mean of each k lies off theory, sweep by sweep."""
+    """How many standard errors the mean of each k is from its prediction, for each sweep."""
     rng = np.random.default_rng(29)
-    found = []
+    deviations = []
     for k in range(1, FOLLOWERS + 1):
         wait = QuorumWait(same_links(FOLLOWERS, (0.0, 1.0)), k)
         means = rng.beta(k, FOLLOWERS - k + 1, (SWEEPS, WRITES)).mean(axis=1)
-        found.append((means - wait.mean_ms) / wait.mean_error_ms(WRITES))
-    return np.abs(found)
+        deviations.append((means - wait.mean_ms) / wait.mean_error_ms(WRITES))
+    return np.abs(deviations)
 
 
-def test_chance_leaves_all_k_in_their_bands_as_often_as_claimed(strays):
-    """In 95% of sweeps, and the bands are no wider than that takes."""
+def test_all_k_stay_in_their_bands_as_often_as_claimed(strays):
+    """This holds in 95% of sweeps, and the bands are no wider than necessary."""
     held = (strays < standard_errors(tail_of(FOLLOWERS, 0.95))).all(axis=0).mean()
     assert held == pytest.approx(0.95, abs=0.015)
 

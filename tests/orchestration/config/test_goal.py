@@ -1,4 +1,4 @@
-"""What a saturation run looks for: what is understood, and what is refused."""
+"""The goal of a saturation run: which SLOs are accepted, and which are refused."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ SCENARIO = to_scenario(sweep_request(seed=7, rate_per_s=100.0, duration_s=40.0),
 SHORT = replace(SCENARIO, duration_s=4.0)
 
 
-def goal(objective="p99<50ms", start_per_s=100.0, told=None, **changes):
+def goal(objective="p99<50ms", start_per_s=100.0, messages=None, **changes):
     """The goal of the default scenario, or of one that is changed."""
     scenario = replace(SCENARIO, **changes)
-    say = [].append if told is None else told.append
+    say = [].append if messages is None else messages.append
     return make_goal(
         scenario, objective, precision=0.05, confirm=3, start_per_s=start_per_s, say=say
     )
 
 
 def test_goal_of_a_scenario_begins_at_a_rate_and_ends_where_percentiles_do():
-    """A p99 takes 1,000 writes in each trial of 40 s, and some to spare."""
-    found = goal()
-    assert found.objective == "p99 < 50ms"
-    assert found.threshold.limit == 50.0
-    assert found.search.first_rate_per_s == 100.0
-    assert found.search.lowest_rate_per_s == pytest.approx(26.25)
-    assert (found.search.precision, found.search.confirm) == (0.05, 3)
+    """A p99 requires 1,000 writes in each trial of 40 s, plus a margin."""
+    created = goal()
+    assert created.objective == "p99 < 50ms"
+    assert created.threshold.limit == 50.0
+    assert created.search.first_rate_per_s == 100.0
+    assert created.search.lowest_rate_per_s == pytest.approx(26.25)
+    assert (created.search.precision, created.search.confirm) == (0.05, 3)
     assert goal("mean < 50ms").search.lowest_rate_per_s == pytest.approx(0.1)
     assert goal("max < 1s", duration_s=60.0).search.lowest_rate_per_s == 0.1
 
@@ -60,7 +60,7 @@ def test_objective_that_bounds_no_response_time_from_above_is_refused(objective)
     assert repr(objective) in str(refused.value)
 
 
-def test_objective_for_some_cells_is_refused():
+def test_objective_for_only_some_k_is_refused():
     """--k says which ones to measure."""
     with pytest.raises(UsageError, match=r"Remove the 'at' clause, and choose .* with --k"):
         goal("p99 < 5ms at k=3")
@@ -68,24 +68,24 @@ def test_objective_for_some_cells_is_refused():
 
 @pytest.mark.parametrize("objective", ["p99.9 < 5ms", "p99 of write < 5ms"])
 def test_objective_that_a_search_does_not_follow_is_refused(objective):
-    """Its trials are told by the figures that every report has."""
+    """A search uses only the statistics that every report has."""
     with pytest.raises(UsageError, match="supports only mean, p50, p95, p99 and max"):
         goal(objective)
 
 
 def test_objective_that_cannot_be_read_is_refused_by_its_option():
-    """As a threshold's is."""
+    """The error has the same form as that of a threshold."""
     with pytest.raises(UsageError, match="--slo was given 'p99 < 5'"):
         goal("p99 < 5")
 
 
 def test_first_rate_that_is_too_low_for_the_percentile_is_raised():
     """The sentence says why."""
-    told: list[str] = []
-    assert goal(duration_s=10.0, told=told).search.first_rate_per_s == 105
-    assert goal(start_per_s=26.2, told=told).search.first_rate_per_s == 26.3
-    assert goal(start_per_s=26.3, told=told).search.first_rate_per_s == 26.3
-    first, second = told
+    messages: list[str] = []
+    assert goal(duration_s=10.0, messages=messages).search.first_rate_per_s == 105
+    assert goal(start_per_s=26.2, messages=messages).search.first_rate_per_s == 26.3
+    assert goal(start_per_s=26.3, messages=messages).search.first_rate_per_s == 26.3
+    first, second = messages
     assert first == (
         "--start 100/s is too low, so the search begins at 105.0/s. Measuring p99 requires 1,000 "
         "writes per trial of 10 s."
@@ -110,16 +110,16 @@ def test_first_rate_that_is_too_low_for_the_percentile_is_raised():
     ],
 )
 def test_lowest_rate_of_a_mix_has_enough_of_the_operation_that_is_bounded(changes, share, words):
-    """As many of it as the percentile takes, even where the draw gives few of them."""
+    """The percentile has enough samples, even if the random mix yields few of that operation."""
     lowest_per_s = goal(start_per_s=10_000.0, **changes).search.lowest_rate_per_s
     mean = 40 * lowest_per_s * share
     assert mean - 3 * math.sqrt(mean * (1 - share)) == pytest.approx(1_050)
-    told: list[str] = []
-    goal(start_per_s=20.0, told=told, **changes)
-    assert words in told[0]
+    messages: list[str] = []
+    goal(start_per_s=20.0, messages=messages, **changes)
+    assert words in messages[0]
 
 
-def test_climb_begins_where_a_first_trial_tells_something():
+def test_climb_begins_at_an_informative_rate():
     """At 1,000/s, or where trials have enough of the operation if that is more."""
     assert goal(start_per_s=None).search.first_rate_per_s == 1_000
     rare = goal(start_per_s=None, workload="ycsb-b", duration_s=1.0).search
@@ -136,15 +136,15 @@ def test_climb_begins_where_a_first_trial_tells_something():
         ("p99 < 1s", 4.0),
     ],
 )
-def test_trials_of_the_search_are_shorter_where_that_tells_as_much(objective, duration_s):
-    """Half as long, or what it takes until a slowly growing queue shows."""
+def test_search_trials_are_shorter_where_that_is_sufficient(objective, duration_s):
+    """They last half as long, or long enough to reveal a slowly growing queue."""
     assert goal(objective, None, duration_s=4.0).search_duration_s(SHORT, 10_000) == duration_s
 
 
 def test_trials_of_the_search_have_enough_writes_for_the_percentile():
     """At low rates they are as long as those that confirm."""
-    found = goal(start_per_s=None, duration_s=4.0)
-    lowest_per_s = found.search.lowest_rate_per_s
+    created = goal(start_per_s=None, duration_s=4.0)
+    lowest_per_s = created.search.lowest_rate_per_s
     assert lowest_per_s == pytest.approx(262.5)
-    assert found.search_duration_s(SHORT, lowest_per_s) == 4.0
-    assert found.search_duration_s(SHORT, 350) == pytest.approx(3.0, abs=0.1)
+    assert created.search_duration_s(SHORT, lowest_per_s) == 4.0
+    assert created.search_duration_s(SHORT, 350) == pytest.approx(3.0, abs=0.1)

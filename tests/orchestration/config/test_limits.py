@@ -1,4 +1,4 @@
-"""Values that users write: what is understood, and what a refusal says."""
+"""Parsing of user input: what is accepted, and what the errors say."""
 
 import pytest
 from hypothesis import given
@@ -28,7 +28,7 @@ def test_quorums_in_every_notation_are_understood(text, expected):
 
 
 @pytest.mark.parametrize("text", ["", "a", "6", "-1", "3-1", "0-9", "1,,2", "1;2", "1.5", "99999"])
-def test_quorums_that_cannot_be_are_refused_by_name_and_range(text):
+def test_invalid_quorums_are_refused_by_name_and_range(text):
     """A refusal names the option, what was given, and the range."""
     with pytest.raises(UsageError) as refused:
         limits.parse_quorums(text, "--k", 5)
@@ -55,7 +55,7 @@ def test_durations_in_every_unit_become_seconds(text, expected_s):
 
 
 @pytest.mark.parametrize("text", ["", "fast", "-1", "0", "10x", "1e3", "10 s s", "nan", "2d"])
-def test_a_duration_that_is_none_is_refused_by_name(text):
+def test_invalid_duration_is_refused_by_name(text):
     """A refusal names the option and what was given."""
     with pytest.raises(UsageError, match="--duration") as refused:
         limits.DURATION.parse(text, "--duration")
@@ -72,7 +72,7 @@ def test_delay_ranges_are_understood(text, expected_ms):
 
 
 @pytest.mark.parametrize("text", ["", ":", "100:0", "-1:5", "a:b", "0:60001", "nan:nan", "1:2:3"])
-def test_a_delay_range_that_is_none_is_refused_by_name(text):
+def test_invalid_delay_range_is_refused_by_name(text):
     """A refusal names the option, what was given, and the limit."""
     with pytest.raises(UsageError, match=r"--delay.*0:60,000"):
         limits.DELAY_MS.parse(text, "--delay")
@@ -90,8 +90,8 @@ def test_whole_numbers_are_taken_exactly_within_their_range(value):
 
 
 @pytest.mark.parametrize("text", ["x", "", "nan", "inf", "0", "100001"])
-def test_a_rate_that_is_none_is_refused_by_name(text):
-    """Not-a-number and infinity are no rates either."""
+def test_invalid_rate_is_refused_by_name(text):
+    """NaN and infinity are refused too."""
     with pytest.raises(UsageError, match="--rate"):
         limits.RATE.parse(text, "--rate")
 
@@ -106,7 +106,7 @@ def test_value_sizes_are_one_or_a_range(text, expected):
 
 @pytest.mark.parametrize("text", ["", "26", "65:64", "64:1048577", "64.5", "a:b", ":"])
 def test_a_bad_value_size_is_refused_by_name(text):
-    """The option, what was given, and what may be."""
+    """The error names the option, the value, and the allowed range."""
     with pytest.raises(UsageError, match=r"--value-bytes was given .* a size in bytes from 27"):
         limits.VALUE_BYTES.parse(text, "--value-bytes")
 
@@ -119,17 +119,17 @@ def test_sizes_are_sorted_and_named_once(text, expected):
 
 @pytest.mark.parametrize("text", ["", "a", "2", "1,4", "-1", "23", "1-5"])
 def test_bad_size_is_refused(text):
-    """An even number of members costs an acknowledgment, and bears no further loss."""
+    """An even size needs one more acknowledgment, but tolerates no more failures."""
     with pytest.raises(UsageError, match=r"--size was given .* odd cluster sizes"):
         limits.parse_sizes(text, "--size")
 
 
 @pytest.mark.parametrize(
-    ("seconds", "told"),
+    ("seconds", "expected"),
     [(95.4, "95 s"), (119, "119 s"), (120, "2 min"), (7_200, "2.0 h"), (186_029, "2.2 days")],
 )
-def test_lengths_are_told_in_units_that_people_use(seconds, told):
-    assert limits.format_duration(seconds) == told
+def test_durations_are_formatted_in_readable_units(seconds, expected):
+    assert limits.format_duration(seconds) == expected
 
 
 def test_every_synonym_stands_for_a_word_that_exists():

@@ -20,13 +20,13 @@ TIMES = "1.5\n2.5\n" * 5
 
 
 def test_one_link_is_for_all_followers_and_several_give_their_number():
-    one, three = parse_links("0:100", "--delay"), parse_links("a=0.3:0.6,b=1:2,70", "--delay")
-    assert one == same_links(1, (0.0, 100.0))
+    single, three = parse_links("0:100", "--delay"), parse_links("a=0.3:0.6,b=1:2,70", "--delay")
+    assert single == same_links(1, (0.0, 100.0))
     assert [link.zone for link in three] == ["a", "b", ""]
-    assert [followers_of(one, None, 5), followers_of(three, None, 5)] == [5, 3]
+    assert [followers_of(single, None, 5), followers_of(three, None, 5)] == [5, 3]
     with pytest.raises(UsageError, match="describes 3 followers, but the cluster has 5"):
         followers_of(three, 5, 5)
-    assert delays_of(one) == ((0.0, 100.0), ())
+    assert delays_of(single) == ((0.0, 100.0), ())
     assert delays_of(three) == ((0.3, 70.0), three)
     assert as_option(three) == "a=0.3:0.6,b=1:2,70:70"
 
@@ -67,7 +67,7 @@ def test_tables_of_followers_give_zones_numbers_and_quantiles():
         ({}, "a file, or ascending pairs"),
     ],
 )
-def test_table_with_a_delay_that_cannot_be_is_refused(delay_ms, words):
+def test_table_with_an_invalid_delay_is_refused(delay_ms, words):
     with pytest.raises(UsageError, match=words):
         read_followers([{"delay_ms": delay_ms}], "followers")
 

@@ -30,7 +30,7 @@ def test_users_make_a_closed_loop():
     assert (scenario.rate_per_s, scenario.users) == (None, 8)
 
 
-def test_an_attached_cluster_keeps_its_delays_unless_told():
+def test_an_attached_cluster_keeps_its_delays_by_default():
     """Without --delay an attached cluster's delays are left alone."""
     url = "http://127.0.0.1:8000"
     assert resolve(sweep_request(attach_url=url)).cluster.delay_ms is None
@@ -42,7 +42,7 @@ def test_an_attached_cluster_keeps_its_delays_unless_told():
     )
 
 
-def test_a_workload_that_is_chosen_replaces_what_the_scenarios_own_alone_uses():
+def test_a_chosen_workload_drops_the_settings_of_the_scenarios_workload():
     """Nobody has to edit a file to drive its cluster with another load."""
     load = {"read_share": 0.9, "read_from": "followers"}
     mixed = sweep_request(workload="mixed", load=load, rate_per_s=50.0)
@@ -53,7 +53,7 @@ def test_a_workload_that_is_chosen_replaces_what_the_scenarios_own_alone_uses():
 
 
 def test_links_are_independent_unless_an_ordered_stream_is_asked_for():
-    """The delay model reaches the scenario; it is told, and not left to a node's default."""
+    """The delay model is explicit in the scenario, and not left to a node's default."""
     assert resolve(SweepRequest()).cluster.delay_model == "independent"
     assert resolve(sweep_request(delay_model="fifo")).cluster.delay_model == "fifo"
     assert (
@@ -62,7 +62,7 @@ def test_links_are_independent_unless_an_ordered_stream_is_asked_for():
 
 
 def test_an_attached_cluster_has_the_delay_model_that_it_was_started_with():
-    """Nobody can change it while nodes run, so that a choice is refused and not ignored."""
+    """It cannot change while nodes run, so the option is refused rather than ignored."""
     url = "http://127.0.0.1:8000"
     assert resolve(sweep_request(attach_url=url)).cluster.delay_model is None
     with pytest.raises(UsageError, match=r"--delay-model .*when you start the nodes"):
@@ -78,7 +78,7 @@ def test_the_original_workload_without_variables_is_the_original():
     assert scenario.cluster.delay_ms == (0.0, 1_000.0)
 
 
-def test_the_original_workload_honours_its_variables():
+def test_the_original_workload_honors_its_variables():
     """Each of its numbers comes from its variable."""
     environment = {
         "QUORUM_VALUES": "1, 3",
@@ -95,7 +95,7 @@ def test_the_original_workload_honours_its_variables():
 
 
 def test_an_option_wins_over_its_variable():
-    """What was typed counts more than what lies in the environment."""
+    """The command line takes precedence over the environment."""
     environment = {"QUORUM_VALUES": "1", "WRITE_CONCURRENCY": "5", "REPORT_DIR": "elsewhere"}
     request = sweep_request(workload="seed", quorums="2", users=3, out=Path("here"))
     completed = with_environment(request, environment)
@@ -108,7 +108,7 @@ def test_an_option_wins_over_its_variable():
     [(sweep_request(quorums=""), "--k"), (sweep_request(engine="etcd", sizes=""), "--size")],
 )
 def test_an_option_that_is_left_empty_does_not_stand_for_its_default(given, option):
-    """A script's unset variable is no choice: ``--k "$K"``."""
+    """An unset shell variable, as in ``--k "$K"``, must not select the default."""
     with pytest.raises(UsageError, match=f"{option} was given ''"):
         resolve(given)
 
@@ -132,8 +132,8 @@ def test_spawn_cluster_false_attaches_to_the_leader_that_is_named():
 
 
 @pytest.mark.parametrize("variable", ["LEADER_URL", "FOLLOWER_URLS"])
-def test_url_that_is_none_is_refused_by_the_name_of_its_variable(variable):
-    """Nobody is asked at it."""
+def test_invalid_url_is_refused_by_the_name_of_its_variable(variable):
+    """No connection is attempted."""
     environment = {"SPAWN_CLUSTER": "false", variable: "http://a:1b"}
     with pytest.raises(UsageError, match=f"{variable} must be the URL of a node"):
         with_environment(sweep_request(workload="seed"), environment)
@@ -179,10 +179,10 @@ def test_options_that_exclude_each_other_are_refused(options, name):
         ({"password_file": Path("secret")}, "--password-file"),
     ],
 )
-def test_what_the_load_takes_no_notice_of_is_left_out_and_told(options, name):
-    """What is ignored in silence would be taken for measured."""
-    request, (told,) = SweepRequest.from_options(options).without_unused()
-    assert told.startswith(f"{name} is ignored, because ")
+def test_unused_load_setting_is_dropped_with_a_warning(options, name):
+    """A user would assume that a silently ignored setting was measured."""
+    request, (warning,) = SweepRequest.from_options(options).without_unused()
+    assert warning.startswith(f"{name} is ignored, because ")
     assert request == sweep_request(
         workload=options.get("workload"),
         users=options.get("users"),
@@ -195,7 +195,7 @@ def test_clients_replace_the_arrivals_of_a_file():
     assert not sweep_request(users=3).over(file).load
 
 
-def test_what_is_given_wins_over_the_original_workloads_numbers():
+def test_explicit_settings_override_the_original_workloads_defaults():
     """A file or an option that says how many writes and keys is not overruled."""
     asked = sweep_request(workload="seed", total_requests=500, load={"record_count": 50})
     request = with_environment(asked, {"TOTAL_WRITES": "7", "KEY_COUNT": "3"})

@@ -1,4 +1,4 @@
-"""The description of a sweep, and the order of its cells."""
+"""The description of a sweep, and the order of its trials."""
 
 import itertools
 import json
@@ -77,7 +77,7 @@ def test_plan_depends_on_the_seed():
     assert len(orders) == 20
 
 
-def test_cells_of_one_block_share_their_seed_and_blocks_differ():
+def test_trials_of_one_block_share_their_seed_and_blocks_differ():
     """Within a block all k see the same arrivals, so that differences are paired."""
     seeds = {(cell.block, cell.seed) for cell in plan(SCENARIO)}
     assert len(seeds) == 3
@@ -176,7 +176,7 @@ def test_written_bytes_hold_all_values_of_all_trials():
 
 
 def test_settings_as_json_hold_every_field():
-    """The manifest repeats the whole scenario, what was renamed under its old name, too."""
+    """The manifest has the whole scenario, with renamed settings under their old names too."""
     assert SCENARIO.as_dict()["quorums"] == [0, 1, 2, 3, 4, 5]
     of_cluster = {"engine", "place", "followers", "delay_ms", "links", "delay_model", "settings"}
     own = Scenario.__dataclass_fields__.keys() - {"cluster"}

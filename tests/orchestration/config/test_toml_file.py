@@ -1,4 +1,4 @@
-"""Scenario files: what they say, and where they are wrong."""
+"""Scenario files: how they are read, and how errors are located."""
 
 from dataclasses import replace
 
@@ -57,7 +57,6 @@ def write(tmp_path, text):
 
 
 def test_every_setting_reaches_the_request(tmp_path):
-    """What a file says is what is asked for."""
     assert read_scenario(write(tmp_path, WHOLE)) == sweep_request(
         name="all-of-it",
         workload="ycsb-a",
@@ -171,7 +170,7 @@ def test_setting_of_an_engine_may_be_a_number(tmp_path):
         ("\ncluster = 3\n", 2, "cluster was given '3', but it must be a table."),
     ],
 )
-def test_what_will_not_do_is_refused_with_its_line(tmp_path, text, line, words):
+def test_invalid_setting_is_refused_with_its_line(tmp_path, text, line, words):
     """The message has the file, the line and the setting."""
     path = write(tmp_path, text)
     with pytest.raises(UsageError) as refusal:
@@ -191,13 +190,13 @@ def test_a_value_may_be_written_as_its_option_takes_it(tmp_path):
     warmup = "1 s"
     duration = "1m30s"
     """
-    found = read_scenario(write(tmp_path, text))
-    assert (found.cluster.followers, found.cluster.links, found.rate_per_s) == (
+    request = read_scenario(write(tmp_path, text))
+    assert (request.cluster.followers, request.cluster.links, request.rate_per_s) == (
         3,
         same_links(1, (0.0, 5.0)),
         100.0,
     )
-    assert (found.load, found.warmup_s, found.duration_s) == (
+    assert (request.load, request.warmup_s, request.duration_s) == (
         {"value_bytes": (64, 1024)},
         1.0,
         90.0,
@@ -207,7 +206,7 @@ def test_a_value_may_be_written_as_its_option_takes_it(tmp_path):
 
 
 def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_path):
-    """How many followers there are is known later, and the line is told all the same."""
+    """The error names the line, although the number of followers is known only later."""
     path = write(tmp_path, "[cluster]\nfollowers = 2\n[sweep]\nk = [1, 3]\n")
     with pytest.raises(UsageError, match=r"line 4: sweep\.k was given '1,3'"):
         to_scenario(read_scenario(path), fresh_seed=1)
@@ -225,21 +224,20 @@ def test_quorums_that_the_cluster_cannot_have_are_refused_with_their_line(tmp_pa
         ("#" * (MAX_FILE_BYTES + 1), "larger than"),
     ],
 )
-def test_a_file_that_says_nothing_that_can_be_done_is_refused(tmp_path, text, words):
+def test_unusable_file_is_refused(tmp_path, text, words):
     """One sentence, with the file's name."""
     with pytest.raises(UsageError, match=rf"mine\.toml.*{words}"):
         read_scenario(write(tmp_path, text))
 
 
 def test_a_file_of_64_kib_is_read_and_no_longer_one(tmp_path):
-    """A limit has a number."""
     assert read_scenario(write(tmp_path, "#" * 65_536)).cluster.quorums is None
     with pytest.raises(UsageError, match="larger than 65,536 bytes"):
         read_scenario(write(tmp_path, "#" * 65_537))
 
 
 def test_a_file_that_is_not_there_or_no_text_is_refused(tmp_path):
-    """The path is in the message, and for a name those that there are."""
+    """The message has the path, or the available scenarios if a name was passed."""
     with pytest.raises(UsageError, match="Cannot read"):
         read_scenario(str(tmp_path / "nowhere.toml"))
     (tmp_path / "mine.toml").write_bytes(b"\xff\xfe")
@@ -250,7 +248,7 @@ def test_a_file_that_is_not_there_or_no_text_is_refused(tmp_path):
 
 
 @pytest.mark.parametrize("name", shipped_scenarios())
-def test_what_comes_along_can_be_run(name):
+def test_shipped_scenario_can_be_run(name):
     """Each has a description, makes a scenario on its own cluster, and decides its thresholds."""
     noted: dict[str, str] = {}
     request = read_scenario(name, noted)
@@ -262,7 +260,7 @@ def test_what_comes_along_can_be_run(name):
 
 
 def test_options_win_over_the_file(tmp_path):
-    """What is given on the command line replaces what the file says, and what excludes it."""
+    """Options replace the file's settings, and any settings that conflict with them."""
     file = read_scenario(write(tmp_path, WHOLE))
     assert sweep_request(trials=1, seed=0).over(file).trials == 1
     assert sweep_request(trials=1, seed=0).over(file).seed == 0
@@ -291,10 +289,8 @@ def test_options_win_over_the_file(tmp_path):
 
 @pytest.mark.parametrize("elsewhere", [{"engine": "compose"}, {"attach_url": "http://a"}])
 @pytest.mark.parametrize(("setting", "name"), [("acks", "ack"), ("is_pinned", "pin")])
-def test_a_question_that_a_cluster_cannot_answer_is_refused_and_not_dropped(
-    tmp_path, elsewhere, setting, name
-):
-    """A scenario that compares memory and disk would measure something else without a word."""
+def test_setting_that_a_cluster_does_not_support_is_refused(tmp_path, elsewhere, setting, name):
+    """Otherwise a scenario that compares memory and disk would silently measure something else."""
     file = replace(read_scenario(write(tmp_path, WHOLE)), thresholds=(), load={})
     file = replace(file, is_pinned=None) if setting == "acks" else file.with_cluster(acks=None)
     request = sweep_request(**elsewhere, quorums="0").over(file.with_cluster(followers=None))
@@ -303,7 +299,7 @@ def test_a_question_that_a_cluster_cannot_answer_is_refused_and_not_dropped(
 
 
 @pytest.mark.parametrize("name", RESERVED_NAMES)
-def test_a_name_that_the_outputs_have_taken_is_refused(tmp_path, name):
+def test_reserved_name_is_refused(tmp_path, name):
     """Neither the file's name nor its setting may send a run to reports/latest."""
     named = tmp_path / f"{name}.toml"
     named.write_text("[sweep]\ntrials = 1\n")
@@ -315,7 +311,7 @@ def test_a_name_that_the_outputs_have_taken_is_refused(tmp_path, name):
     assert read_scenario(str(named)).name == "mine"
 
 
-def test_a_mark_of_the_byte_order_is_no_part_of_the_text(tmp_path):
+def test_byte_order_mark_is_ignored(tmp_path):
     """Notepad and PowerShell write one."""
     path = tmp_path / "mine.toml"
     path.write_bytes(b"\xef\xbb\xbf[sweep]\ntrials = 2\n")

@@ -36,8 +36,8 @@ def test_an_address_is_read_as_it_is_shown(text, address):
         *("a b", "vm1..example"),
     ],
 )
-def test_what_is_no_address_is_refused(text):
-    """The sentence says what one looks like; the port after the given one must be there, too."""
+def test_invalid_address_is_refused(text):
+    """The error shows a valid address. The next port number must be valid too."""
     with pytest.raises(UsageError, match=r"10\.0\.0\.5 or vm1:6000"):
         parse_address(text, "MASTER_HOST")
 
@@ -62,7 +62,7 @@ def test_loopback_is_what_no_other_machine_reaches():
     ],
 )
 def test_workers_are_the_load_processes_of_a_sweep(options, order):
-    """They take the place of those in a scenario's file, and are awaited on loopback if need be."""
+    """They replace the processes of a scenario file, and are expected on loopback by default."""
     request = sweep_request(**options).over(sweep_request(processes=2))
     assert request.worker_options == order
     scenario = to_scenario(request, fresh_seed=1)

@@ -1,4 +1,4 @@
-"""Histories: by hand, at random, and small ones judged by trying everything."""
+"""Builders and strategies for histories, and brute-force checkers for small ones."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OUTCOMES = {"ok": 6, "unknown": 2, "failed": 1, "under_acknowledged": 1}
 
 
 def did(kind: str, value: Value, start: int, end: int | None, **more: Any) -> Operation:
-    """An operation as short as a test wants it: ``did("read", 1, 3, 4)``."""
+    """Build an operation concisely: ``did("read", 1, 3, 4)``."""
     outcome = Outcome(more.pop("outcome", "ok"))
     process = more.pop("process", 0)
     return Operation(
@@ -61,36 +61,36 @@ def registers(*kinds: str, most: int = 6) -> st.SearchStrategy[list[Operation]]:
 
 @st.composite
 def texts(draw: st.DrawFn, most: int = 6) -> list[Operation]:
-    found = draw(registers("read", "read", "write", "append", "append", "delete", "cas", most=most))
+    drawn = draw(registers("read", "read", "write", "append", "append", "delete", "cas", most=most))
     seen = st.sampled_from([None, "a", "b", "ab", "ba", "aab", "aba"])
     values = {"read": seen, "write": st.sampled_from("ab"), "cas": st.sampled_from("ab")}
     history = []
-    for process, one in enumerate(found):
-        has_value = one.kind in values and (one.is_write or one.is_ok)
-        value = draw(values[one.kind]) if has_value else one.value
-        expected = draw(seen) if one.kind is Kind.CAS else None
+    for process, op in enumerate(drawn):
+        has_value = op.kind in values and (op.is_write or op.is_ok)
+        value = draw(values[op.kind]) if has_value else op.value
+        expected = draw(seen) if op.kind is Kind.CAS else None
         changes = {"value": value, "expected": expected, "process": process}
-        history.append(msgspec.structs.replace(one, **changes))
+        history.append(msgspec.structs.replace(op, **changes))
     return history
 
 
 @st.composite
 def written_once(draw: st.DrawFn, most: int = 6) -> list[Operation]:
     """Histories of one register in which no value is written twice."""
-    found = draw(registers("read", "write", "write", most=most))
+    drawn = draw(registers("read", "write", "write", most=most))
     numbers = iter(range(1, most + 1))
     return [
-        did("write", next(numbers), one.start_ns, one.end_ns, outcome=one.outcome)
-        if one.is_write
-        else one
-        for one in found
+        did("write", next(numbers), op.start_ns, op.end_ns, outcome=op.outcome)
+        if op.is_write
+        else op
+        for op in drawn
     ]
 
 
 def is_linearizable(history: Sequence[Operation]) -> bool:
-    """Whether any order of any choice of unknown writes explains it: the definition, tried out."""
-    certain = [one for one in history if one.is_ok]
-    unknown = [one for one in history if one.is_write and one.may_have_happened and not one.is_ok]
+    """Whether some order of some subset of unknown writes explains it, by brute force."""
+    certain = [op for op in history if op.is_ok]
+    unknown = [op for op in history if op.is_write and op.may_have_happened and not op.is_ok]
     return any(
         explains(order)
         for number in range(len(unknown) + 1)
@@ -100,23 +100,23 @@ def is_linearizable(history: Sequence[Operation]) -> bool:
 
 
 def explains(order: Sequence[Operation]) -> bool:
-    """Whether a register that does this one after the other answers as it did, and in real time."""
+    """Whether this serial order matches all responses and respects real time."""
     value: Value = None
-    for number, one in enumerate(order):
-        if any(later.done_by_ns < one.start_ns for later in order[number + 1 :]):
+    for number, op in enumerate(order):
+        if any(later.done_by_ns < op.start_ns for later in order[number + 1 :]):
             return False
-        if one.kind is Kind.READ and one.value != value:
+        if op.kind is Kind.READ and op.value != value:
             return False
-        if one.kind is Kind.CAS and one.expected != value:
+        if op.kind is Kind.CAS and op.expected != value:
             return False
-        value = f"{value or ''}{one.value}" if one.kind is Kind.APPEND else one.value
+        value = f"{value or ''}{op.value}" if op.kind is Kind.APPEND else op.value
     return True
 
 
 def random_history(
     number: int, *, keys: int, clients: int, values: int, deletes: float = 0.1, seed: int = 1
 ) -> list[Operation]:
-    """What clients see of correct registers; a tenth of the writes are never answered.
+    """Return a history of correct registers in which a tenth of the writes get no response.
 
     Each operation happens at a moment between its start and its end.
     """
@@ -149,7 +149,7 @@ def random_history(
 
 @st.composite
 def sessions(draw: st.DrawFn) -> list[Operation]:
-    """Histories of one register: three clients that do one thing after the other, a last read.
+    """Histories of one register with three sequential clients and a final read.
 
     No value is written twice.
     """
@@ -172,5 +172,5 @@ def sessions(draw: st.DrawFn) -> list[Operation]:
 def is_older(value: Value, write: Operation, history: Sequence[Operation]) -> bool:
     """Whether the write of a value had ended before another began; no value is the oldest."""
     return all(
-        one.done_by_ns < write.start_ns for one in history if one.is_write and one.value == value
+        op.done_by_ns < write.start_ns for op in history if op.is_write and op.value == value
     )

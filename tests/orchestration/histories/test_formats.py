@@ -1,4 +1,4 @@
-"""Histories as files: what is written is read again, and a bad line is named."""
+"""History files: what is written can be read back, and errors name the invalid line."""
 
 import gzip
 import re
@@ -28,26 +28,26 @@ HISTORY = [
 
 @st.composite
 def any_history(draw):
-    """Of clients that do one thing at a time, some at the very moment at which the last ended.
+    """Histories of sequential clients; an operation may start exactly when the last one ends.
 
-    After an operation that never ended a client goes on under a new number.
+    After an operation that never ended, a client continues under a new process number.
     """
     history = []
     numbers, free_at = [0, 1, 2], [0, 0, 0]
     text = st.one_of(st.integers(), st.text())
-    for index, one in enumerate(draw(registers("read", "write", "delete", "cas", most=10))):
+    for index, op in enumerate(draw(registers("read", "write", "delete", "cas", most=10))):
         client = draw(st.integers(0, 2))
         start = free_at[client] + draw(st.integers(0, 2))
-        end = None if one.end_ns is None else start + draw(st.integers(0, 2))
+        end = None if op.end_ns is None else start + draw(st.integers(0, 2))
         changes = {
             "process": numbers[client],
             "start_ns": start,
             "end_ns": end,
             "key": draw(st.none() | text),
-            "value": None if one.value is None else draw(text),
+            "value": None if op.value is None else draw(text),
             "node": draw(st.none() | st.text()),
         }
-        history.append(msgspec.structs.replace(one, **changes))
+        history.append(msgspec.structs.replace(op, **changes))
         free_at[client] = start if end is None else end
         if end is None:
             numbers[client] = 3 + index
@@ -59,13 +59,13 @@ def operations(text):
 
 
 def by_start(history):
-    """In the order of a Jepsen history; what begins at once has none."""
-    return sorted(history, key=lambda one: (one.start_ns, str(one.process), one.end_ns or 0))
+    """Sort like a Jepsen history, in which simultaneous starts have no defined order."""
+    return sorted(history, key=lambda op: (op.start_ns, str(op.process), op.end_ns or 0))
 
 
 @given(any_history())
-def test_history_survives_the_form_of_jepsen(history):
-    """All that an operation says comes back, and what was concurrent still is."""
+def test_history_survives_jepsen_format(history):
+    """All fields are preserved, and concurrent operations remain concurrent."""
     assert by_start(operations(format_history(history))) == by_start(history)
 
 
@@ -89,7 +89,7 @@ def line(**changes):
 
 
 def test_whole_numbers_may_be_written_with_a_point(tmp_path):
-    """As tables write a column in which some ends are missing; a text stays one."""
+    """Dataframe tools write this if some end times are missing. A string stays a string."""
     whole = line(process="1", kind="write", value="7", start_ns=5, end_ns=6)
     (tmp_path / "a.jsonl").write_bytes(whole.replace(b":5", b":5.0").replace(b":6", b":6.0"))
     assert read_history(tmp_path / "a.jsonl") == [did("write", "7", 5, 6, process="1", key=None)]
@@ -122,12 +122,12 @@ def test_bad_line_is_named_with_what_is_wrong(bad, words, tmp_path):
     """One sentence: the file, the line, the problem, and where the format is described."""
     path = tmp_path / "a.jsonl"
     path.write_bytes(b"\n".join([b'{"schema": 1}', GOOD.encode(), b"", bad, GOOD.encode()]))
-    with pytest.raises(HistoryError) as found:
+    with pytest.raises(HistoryError) as raised:
         read_history(path)
-    told = str(found.value)
-    assert told.startswith(f"Cannot read {path}: line 4 ")
-    assert words in told
-    assert told.endswith("See docs/guides/histories.md for the format.")
+    message = str(raised.value)
+    assert message.startswith(f"Cannot read {path}: line 4 ")
+    assert words in message
+    assert message.endswith("See docs/guides/histories.md for the format.")
 
 
 def test_file_of_a_newer_program_is_refused():
@@ -136,7 +136,7 @@ def test_file_of_a_newer_program_is_refused():
         parse(b'{"schema": 2}')
 
 
-# What a register and its client did, in all forms that people have.
+# The same history in every supported format.
 EVENTS = [
     {"process": 0, "type": "invoke", "f": "write", "value": 3, "time": 10},
     {"process": "nemesis", "type": "info", "f": "kill", "value": None, "time": 12},
@@ -161,7 +161,7 @@ COLUMNS = """0\t:invoke\t:write\t3
 
 
 @pytest.mark.parametrize(
-    ("data", "found"),
+    ("data", "expected"),
     [
         (LINES, DONE),
         (LINES + b"\n" + b'{"schema": 1}\n' + LINES, DONE * 2),
@@ -196,12 +196,12 @@ COLUMNS = """0\t:invoke\t:write\t3
         "an empty array",
     ],
 )
-def test_form_is_known_by_its_content(data, found, tmp_path):
+def test_format_is_detected_from_content(data, expected, tmp_path):
     """Whatever the file's name; with a byte order mark and gzipped, too."""
     path = tmp_path / "a.csv"
     for variant in (data, b"\xef\xbb\xbf" + data, gzip.compress(data)):
         path.write_bytes(variant)
-        assert read(path)[:2] == (found, ())
+        assert read(path)[:2] == (expected, ())
 
 
 def test_appended_gzip_files_are_all_read(tmp_path):
@@ -222,7 +222,7 @@ def test_appended_gzip_files_are_all_read(tmp_path):
         (b'{"f": "read", "type": "info", "process": 1}\n{]\n{}', "line 2 is not valid JSON"),
     ],
 )
-def test_other_forms_are_refused_with_what_to_do(data, words):
+def test_unsupported_formats_are_refused_with_advice(data, words):
     with pytest.raises(HistoryError, match=re.escape(words)):
         parse(data)
 
@@ -240,21 +240,21 @@ def test_other_forms_are_refused_with_what_to_do(data, words):
         COLUMNS.encode() + b"2\t:invoke\t:write\t1",
     ],
 )
-def test_last_line_that_was_cut_off_is_left_out(data, tmp_path):
-    """As a recorder leaves it that was killed."""
+def test_truncated_last_line_is_skipped(data, tmp_path):
+    """A recorder that was killed leaves such a line."""
     (tmp_path / "a").write_bytes(data)
-    found, notes, _ = read(tmp_path / "a")
-    assert found == (IN_TURN if data.startswith(b"0\t") else DONE)
+    parsed, notes, _ = read(tmp_path / "a")
+    assert parsed == (IN_TURN if data.startswith(b"0\t") else DONE)
     assert notes == (files.CUT,)
 
 
 def test_zeros_at_the_end_are_left_out():
-    """As a machine leaves them that crashed."""
+    """A machine crash can leave them."""
     assert parse(LINES + b"\n" + b"\0" * 9).operations == DONE
 
 
-def test_damaged_gzip_is_told(tmp_path):
-    """As a file that is no history, and not as an error of the tool."""
+def test_damaged_gzip_is_reported(tmp_path):
+    """It is an invalid input file, not an internal error."""
     (tmp_path / "a.gz").write_bytes(gzip.compress(GOOD.encode())[:12] + b"nonsense")
     with pytest.raises(HistoryError, match=r"a\.gz"):
         read_history(tmp_path / "a.gz")
@@ -264,10 +264,11 @@ def test_damaged_gzip_is_told(tmp_path):
 # Jepsen's events.
 
 
-def events(*told):
-    """Events as short as a test wants them: ``0 invoke write 3 :time 5``."""
+def events(*lines):
+    """Build events concisely: ``0 invoke write 3 :time 5``."""
     return "\n".join(
-        "{{:process {} :type :{} :f :{} :value {}}}".format(*one.split(maxsplit=3)) for one in told
+        "{{:process {} :type :{} :f :{} :value {}}}".format(*event.split(maxsplit=3))
+        for event in lines
     )
 
 
@@ -283,12 +284,12 @@ def test_events_are_put_in_order_of_time():
 def test_order_of_events_counts_if_their_recorder_was_late():
     """Jepsen notes times some microseconds too early, and numbers its events."""
     late = events("0 invoke write 1 :time 5 :index 1", "1 invoke read nil :time 3 :index 2")
-    assert [one.start_ns for one in operations(late)] == [5, 6]
-    assert [one.start_ns for one in operations(late.replace(":index 2", ":index 0"))] == [5, 3]
+    assert [op.start_ns for op in operations(late)] == [5, 6]
+    assert [op.start_ns for op in operations(late.replace(":index 2", ":index 0"))] == [5, 3]
 
 
 def test_whole_times_may_have_a_point():
-    """As a table writes them."""
+    """Dataframe tools write them that way."""
     assert operations(events("0 invoke write 1 :time 5.0"))[0].start_ns == 5
 
 
@@ -314,14 +315,14 @@ def test_whole_times_may_have_a_point():
         ("release [7 nil]", "release [7 nil]", did("cas", None, 0, 1, expected="locked", key=7)),
     ],
 )
-def test_value_has_its_key_and_its_version_beside_it(asked, answered, done):
-    """A pair begins with a key if call and answer agree; a version is learned from the answer."""
+def test_value_may_include_key_and_version(asked, answered, done):
+    """A key is in both the invocation and the completion; a version is only in the latter."""
     assert operations(events(f"0 invoke {asked}", f"0 ok {answered}")) == [done]
 
 
-def test_what_never_ended_is_unknown():
-    told = events("0 invoke write 3", "1 invoke read nil", "1 fail read :timeout", "2 info write 8")
-    assert operations(told) == [
+def test_operation_without_completion_is_unknown():
+    text = events("0 invoke write 3", "1 invoke read nil", "1 fail read :timeout", "2 info write 8")
+    assert operations(text) == [
         did("write", 3, 0, None, outcome="unknown"),
         did("read", None, 1, 2, process=1, outcome="failed"),
     ]
@@ -369,13 +370,13 @@ def test_what_never_ended_is_unknown():
     ],
 )
 def test_bad_history_of_jepsen_is_refused(text, words):
-    with pytest.raises(HistoryError) as found:
+    with pytest.raises(HistoryError) as raised:
         operations(text)
-    assert words in str(found.value)
+    assert words in str(raised.value)
 
 
 @pytest.mark.parametrize("first_end", [5, None])
-def test_process_that_does_two_things_at_once_has_no_form_in_jepsen(first_end):
+def test_process_with_concurrent_operations_cannot_be_written_for_jepsen(first_end):
     """The message says how clients are numbered there."""
     history = [did("write", 1, 0, first_end, outcome="unknown"), did("read", None, 3, 6)]
     with pytest.raises(HistoryError, match="Use a separate process for each client"):
@@ -385,7 +386,7 @@ def test_process_that_does_two_things_at_once_has_no_form_in_jepsen(first_end):
 def as_read(value):
     """What a value is after it was written as EDN: a map is a list with a mark."""
     if isinstance(value, dict):
-        return [edn.MAP, *(as_read(one) for item in value.items() for one in item)]
+        return [edn.MAP, *(as_read(part) for item in value.items() for part in item)]
     if isinstance(value, tuple):
         return [*map(as_read, value)]
     return f":{value}" if isinstance(value, edn.Keyword) else value
@@ -408,16 +409,16 @@ VALUES = st.recursive(
     st.integers(1, 40),
 )
 def test_edn_is_read_as_it_was_written(values, between, piece):
-    """Wherever the pieces end in which it is translated."""
+    """The result does not depend on where the translated chunks end."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(edn, "_PIECE", piece)
-        found, is_cut = read_edn(f"[{between.join(map(dump_edn, values))}]")
-        assert (list(found), is_cut) == ([*map(as_read, values)], False)
+        parsed, is_cut = read_edn(f"[{between.join(map(dump_edn, values))}]")
+        assert (list(parsed), is_cut) == ([*map(as_read, values)], False)
 
 
 @pytest.mark.parametrize("piece", [1, 1 << 20])
-def test_edn_has_numbers_that_json_has_not(piece, monkeypatch):
-    """And texts over several lines, however short the pieces are that are translated."""
+def test_edn_numbers_that_json_lacks_are_read(piece, monkeypatch):
+    """Multi-line strings are read too, for any chunk size."""
     monkeypatch.setattr(edn, "_PIECE", piece)
-    found, _ = read_edn('(\n\n\n\n+5 007 3N 1.5M 1/2 -0.5e1 \\a) \n\n "a\nb"')
-    assert list(found) == [5, 7, 3, 1.5, "1/2", -5.0, "\\a", "a\nb"]
+    parsed, _ = read_edn('(\n\n\n\n+5 007 3N 1.5M 1/2 -0.5e1 \\a) \n\n "a\nb"')
+    assert list(parsed) == [5, 7, 3, 1.5, "1/2", -5.0, "\\a", "a\nb"]

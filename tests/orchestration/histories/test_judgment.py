@@ -61,11 +61,11 @@ LOCK = [did("cas", "a", 0, 1), did("cas", "b", 2, 3, expected="a")]
         ),
     ],
 )
-def test_verdict_is_of_all_checkers(history, model, verdict, reason):
-    """A violation comes first, then what is not known."""
-    found = judge(history, Model(model), steps=10)
-    assert found.verdict == verdict
-    assert found.reason.startswith(reason)
+def test_verdict_combines_all_checkers(history, model, verdict, reason):
+    """A violation takes precedence over an unknown result."""
+    judgment = judge(history, Model(model), steps=10)
+    assert judgment.verdict == verdict
+    assert judgment.reason.startswith(reason)
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_verdict_is_of_all_checkers(history, model, verdict, reason):
         (did("cas", 2, 0, None, expected=1, outcome="unknown"), "changed 1 to 2 (outcome unknown)"),
     ],
 )
-def test_operation_has_its_words(operation, words):
+def test_operation_is_described_in_words(operation, words):
     """Readers of a witness may not know the format."""
     assert in_words(operation) == words
 
@@ -92,24 +92,24 @@ def file(tmp_path):
     return path
 
 
-def test_command_tells_the_verdict_and_its_witness(file, capsys):
+def test_command_prints_the_verdict_and_its_witness(file, capsys):
     """Exit code 1, a sentence, the operations, and the outcome of the writes."""
     assert run(["check", str(file)]) == 1
-    told = capsys.readouterr()
-    assert told.err == (
+    output = capsys.readouterr()
+    assert output.err == (
         "quorumeter: Violated: process 3 read 1 from the register, but that value had already "
         "been overwritten with 2.\n"
     )
-    assert "wrote 2" in told.out
-    assert "0 of 1 acknowledged write was lost" in told.out
-    assert "0 took effect, 0 did not appear in the final reads, and 1 could not be" in told.out
+    assert "wrote 2" in output.out
+    assert "0 of 1 acknowledged write was lost" in output.out
+    assert "0 took effect, 0 did not appear in the final reads, and 1 could not be" in output.out
 
 
 def test_command_is_quiet_if_asked(file, capsys):
     """Only a code that is not 0 is explained."""
     assert run(["check", "--quiet", str(file)]) == 1
-    told = capsys.readouterr()
-    assert (told.out, told.err.count("\n")) == ("", 1)
+    output = capsys.readouterr()
+    assert (output.out, output.err.count("\n")) == ("", 1)
     assert run(["check", "--quiet", "--model", "session", str(file)]) == 0
     assert capsys.readouterr() == ("", "")
 
@@ -126,21 +126,21 @@ def test_command_says_how_to_search_longer(file, capsys):
     assert capsys.readouterr().out == "Valid: every key is linearizable (2 reads checked).\n"
 
 
-def test_command_has_a_form_for_programs(file, capsys):
+def test_command_has_json_output(file, capsys):
     """The witness is in the format of the file."""
     assert run(["check", "--json", str(file)]) == 1
-    found: dict[str, Any] = json.loads(capsys.readouterr().out)
-    assert (found["verdict"], found["writes"]["lost"]) == ("violated", 0)
-    assert [one["value"] for one in found["witness"]] == [1, 2, 1]
+    report: dict[str, Any] = json.loads(capsys.readouterr().out)
+    assert (report["verdict"], report["writes"]["lost"]) == ("violated", 0)
+    assert [op["value"] for op in report["witness"]] == [1, 2, 1]
 
 
 def test_command_translates_for_jepsen(file, capsys):
-    """And judges the translation alike."""
+    """The translated history gets the same verdict."""
     copy = file.with_suffix(".edn")
     assert run(["check", "--save-as", str(copy), str(file)]) == 1
-    said = capsys.readouterr()
+    output = capsys.readouterr()
     assert run(["check", str(copy)]) == 1
-    assert capsys.readouterr() == said
+    assert capsys.readouterr() == output
     assert set(read_history(copy)) == set(read_history(file))
 
 
@@ -152,14 +152,14 @@ def test_command_draws_the_contradiction(name, start, file):
 
 
 def test_chart_of_another_form_is_refused(file, capsys):
-    """Before the history is judged."""
+    """The format is validated before the history is checked."""
     assert run(["check", "--chart", "a.pdf", str(file)]) == 64
     assert ".png or .svg" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("model", list(Model))
 def test_register_may_begin_with_a_value(model):
-    """Each key does, and it counts as no client's write."""
+    """This applies to each key, and does not count as a client's write."""
     history = [
         did("read", 0, 0, 1, key="x", position=(-1,)),
         did("write", 1, 2, 3, key="y", position=(1,)),
@@ -167,8 +167,8 @@ def test_register_may_begin_with_a_value(model):
         did("read", 1, 10, 10, key="y", is_final=True),
     ]
     assert judge(history, model).verdict == "violated"
-    found = judge(history, model, initial=0)
-    assert (found.verdict, found.endings.judged) == ("valid", 1)
+    judgment = judge(history, model, initial=0)
+    assert (judgment.verdict, judgment.endings.judged) == ("valid", 1)
 
 
 SAME = "If they are the same {}, record it the same way everywhere."
@@ -208,18 +208,18 @@ TEA = did("write", "tea", 0, 1, key="cart")
         ([*STALE[:2], LOST], ""),
     ],
 )
-def test_command_says_what_may_be_a_slip_of_the_recorder(history, note, file, capsys):
-    """Beside the violation; what it advises for the start of a register mends that."""
+def test_command_suggests_recording_mistakes(history, note, file, capsys):
+    """The hint accompanies the violation, and the suggested initial value resolves it."""
     write_history(file, history)
     assert run(["check", str(file), "--quiet"]) == 1
-    told = capsys.readouterr().err.splitlines()
-    assert told[1:] == ([f"quorumeter: {note}"] if note else [])
+    lines = capsys.readouterr().err.splitlines()
+    assert lines[1:] == ([f"quorumeter: {note}"] if note else [])
     if "--initial" in note:
         assert run(["check", str(file), *shlex.split(note.rstrip("."))[-2:]]) == 0
 
 
 def test_command_names_fields_that_it_ignored(file, capsys):
-    """If the history is violated: one may have been meant for another."""
+    """It does so on a violation, because one of them may be a misnamed field."""
     file.write_text(file.read_text().replace('"position"', '"Key"').replace("node", "Node"))
     lines = [{**json.loads(line), "Key": 1} for line in file.read_text().splitlines()]
     file.write_text("\n".join(map(json.dumps, lines)))
@@ -227,8 +227,8 @@ def test_command_names_fields_that_it_ignored(file, capsys):
     assert json.loads(capsys.readouterr().out)["notes"] == ["these fields were ignored: Key"]
 
 
-def test_command_tells_what_was_cut_off(file, capsys):
-    """Unless it is to be quiet, and all is well."""
+def test_command_reports_a_truncated_file(file, capsys):
+    """The note is omitted in quiet mode if the history is valid."""
     file.write_text(file.read_text() + '{"process": 1, "ki')
     assert run(["check", "--model", "session", str(file)]) == 0
     assert capsys.readouterr().err == (
@@ -249,16 +249,16 @@ def test_final_read_of_an_unwritten_value_is_a_violation(model):
     """Such as of a write that had failed, under every model."""
     failed = did("write", 1, 0, 1, outcome="failed")
     final = did("read", 1, 5, 6, is_final=True)
-    found = judge([failed, final], model)
-    assert (found.verdict, found.witness) == ("violated", [final])
-    assert found.reason.endswith("read 1 from the register, but no client had written 1")
+    judgment = judge([failed, final], model)
+    assert (judgment.verdict, judgment.witness) == ("violated", [final])
+    assert judgment.reason.endswith("read 1 from the register, but no client had written 1")
 
 
 def test_lost_writes_are_shown_by_the_time_at_which_they_began():
     """In whatever order their keys come."""
     writes = [did("write", 1, start, start + 1, key=start) for start in (4, 0, 2)]
-    reads = [did("read", None, 8, 9, key=one.key, is_final=True) for one in writes]
-    assert [one.start_ns for one in judge([*writes, *reads]).witness] == [0, 2, 4]
+    reads = [did("read", None, 8, 9, key=op.key, is_final=True) for op in writes]
+    assert [op.start_ns for op in judge([*writes, *reads]).witness] == [0, 2, 4]
 
 
 def test_long_witness_is_cut(file, capsys):
@@ -268,12 +268,12 @@ def test_long_witness_is_cut(file, capsys):
         file, [*history, *(did("read", None, 5, 6, key=k, is_final=True) for k in range(30))]
     )
     assert run(["check", str(file)]) == 1
-    told = capsys.readouterr()
-    assert "These are the last 20 of 30 operations." in told.out
-    assert "30 of 30 acknowledged writes were lost" in told.err
+    output = capsys.readouterr()
+    assert "These are the last 20 of 30 operations." in output.out
+    assert "30 of 30 acknowledged writes were lost" in output.err
 
 
-def test_command_refuses_what_is_no_history(file, capsys):
+def test_command_refuses_a_file_that_is_not_a_history(file, capsys):
     file.write_text("{}")
     assert run(["check", str(file)]) == 64
     assert capsys.readouterr().err.count("\n") == 1

@@ -1,4 +1,4 @@
-"""Lost writes and the fate of unknown ones, against a slow count."""
+"""Lost writes and the outcome of unknown writes, checked against a brute-force count."""
 
 import pytest
 from hypothesis import given
@@ -10,17 +10,17 @@ from tests.orchestration.histories.small import did, is_older, sessions
 
 @given(sessions())
 def test_lost_writes_are_those_of_the_definition(history):
-    """Acknowledged, replaced by no acknowledged write, and older data at the end."""
-    writes = [one for one in history if one.is_write and one.is_ok]
+    """A lost write is acknowledged, not replaced by another such write, and missing at the end."""
+    writes = [op for op in history if op.is_write and op.is_ok]
     newest = [
-        one
-        for one in writes
-        if not any(is_older(one.value, other, history) for other in writes if other is not one)
+        op
+        for op in writes
+        if not any(is_older(op.value, other, history) for other in writes if other is not op)
     ]
     left = history[-1].value
-    found = find_endings(history)
-    assert found.judged == len(newest)
-    assert found.lost == [one for one in newest if is_older(left, one, history)]
+    endings = find_endings(history)
+    assert endings.judged == len(newest)
+    assert endings.lost == [op for op in newest if is_older(left, op, history)]
 
 
 def test_write_is_lost_only_if_no_replica_has_it():
@@ -30,7 +30,7 @@ def test_write_is_lost_only_if_no_replica_has_it():
     assert not find_endings([*history, did("read", 1, 5, 6, is_final=True, node="b")]).lost
 
 
-def test_write_without_a_later_final_read_is_not_judged():
+def test_write_without_a_later_final_read_is_not_checked():
     """There is no final read, or only one before its end."""
     write, early = did("write", 1, 5, 8), did("read", None, 1, 2, is_final=True)
     for history in ([write], [write, early]):
@@ -48,16 +48,16 @@ def test_write_without_a_later_final_read_is_not_judged():
     ],
 )
 def test_fate_of_an_unknown_write(reads, fate):
-    """Seen by a client, gone at the end, or unknown."""
+    """It was read by a client, is absent at the end, or remains unknown."""
     for outcome in ("unknown", "under_acknowledged"):
-        found = find_endings([did("write", 1, 0, 1, outcome=outcome), *reads])._asdict()
-        assert {name: found[name] for name in ("happened", "absent", "open")} == {
+        endings = find_endings([did("write", 1, 0, 1, outcome=outcome), *reads])._asdict()
+        assert {name: endings[name] for name in ("happened", "absent", "open")} == {
             name: int(name == fate) for name in ("happened", "absent", "open")
         }
 
 
 def test_none_of_many_has_its_bound():
-    """The exact figures for 100, 300 and 1,000 events without a loss, and the rule of three."""
+    """The exact bounds for 100, 300 and 1,000 events without a loss, and the rule of three."""
     assert [round(100 * greatest_share(0, many), 1) for many in (100, 300, 1000)] == [3.0, 1.0, 0.3]
     assert greatest_share(0, 300) == pytest.approx(1 - 0.05 ** (1 / 300))
     assert greatest_share(0, 300) == pytest.approx(3 / 300, rel=0.01)

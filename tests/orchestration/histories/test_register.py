@@ -1,4 +1,4 @@
-"""Linearizability, against the definition tried out on small histories."""
+"""Linearizability, checked against a brute-force search on small histories."""
 
 import pytest
 from hypothesis import given, settings
@@ -25,26 +25,26 @@ def verdict_of(history):
 
 
 @given(registers("read", "read", "write", "delete", "cas"))
-def test_any_register_is_judged_as_by_definition(history):
+def test_any_register_is_checked_as_by_definition(history):
     """With deletes, compare-and-sets, values written twice, and outcomes of all kinds."""
     assert check_register(history).verdict is verdict_of(history)
 
 
 @settings(derandomize=True)
 @given(texts())
-def test_register_to_which_texts_are_appended_is_judged_as_by_definition(history):
-    """Its witness is a violation by itself, and a correct one breaks no weaker promise."""
-    found = check_register(history)
-    assert found.verdict is verdict_of(history)
-    if found.witness:
-        assert all(one in history for one in found.witness.operations)
-        assert verdict_of(found.witness.operations) is VIOLATED
+def test_register_with_appends_is_checked_as_by_definition(history):
+    """Its witness is a violation by itself, and a valid history violates no weaker guarantee."""
+    findings = check_register(history)
+    assert findings.verdict is verdict_of(history)
+    if findings.witness:
+        assert all(op in history for op in findings.witness.operations)
+        assert verdict_of(findings.witness.operations) is VIOLATED
     else:
         assert not any(judge(history, model).witness for model in Model)
 
 
 @given(written_once())
-def test_register_with_unique_values_is_judged_as_by_definition(history):
+def test_register_with_unique_values_is_checked_as_by_definition(history):
     """Here zones decide, without a search."""
     assert check_register(history, steps=0).verdict is verdict_of(history)
 
@@ -60,7 +60,7 @@ def test_witness_is_a_violation_by_itself(history):
     """Its operations are of the history, and contradict each other without the rest."""
     witness = check_register(history).witness
     if witness is not None:
-        assert all(one in history for one in witness.operations)
+        assert all(op in history for op in witness.operations)
         assert find_order(witness.operations, Budget(10**6)) is VIOLATED
 
 
@@ -70,13 +70,14 @@ def test_witness_of_a_stale_read_is_three_operations():
     stale = [did("write", 1, 200, 201), did("write", 2, 202, 203), did("read", 1, 204, 205)]
     after = [did("read", 2, at, at + 1) for at in range(300, 400, 2)]
     for noise in (before[:1], before):
-        found = check_register([*noise, *stale, *after]).witness
-        assert found is not None
-        assert found.operations == stale
-        assert found.sentence.startswith(
+        witness = check_register([*noise, *stale, *after]).witness
+        assert witness is not None
+        assert witness.operations == stale
+        assert witness.sentence.startswith(
             "process 0 read 1 from the register, but that is impossible"
         ) or (
-            found.sentence == "process 0 read 1 from the register, but that value had already been "
+            witness.sentence
+            == "process 0 read 1 from the register, but that value had already been "
             "overwritten with 2"
         )
 
@@ -89,9 +90,9 @@ def test_witness_is_four_operations_if_no_three_show_it():
         did("read", 2, 3, 20),
         did("read", 1, 5, 6),
     ]
-    found = check_register(history).witness
-    assert found is not None
-    assert found.operations == history
+    witness = check_register(history).witness
+    assert witness is not None
+    assert witness.operations == history
 
 
 def test_witness_of_a_search_ends_with_what_is_not_explained():
@@ -102,16 +103,16 @@ def test_witness_of_a_search_ends_with_what_is_not_explained():
         did("read", 2, 12, 13),
         did("read", 1, 14, 15),
     ]
-    found = check_register([*history, did("delete", None, 20, 21)]).witness
-    assert found is not None
-    assert found.operations == history
-    assert found.sentence == (
+    witness = check_register([*history, did("delete", None, 20, 21)]).witness
+    assert witness is not None
+    assert witness.operations == history
+    assert witness.sentence == (
         "process 0 read 1 from the register, but that is impossible in every valid order "
         "of the operations"
     )
 
 
-def test_value_is_there_once_it_was_read_though_its_write_goes_on():
+def test_value_is_visible_once_read_although_its_write_is_pending():
     """So 2 replaced it, and the last read is wrong."""
     history = [
         did("write", 1, 0, 20),
@@ -126,10 +127,10 @@ def test_value_is_there_once_it_was_read_though_its_write_goes_on():
 def test_value_that_comes_back_after_its_deletion_needs_no_search():
     """The witness is the write, the delete and the read, however long the history."""
     history = [did("write", 1, 0, 1), did("delete", None, 2, 3), did("read", 1, 4, 5)]
-    found = check_register([*history, did("read", None, 6, 7)], steps=0).witness
-    assert found is not None
-    assert found.operations == history
-    assert found.sentence == (
+    witness = check_register([*history, did("read", None, 6, 7)], steps=0).witness
+    assert witness is not None
+    assert witness.operations == history
+    assert witness.sentence == (
         "process 0 read 1 from the register, but that value had already been deleted"
     )
 
@@ -187,14 +188,14 @@ def test_contradiction_of_two_values_is_found_behind_others():
     at = {1: (0, 3), 2: (10, 30), 3: (12, 32)}
     history = [did("write", value, first, first + 1) for value, (first, _) in at.items()]
     history += [did("read", value, last, last + 1) for value, (_, last) in at.items()]
-    found = check_register(history)
-    assert found.verdict is VIOLATED
-    assert found.witness is not None
-    assert {one.value for one in found.witness.operations} == {2, 3}
+    findings = check_register(history)
+    assert findings.verdict is VIOLATED
+    assert findings.witness is not None
+    assert {op.value for op in findings.witness.operations} == {2, 3}
 
 
-def test_way_that_saves_an_unknown_write_is_not_taken_for_tried():
-    """The last operation needs the only unknown write, which a first way uses up too early."""
+def test_path_that_saves_an_unknown_write_is_not_treated_as_visited():
+    """The last operation needs the only unknown write, which the first path uses too early."""
     history = [
         did("write", 2, 1, 3),
         did("write", 2, 2, 7),
@@ -207,19 +208,19 @@ def test_way_that_saves_an_unknown_write_is_not_taken_for_tried():
     assert check_register(history).verdict is VALID
 
 
-def test_keys_are_judged_by_themselves():
-    """One that is violated does not spoil the others, and is named."""
+def test_keys_are_checked_independently():
+    """A violated key is named, and does not affect the others."""
     history = [did("read", value, 0, 1, key=key) for key, value in [("a", None), ("b", 1)]]
-    found = check_register(history)
-    assert (found.verdict, found.violated, found.reads) == (VIOLATED, ["b"], 2)
+    findings = check_register(history)
+    assert (findings.verdict, findings.violated, findings.reads) == (VIOLATED, ["b"], 2)
 
 
 def test_spent_budget_is_an_unknown_verdict_and_no_hang():
     """Twenty writes at once, each value twice, and two reads after them that differ."""
     history = [did("write", at // 2 + 1, at, 900) for at in range(20)]
     history += [did("read", 3, 901, 902), did("read", 4, 903, 904)]
-    found = check_register(history, steps=500)
-    assert (found.verdict, found.undecided) == (UNKNOWN, [None])
+    findings = check_register(history, steps=500)
+    assert (findings.verdict, findings.undecided) == (UNKNOWN, [None])
 
 
 def test_long_history_is_searched_longer():

@@ -1,4 +1,4 @@
-"""Strict serializability by positions, against the definition tried out on small histories."""
+"""Strict serializability by positions, checked against a brute-force search on small histories."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ HISTORIES = 3_000
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_any_history_is_judged_as_by_definition(seed):
+def test_any_history_is_checked_as_by_definition(seed):
     """With unknown outcomes, deletes that are forgotten, batches, and values written twice."""
     random = Random(seed)
-    found: Counter[Verdict] = Counter()
+    verdicts: Counter[Verdict] = Counter()
     for _ in range(HISTORIES // 4):
         history = random_versioned(random, most=8)
         verdict, _, unjudged, _ = check_order(history)
-        found[verdict] += 1
+        verdicts[verdict] += 1
         if verdict is VIOLATED or (verdict is VALID and not unjudged):
             assert (verdict is VALID) is is_serializable(history), history
-    assert min(found[VALID], found[VIOLATED]) > 50
-    assert found[UNKNOWN] < HISTORIES / 100
+    assert min(verdicts[VALID], verdicts[VIOLATED]) > 50
+    assert verdicts[UNKNOWN] < HISTORIES / 100
 
 
 def put(value, at, position, **more):
@@ -41,7 +41,7 @@ def got(value, at, position, **more):
     return did("read", value, at, at, position=position and (position,), **more)
 
 
-# Two writes at once that had no answer.
+# Two writes at once that had no response.
 BATCH = [did("write", 1, 5, None, outcome="unknown", key=key, process=7) for key in ("a", "b")]
 
 
@@ -80,7 +80,7 @@ BATCH = [did("write", 1, 5, None, outcome="unknown", key=key, process=7) for key
         ),
         # Two writes at one position.
         ([put(1, 1, 1), put(2, 2, 1, process=1)], VIOLATED),
-        # A write that was sent again, whose answer tells an older epoch's position.
+        # A write that was sent again, whose response reports an older epoch's position.
         (
             [
                 did("write", 1, 0, 50, position=(1, 7)),
@@ -91,7 +91,7 @@ BATCH = [did("write", 1, 5, None, outcome="unknown", key=key, process=7) for key
         ),
         # A batch that names a key twice: the later one counts.
         ([put(1, 1, 1), put(2, 1, 1), got(2, 2, 1)], VALID),
-        # A batch without an answer, of which one key was seen, and then the other was not.
+        # A batch without a response, of which one key was seen, and then the other was not.
         (
             [
                 put(0, 1, 1, key="a"),
@@ -153,17 +153,17 @@ BATCH = [did("write", 1, 5, None, outcome="unknown", key=key, process=7) for key
     ],
 )
 def test_rule_of_versions(history, verdict):
-    """The cases that are easily judged wrongly."""
+    """The cases that are easy to get wrong."""
     assert check_order(history).verdict is verdict
 
 
 def test_witness_of_a_stale_read_is_three_operations():
     """The version that was seen, the one that had replaced it, and the read."""
     history = [put(value, value, value) for value in range(1, 500)]
-    found = check_order([*history, got(7, 1_000, 7)]).witness
-    assert found is not None
-    assert len(found.operations) <= 3
-    assert got(7, 1_000, 7) in found.operations
+    witness = check_order([*history, got(7, 1_000, 7)]).witness
+    assert witness is not None
+    assert len(witness.operations) <= 3
+    assert got(7, 1_000, 7) in witness.operations
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -171,13 +171,13 @@ def test_contradiction_is_found_wherever_it_stands_among_many_keys(order):
     """Most operations come after it, on other keys, and contradict nothing."""
     stale = [put(1, 1, 1, key="b"), put(2, 2, 2, key="b"), got(1, 3, 1, key="b")]
     later = [put(value, value, value, key="a") for value in range(10, 500)]
-    found = check_order([*later, *stale][::order])
-    assert found.verdict is VIOLATED
-    assert found.witness is not None
-    assert found.witness.operations == stale[1:]
+    findings = check_order([*later, *stale][::order])
+    assert findings.verdict is VIOLATED
+    assert findings.witness is not None
+    assert findings.witness.operations == stale[1:]
 
 
-def test_hot_key_needs_no_search_where_positions_are_told():
+def test_hot_key_needs_no_search_if_positions_are_reported():
     """50 clients that write and delete one key all the time: no search would end."""
     history = []
     for number in range(1, 4_000):
@@ -192,7 +192,7 @@ def test_hot_key_needs_no_search_where_positions_are_told():
 
 @pytest.mark.parametrize("outcome", ["unknown", "failed"])
 def test_unseen_writes_cost_no_search(outcome):
-    """Many without an answer at the end, half of all failed, nothing but timeouts."""
+    """Many unanswered writes at the end, half of all writes failed, or only timeouts."""
     end = None if outcome == "unknown" else 9_999
     lost = [
         did("write", number % 3, 2_000 + number, end and end + number, outcome=outcome)

@@ -1,4 +1,4 @@
-"""What a picture of a contradiction shows of a history."""
+"""Which operations of a history the chart of a violation shows."""
 
 from collections import Counter
 
@@ -16,7 +16,7 @@ def test_short_history_is_shown_whole(history, data):
     witness = data.draw(st.lists(st.sampled_from(history), max_size=3)) if history else []
     shown = window(history, witness)
     assert Counter(shown) == Counter(history)
-    assert [one.start_ns for one in shown] == sorted(one.start_ns for one in history)
+    assert [op.start_ns for op in shown] == sorted(op.start_ns for op in history)
 
 
 def test_long_history_is_shown_around_the_contradiction():
@@ -29,11 +29,11 @@ def test_long_history_is_shown_around_the_contradiction():
     assert shown[0] == old
     assert stale in shown
     assert len(shown) == MOST_OPERATIONS
-    assert all(abs(one.start_ns - stale.start_ns) <= 200 for one in shown[1:])
+    assert all(abs(op.start_ns - stale.start_ns) <= 200 for op in shown[1:])
 
 
 def test_without_a_contradiction_the_beginning_is_shown():
-    """That of a valid history, which is longer than a picture."""
+    """This applies to a valid history that is too long for a chart."""
     history = [did("write", n, 10 * n, 10 * n + 1) for n in range(100)]
     assert window(history[::-1], []) == history[:MOST_OPERATIONS]
 
@@ -44,7 +44,7 @@ def test_operations_on_other_keys_come_last():
     others = [did("write", n, n, n + 1, key="y") for n in range(50)]
     final = did("read", None, 0, 1, key="y", is_final=True)
     assert window([final, *others, *same], same[:1]) == sorted(
-        [*same, others[0]], key=lambda one: one.start_ns
+        [*same, others[0]], key=lambda op: op.start_ns
     )
     assert final not in window([final, *same], same[:1])
 
@@ -64,7 +64,7 @@ def test_those_that_contradict_each_other_are_shown_whatever_the_limits():
     assert len(shown) == MOST_WITNESSES
 
 
-def test_lost_write_is_shown_with_the_read_from_which_on_it_was_gone():
+def test_lost_write_is_shown_with_the_read_after_which_it_stayed_missing():
     """A read that missed it once, and then saw it, was stale."""
     write = did("write", 1, 0, 1, key="x", process="a")
     reads = [
@@ -74,10 +74,10 @@ def test_lost_write_is_shown_with_the_read_from_which_on_it_was_gone():
         did("read", None, 8, 9, key="x", is_final=True),
     ]
     history = [*reads, write, did("write", 2, 0, 1, key="y")]
-    found = first_loss(history, find_endings(history))
-    assert found is not None
-    assert found.operations == [write, reads[2]]
-    assert found.sentence == (
+    witness = first_loss(history, find_endings(history))
+    assert witness is not None
+    assert witness.operations == [write, reads[2]]
+    assert witness.sentence == (
         'process a wrote 1 to key "x", and the write was acknowledged but then lost'
     )
     assert first_loss(reads, find_endings(reads)) is None
@@ -88,6 +88,6 @@ def test_lost_write_that_a_client_sees_later_is_shown_with_the_final_read():
     write, late = did("write", 1, 0, 1), did("read", 1, 8, 9)
     final = did("read", None, 5, 6, is_final=True)
     history = [write, late, final]
-    found = first_loss(history, find_endings(history))
-    assert found is not None
-    assert found.operations == [write, final]
+    witness = first_loss(history, find_endings(history))
+    assert witness is not None
+    assert witness.operations == [write, final]

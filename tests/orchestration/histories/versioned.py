@@ -1,4 +1,4 @@
-"""Histories of a store that tells positions, at random; and the definition, tried out on them."""
+"""Random histories of a store that reports positions, and a brute-force checker for them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ KEYS = ("a", "b")
 
 @dataclass
 class Store:
-    """Does one thing after the other; each has a position."""
+    """Applies operations serially, and gives each a position."""
 
     position: int = 0
     state: dict[Key, tuple[Any, Any]] = field(default_factory=dict)
@@ -36,10 +36,10 @@ class Store:
 def random_versioned(random: Random, most: int) -> list[Operation]:
     """A history with unknown outcomes, deletes, batches and forgotten deletes.
 
-    Half of them are right; in the others something was changed, which may make them wrong.
+    About half are correct. The others have one mutation, which may make them invalid.
     """
     moments = sorted(random.sample(range(10, 10 + 6 * most), random.randint(2, most)))
-    store, found = Store(), []
+    store, history = Store(), []
     for process, moment in enumerate(moments):
         times: dict[str, Any] = {
             "process": process,
@@ -52,16 +52,16 @@ def random_versioned(random: Random, most: int) -> list[Operation]:
             if value is None and random.random() < 0.5:
                 position = None
             read = {"kind": Kind.READ, "outcome": Outcome.OK, "value": value}
-            found.append(Operation(key=key, position=position, **read, **times))
+            history.append(Operation(key=key, position=position, **read, **times))
             continue
         keys = KEYS if random.random() < 0.25 else [random.choice(KEYS)]
         changes = {key: random.choice([None, 1, 2, 3]) for key in keys}
-        # Those of a batch without an answer have tests of their own.
+        # Batches without a response have tests of their own.
         is_known = random.random() < 0.7 or len(keys) > 1
         happens = is_known or random.random() < 0.6
         position = store.write(changes) if happens else None
         for key, value in changes.items():
-            found.append(
+            history.append(
                 Operation(
                     kind=Kind.DELETE if value is None else Kind.WRITE,
                     outcome=Outcome.OK if is_known else Outcome.UNKNOWN,
@@ -71,32 +71,32 @@ def random_versioned(random: Random, most: int) -> list[Operation]:
                     **times,
                 )
             )
-    return found if random.random() < 0.4 else _spoilt(random, found)
+    return history if random.random() < 0.4 else _mutated(random, history)
 
 
-def _spoilt(random: Random, history: list[Operation]) -> list[Operation]:
+def _mutated(random: Random, history: list[Operation]) -> list[Operation]:
     """With one read that saw another version, or one operation at another time."""
     at = random.randrange(len(history))
-    one = history[at]
-    if one.kind is Kind.READ:
+    op = history[at]
+    if op.kind is Kind.READ:
         versions = [
             (other.value, other.position)
             for other in history
-            if other.key == one.key and other.position is not None
+            if other.key == op.key and other.position is not None
         ]
         value, position = random.choice([*versions, (None, None)])
-        return [*history[:at], replace(one, value=value, position=position), *history[at + 1 :]]
+        return [*history[:at], replace(op, value=value, position=position), *history[at + 1 :]]
     shift = random.randint(-25, 25)
-    start_ns = max(one.start_ns + shift, 0)
-    moved = {"start_ns": start_ns, "end_ns": start_ns + (one.end_ns or 0) - one.start_ns}
-    return [replace(other, **moved) if other.process == one.process else other for other in history]
+    start_ns = max(op.start_ns + shift, 0)
+    moved = {"start_ns": start_ns, "end_ns": start_ns + (op.end_ns or 0) - op.start_ns}
+    return [replace(other, **moved) if other.process == op.process else other for other in history]
 
 
 def is_serializable(history: list[Operation]) -> bool:
     """Whether some order explains all of it: every one that real time allows is tried."""
     groups: defaultdict[object, list[Operation]] = defaultdict(list)
-    for one in history:
-        groups[one.process].append(one)
+    for op in history:
+        groups[op.process].append(op)
     steps = list(groups.values())
     everything = frozenset(range(len(steps)))
 
@@ -120,24 +120,24 @@ def _after(
 ) -> list[tuple[tuple[Any, ...], ...]]:
     """The states that an operation, or a batch, may lead to; none if it cannot be next.
 
-    Of each key there is its value, the position of that (None if unknown), and the last
-    position that is known.
+    For each key, a state has the value, its position (None if unknown), and the last known
+    position.
     """
-    found = list(state)
-    for one in step:
-        at = KEYS.index(str(one.key))
+    new_state = list(state)
+    for op in step:
+        at = KEYS.index(str(op.key))
         value, position, floor = state[at]
-        if one.is_write:
-            if one.position is not None and one.position <= floor:
+        if op.is_write:
+            if op.position is not None and op.position <= floor:
                 return []
-            found[at] = (one.value, one.position, one.position or floor)
+            new_state[at] = (op.value, op.position, op.position or floor)
             continue
-        if one.value != value:
+        if op.value != value:
             return []
-        if one.position is None:
+        if op.position is None:
             continue
-        if position is None and one.position > floor:
-            found[at] = (value, one.position, one.position)
-        elif position != one.position:
+        if position is None and op.position > floor:
+            new_state[at] = (value, op.position, op.position)
+        elif position != op.position:
             return []
-    return [tuple(found)]
+    return [tuple(new_state)]
