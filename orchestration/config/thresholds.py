@@ -40,8 +40,8 @@ COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
 }
 
 
-class Kind(NamedTuple):
-    """A kind of quantity: its unit, the units that a user may write, and the largest value."""
+class QuantityUnits(NamedTuple):
+    """A quantity's base unit, the factor of each accepted unit, and its largest value."""
 
     unit: Unit
     factors: Mapping[str, float]
@@ -49,11 +49,11 @@ class Kind(NamedTuple):
 
 
 # The recorder's histograms end at an hour.
-TIME = Kind("ms", {"us": 0.001, "ms": 1.0, "s": 1_000.0}, 3_600_000.0)
+TIME = QuantityUnits("ms", {"us": 0.001, "ms": 1.0, "s": 1_000.0}, 3_600_000.0)
 # All other quantities are response times.
-_KINDS: Final[Mapping[str, Kind]] = {
-    "errors": Kind("%", {"%": 1.0}, 100.0),
-    "rate": Kind("/s", {"/s": 1.0}, limits.RATE.high),
+_QUANTITY_UNITS: Final[Mapping[str, QuantityUnits]] = {
+    "errors": QuantityUnits("%", {"%": 1.0}, 100.0),
+    "rate": QuantityUnits("/s", {"/s": 1.0}, limits.RATE.high),
 }
 _QUANTITY = re.compile(r"(?:mean|max|errors|rate|p[1-9]\d?(?:\.\d{1,3})?)\b")
 QUANTITIES: Final = "mean, max, errors, rate or a percentile such as p99 or p99.9"
@@ -114,8 +114,8 @@ class Threshold:
         return COMPARISONS[self.comparison](measured, self.limit)
 
     @property
-    def _kind(self) -> Kind:
-        return _KINDS.get(self.quantity, TIME)
+    def _kind(self) -> QuantityUnits:
+        return _QUANTITY_UNITS.get(self.quantity, TIME)
 
 
 def parse_thresholds(texts: Sequence[str], name: str) -> tuple[Threshold, ...]:
@@ -134,7 +134,7 @@ def parse_threshold(text: str, name: str) -> Threshold:
     """
     reader = Reader(text, name)
     quantity = _normalize_quantity(reader.take(_QUANTITY, QUANTITIES))
-    kind = _KINDS.get(quantity, TIME)
+    kind = _QUANTITY_UNITS.get(quantity, TIME)
     operation = ""
     if reader.has(_OF):
         if kind is not TIME:
@@ -205,7 +205,7 @@ class Reader:
     def take_word(self, words: Iterable[str]) -> str:
         return self.take(_any_of(words), series(words, "or"))
 
-    def take_bound(self, quantity: str, kind: Kind) -> tuple[str, float, str]:
+    def take_bound(self, quantity: str, kind: QuantityUnits) -> tuple[str, float, str]:
         """Comparison, number and unit of a quantity."""
         comparison = self.take(_any_of(COMPARISONS), "<, <=, > or >=")
         value = float(self.take(_NUMBER, "a number"))

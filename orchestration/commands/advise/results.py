@@ -27,7 +27,7 @@ from orchestration.commands.advise.joining import (
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.results import Found, summarise, why_no_more
-from orchestration.config.thresholds import COMPARISONS, TIME, Kind, Reader
+from orchestration.config.thresholds import COMPARISONS, TIME, QuantityUnits, Reader
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.findings.cells import Cell, cells_of
@@ -57,10 +57,10 @@ FURTHER_LOSSES: Final = "further_losses"
 RATE: Final = "rate"
 EXAMPLE: Final = f"p99<80ms and {LOSS_EVENTS}<0.1"
 
-_KINDS: Final[Mapping[str, Kind]] = {
-    **dict.fromkeys(("mean", "p50", "p95", "p99", OUTAGE), Kind("ms", TIME.factors)),
-    RATE: Kind("/s", {"/s": 1.0}),
-    **dict.fromkeys((LOSS_EVENTS, FURTHER_LOSSES), Kind("", {"": 1.0})),
+_QUANTITY_UNITS: Final[Mapping[str, QuantityUnits]] = {
+    **dict.fromkeys(("mean", "p50", "p95", "p99", OUTAGE), QuantityUnits("ms", TIME.factors)),
+    RATE: QuantityUnits("/s", {"/s": 1.0}),
+    **dict.fromkeys((LOSS_EVENTS, FURTHER_LOSSES), QuantityUnits("", {"": 1.0})),
 }
 
 
@@ -87,7 +87,7 @@ class Requirement:
 
     @property
     def unit(self) -> str:
-        return _KINDS[self.quantity].unit
+        return _QUANTITY_UNITS[self.quantity].unit
 
     def is_met_by(self, value: float) -> bool:
         return COMPARISONS[self.comparison](value, self.limit)
@@ -98,10 +98,10 @@ def parse(text: str, name: str) -> tuple[Requirement, ...]:
     requirements = []
     for part in re.split(r"\s+and\s+|,", text.strip()):
         reader = Reader(part.strip(), name, EXAMPLE)
-        quantity = reader.take_word(_KINDS)
-        comparison, value, unit = reader.take_bound(quantity, _KINDS[quantity])
+        quantity = reader.take_word(_QUANTITY_UNITS)
+        comparison, value, unit = reader.take_bound(quantity, _QUANTITY_UNITS[quantity])
         reader.take_end()
-        limit = value * _KINDS[quantity].factors[unit]
+        limit = value * _QUANTITY_UNITS[quantity].factors[unit]
         requirements.append(Requirement(quantity, comparison, limit, part.strip()))
     return tuple(requirements)
 
