@@ -240,8 +240,8 @@ class Reader:
 class Nouns(NamedTuple):
     """Singular and plural of an operation."""
 
-    one: str
-    many: str
+    singular: str
+    plural: str
 
 
 OPERATIONS: Mapping[str, Nouns] = {

@@ -116,7 +116,7 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
                 "statistics": series(doubtful),
                 "statistic": doubtful[-1],
                 "needed": SAMPLES_NEEDED[doubtful[-1]],
-                "operations": OPERATIONS[trials[0].operation].many,
+                "operations": OPERATIONS[trials[0].operation].plural,
                 "fewest": fewest,
             },
         )

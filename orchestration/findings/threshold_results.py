@@ -342,7 +342,7 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
         needed = samples_needed(threshold.quantity)
         requests = requests_needed(needed, shares[operation], scenario.arrivals)
         if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
-            what = OPERATIONS[operation].many if needed > 1 else OPERATIONS[operation].one
+            what = OPERATIONS[operation].plural if needed > 1 else OPERATIONS[operation].singular
             yield (
                 f"{risk}, because the {threshold.quantity} requires {needed:,} {what} per trial. "
                 f"Pass --duration {math.ceil(needed_s)}s or more."

@@ -78,7 +78,7 @@ class Refusal(NamedTuple):
 
 
 def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
-    operations = OPERATIONS[operation].many
+    operations = OPERATIONS[operation].plural
     if not fewest:
         return Reason(Code.NO_SAMPLES, {"operations": operations})
     return Reason(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})

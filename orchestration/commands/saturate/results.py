@@ -329,7 +329,7 @@ def of_operation(workload: str, operation: str) -> str:
     """Return " of writes" for a mixed workload; empty if all requests are writes."""
     if workload in {"", "writes"}:
         return ""
-    return f" of {OPERATIONS[operation].many.removeprefix('acknowledged ')}"
+    return f" of {OPERATIONS[operation].plural.removeprefix('acknowledged ')}"
 
 
 def objective_of(objective: str, quantity: str, of: str) -> str:

@@ -123,7 +123,7 @@ def _label_series(main: Axes, cells: Sequence[Cell]) -> None:
 
 
 def _subtitle(cells: Sequence[Cell]) -> str:
-    what = OPERATIONS[cells[0].operation].many if cells else "writes"
+    what = OPERATIONS[cells[0].operation].plural if cells else "writes"
     sentences = [f"Latency of {what} at each write quorum k. Small dots are single trials."]
     if any(cell.response_ms.ci95.get("mean") for cell in cells):
         sentences.append("Vertical bars are 95% confidence intervals.")
@@ -398,7 +398,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
 
 
 def _spectrum_subtitle(cells: Sequence[Cell]) -> str:
-    many = OPERATIONS[cells[0].operation].many if cells else "writes"
+    many = OPERATIONS[cells[0].operation].plural if cells else "writes"
     what = f"Latency percentiles of {many}, over all trials."
     has_theory = any(cell.theory_ms.max for cell in cells)
     return f"{what} Dashed lines show the predicted latency." if has_theory else what

@@ -115,7 +115,7 @@ def _estimates(
 
 
 def _caption(cells: Sequence[Cell], shown: Sequence[Column]) -> str:
-    operations = series(dict.fromkeys(OPERATIONS[cell.operation].many for cell in cells))
+    operations = series(dict.fromkeys(OPERATIONS[cell.operation].plural for cell in cells))
     sentences = [f"Latency of {operations} in ms at each write quorum k, averaged over trials."]
     if any(cell.cost_ms for cell in cells):
         sentences.append("The added latency is the difference between the means.")
