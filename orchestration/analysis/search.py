@@ -127,11 +127,11 @@ def next_step(
     """
     step = _step(search, attempts, guess)
     if isinstance(step, Next) and len(attempts) >= search.most_trials:
-        return replace(known(search, attempts), kind="unsettled")
+        return replace(partial_result(search, attempts), kind="unsettled")
     return step
 
 
-def known(search: Search, attempts: Sequence[Attempt]) -> Finding:
+def partial_result(search: Search, attempts: Sequence[Attempt]) -> Finding:
     """Return the result so far of an unfinished search."""
     answers = answers_of(search, attempts)
     above = min((rung for rung, answer in answers.items() if answer in NOT_MET), default=None)
@@ -176,7 +176,7 @@ def _step(search: Search, attempts: Sequence[Attempt], guess: int | None) -> Nex
     for rung, answer in answers_of(search, attempts).items():
         if answer is None:
             return Next(rung, "confirm" if _answers(attempts, rung, "confirm") else "search")
-    finding = known(search, attempts)
+    finding = partial_result(search, attempts)
     if finding.why_above == "void" and (finding.rung is None or attempts[-1].purpose == "confirm"):
         return replace(finding, kind="void")
     next_rung = _rung_to_try(search, attempts, finding, guess)

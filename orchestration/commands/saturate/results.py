@@ -289,7 +289,7 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
     ]
     attempts = search.follow(goal.search, tried)
     step = search.next_step(goal.search, attempts)
-    finding = step if isinstance(step, Finding) else search.known(goal.search, attempts)
+    finding = step if isinstance(step, Finding) else search.partial_result(goal.search, attempts)
     return Trace(k, mine, attempts, finding)
 
 

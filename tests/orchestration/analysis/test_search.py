@@ -343,7 +343,7 @@ def test_failed_confirmation_is_attributed_by_majority(votes, kind):
 )
 def test_unfinished_search_has_a_partial_result(given, kind, above):
     """A search that was stopped reports how far it got."""
-    finding = search_rules.known(SEARCH, answered(SEARCH, given))
+    finding = search_rules.partial_result(SEARCH, answered(SEARCH, given))
     assert (finding.kind, finding.above) == (kind, above)
     assert finding.rung == ({2: SEARCH.doubling}.get(len(given)) if "met" in given else None)
 
