@@ -39,7 +39,7 @@ def exposed_ms(
     return float(np.maximum(first_ms - acknowledged_ms, 0.0).mean())
 
 
-def shares_of_last_answer(
+def kth_ack_fractions(
     links: tuple[Link, ...], k: int, spacing_ms: float | None = None
 ) -> list[float]:
     """Return for each link the fraction of writes for which its acknowledgment is the k-th."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from orchestration.analysis.guarantees import Guarantees, guarantees, layout_of
 from orchestration.analysis.links import leaders_zone
-from orchestration.analysis.loss import exposed_ms, shares_of_last_answer
+from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
 from orchestration.config.limits import format_duration
 from orchestration.engines.registry import find
@@ -134,7 +134,7 @@ def predict(assumed: Assumptions, k: int) -> Prediction:
     links, guaranteed = assumed.links_at(k), assumed.guarantees_at(k)
     wait = QuorumWait(assumed.counting_links(k), k, assumed.spacing_ms)
     p50_ms, p99_ms = wait.percentiles_ms([50, 99])
-    shares = shares_of_last_answer(links, k, assumed.spacing_ms) if k else [0.0]
+    shares = kth_ack_fractions(links, k, assumed.spacing_ms) if k else [0.0]
     last = shares.index(max(shares))
     down = min(1.0, assumed.outages * assumed.outage_s / 60 / MINUTES_PER_YEAR)
     return Prediction(
@@ -290,7 +290,7 @@ def _waits_for(k: int, assumed: Assumptions) -> str:
         equal.setdefault((link.delay_ms, link.ack_ms), []).append(index)
     if len(equal) == 1 and len(links) > 1:
         return f"any {noun}" if k == 1 else f"all {plural(noun)}" if k == len(links) else f"any {k}"
-    shares = shares_of_last_answer(links, k, assumed.spacing_ms)
+    shares = kth_ack_fractions(links, k, assumed.spacing_ms)
     usual = max(equal.values(), key=lambda group: sum(shares[index] for index in group))
     return _name_of(usual, links, noun)
 

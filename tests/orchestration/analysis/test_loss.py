@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from orchestration.analysis.links import Link, same_links
-from orchestration.analysis.loss import exposed_ms, shares_of_last_answer
+from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 
 # Two followers near the leader, one further away, one far.
 LINKS = (
@@ -56,7 +56,7 @@ def test_entries_that_wait_for_earlier_ones_are_exposed_for_longer():
 
 
 def test_kth_acknowledgment_comes_from_the_kth_nearest_link():
-    assert shares_of_last_answer(LINKS, 4) == [0, 0, 0, 1]
-    share, link = max((share, link) for link, share in enumerate(shares_of_last_answer(LINKS, 1)))
+    assert kth_ack_fractions(LINKS, 4) == [0, 0, 0, 1]
+    share, link = max((share, link) for link, share in enumerate(kth_ack_fractions(LINKS, 1)))
     assert link in {0, 1}
     assert share == pytest.approx(0.5, abs=0.01)

@@ -70,7 +70,7 @@ def zones_in(pattern, text):
 def test_predict(cases, monkeypatch):
     # The worst case for the wording, and much faster than the simulation.
     monkeypatch.setattr(predict, "exposed_ms", lambda *_: 0.0)
-    monkeypatch.setattr(predict, "shares_of_last_answer", lambda links, *_: [1.0] * len(links))
+    monkeypatch.setattr(predict, "kth_ack_fractions", lambda links, *_: [1.0] * len(links))
     for case in cases:
         layout, k = Layout(case.layout.zones, case.layout.leader_zone), case.k
         spec = ClusterSpec(engine="kv", followers=len(case.links), links=case.links)
