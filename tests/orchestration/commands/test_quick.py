@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -29,6 +30,7 @@ class TimingCluster(FakeCluster):
 @pytest.fixture(autouse=True)
 def quick(monkeypatch):
     monkeypatch.setattr(test_sweep, "SCENARIO", SCENARIO)
+    monkeypatch.setattr(test_sweep, "new_run", partial(test_sweep.new_run, scenario=SCENARIO))
 
 
 def test_each_k_of_a_block_is_told_from_one_run(tmp_path):
