@@ -321,8 +321,8 @@ def add_campaign(name: str, summary: str) -> None:
     nox.session(campaign, name=name)
 
 
-for each, what in CAMPAIGNS.items():
-    add_campaign(each, what)
+for each, description in CAMPAIGNS.items():
+    add_campaign(each, description)
 
 
 @nox.session

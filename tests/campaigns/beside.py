@@ -128,13 +128,13 @@ class OwnWrites:
         Raises:
             Violation: The leader took none for too long.
         """
-        found = _ask(self._leader, signal.SIGUSR2, "WRITES_FILE")
-        held_up_s = found["held_up_s"]
+        report = _ask(self._leader, signal.SIGUSR2, "WRITES_FILE")
+        held_up_s = report["held_up_s"]
         if held_up_s > HELD_UP_LIMIT_S:
             raise Violation(
                 f"No write was taken for {held_up_s:.1f} s, though none waits for a follower."
             )
-        self.rate_per_s = found["written"] / found["seconds"]
+        self.rate_per_s = report["written"] / report["seconds"]
         return f"the leader wrote {self.rate_per_s:,.0f} entries/s, {held_up_s:.1f} s late at most"
 
 

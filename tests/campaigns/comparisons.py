@@ -106,10 +106,10 @@ class Tally:
     lines: list[str] = field(default_factory=list)
     right: int = 0
 
-    def add(self, stage: Stage, name: str, found: Comparison, *, is_right: bool) -> None:
+    def add(self, stage: Stage, name: str, comparison: Comparison, *, is_right: bool) -> None:
         """Counts the comparison with the run of this name, tells it, and writes it down."""
         self.right += is_right
-        alarms = "; ".join(alarms_of(found)) or "nothing called changed"
+        alarms = "; ".join(alarms_of(comparison)) or "nothing called changed"
         line = f"{name}, {self.kind}, {'right' if is_right else 'WRONG'}: {alarms}"
         self.lines.append(line)
         stage.say(f"  {line}")
@@ -140,14 +140,14 @@ def campaign(stage: Stage) -> str:
             if twin > 1:
                 equal.append(sweep(stage, form, f"{name}-base"))
             equal.append(sweep(stage, form, name))
-            found = compare(equal[-2], equal[-1], floor)
-            same.add(stage, name, found, is_right=not alarms_of(found))
+            comparison = compare(equal[-2], equal[-1], floor)
+            same.add(stage, name, comparison, is_right=not alarms_of(comparison))
         name = f"round{index}-slower"
-        found = compare(base, sweep(stage, form, name, slower_ms(base, form.slower)), floor)
-        slower.add(stage, name, found, is_right=verdict_of(found, "p50") == "slower")
+        comparison = compare(base, sweep(stage, form, name, slower_ms(base, form.slower)), floor)
+        slower.add(stage, name, comparison, is_right=verdict_of(comparison, "p50") == "slower")
         name = f"round{index}-uneven"
-        found = compare(base, sweep(stage, form, name, uneven_ms(base)), floor)
-        uneven.add(stage, name, found, is_right=is_uneven(found))
+        comparison = compare(base, sweep(stage, form, name, uneven_ms(base)), floor)
+        uneven.add(stage, name, comparison, is_right=is_uneven(comparison))
         passed = (time.monotonic() - started_s) / 60
         stage.say(f"Round {index} of {form.rounds} after {passed:.1f} min")
     tell_noise(stage, equal)
@@ -203,30 +203,30 @@ def sweep(
     Raises:
         Violation: The sweep failed, replicas differed, or no attempt had figures to quote.
     """
-    kept, out = stage.folder / name, stage.folder / "unfinished"
-    if kept.is_dir():
-        return read_run(kept / "latest")
+    run_folder, out = stage.folder / name, stage.folder / "unfinished"
+    if run_folder.is_dir():
+        return read_run(run_folder / "latest")
     quorums = str(WRITE_QUORUM) if delay_ms else form.quorums
     low, high = delay_ms or DELAY_MS
     command = [sys.executable, "-m", "orchestration", "sweep", "--quiet", "--strict"]
     command += ["--k", quorums, "--trials", str(form.trials), "--warmup", f"{WARMUP_S}s"]
     command += ["--rate", str(form.rate_per_s), "--duration", f"{form.duration_s}s"]
     command += ["--followers", str(FOLLOWERS), "--delay", f"{low:.3f}:{high:.3f}"]
-    said = ""
+    output = ""
     for attempt in range(ATTEMPTS):
         shutil.rmtree(out, ignore_errors=True)
         # Not from the stage's one sequence, which a second start would begin anew.
         draw = random.Random(f"{stage.options.seed} {name} {attempt}")
         seed = str(draw.getrandbits(32))
-        code, said = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
+        code, output = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
         if code == OK:
-            out.rename(kept)
+            out.rename(run_folder)
             stage.say(f"  {name} is measured.")
-            return read_run(kept / "latest")
+            return read_run(run_folder / "latest")
         if code != UNKNOWN:
             break
         stage.say("  A run whose figures may not be quoted is made again.")
-    raise Violation(f"A sweep ended with {code}.", said.splitlines())
+    raise Violation(f"A sweep ended with {code}.", output.splitlines())
 
 
 def run_to_its_end(command: list[str]) -> tuple[int, str]:
@@ -238,12 +238,12 @@ def run_to_its_end(command: list[str]) -> tuple[int, str]:
         command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     ) as process:
         try:
-            said, _ = process.communicate()
+            output, _ = process.communicate()
         except BaseException:
             process.terminate()
             process.communicate(timeout=STOP_TIMEOUT_S)
             raise
-        return process.returncode, said
+        return process.returncode, output
 
 
 def slower_ms(base: Run, share: float) -> tuple[float, float]:
@@ -274,22 +274,24 @@ def measured_ms(run: Run, name: str) -> float:
     return statistics.fmean(getattr(row.response_ms, name) for row in rows)
 
 
-def verdict_of(found: Comparison, name: str) -> str:
+def verdict_of(comparison: Comparison, name: str) -> str:
     """What is said of a figure at `WRITE_QUORUM`."""
-    (cell,) = [cell for cell in found.cells if cell.k == WRITE_QUORUM]
+    (cell,) = [cell for cell in comparison.cells if cell.k == WRITE_QUORUM]
     return cell.figures[name].verdict
 
 
-def is_uneven(found: Comparison) -> bool:
+def is_uneven(comparison: Comparison) -> bool:
     """Whether a comparison says that the median stands and p99/p50 rose."""
-    stands = verdict_of(found, "p50") not in DECLARED
-    return stands and verdict_of(found, TAIL) == "wider" and "varies more" in found.sentence
+    stands = verdict_of(comparison, "p50") not in DECLARED
+    return (
+        stands and verdict_of(comparison, TAIL) == "wider" and "varies more" in comparison.sentence
+    )
 
 
-def alarms_of(found: Comparison) -> list[str]:
+def alarms_of(comparison: Comparison) -> list[str]:
     """A line for each cell with a figure that is called changed."""
     lines = []
-    for cell, label in zip(found.cells, labels(found.cells), strict=True):
+    for cell, label in zip(comparison.cells, labels(comparison.cells), strict=True):
         changed = [
             f"{figure_name(name)} {figure.verdict} {percent(figure.change_percent[1])}"
             for name, figure in cell.figures.items()

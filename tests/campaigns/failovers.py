@@ -279,7 +279,9 @@ def duels(stage: Stage, background: Background) -> str:
         cluster.wait_counting()
         for number in range(rounds):
             outcomes[duel(cluster, pool, stage.random, number)] += 1
-    return f"{rounds} duels ({', '.join(f'{n} {what}' for what, n in sorted(outcomes.items()))})"
+    return (
+        f"{rounds} duels ({', '.join(f'{n} {outcome}' for outcome, n in sorted(outcomes.items()))})"
+    )
 
 
 def duel(cluster: Cluster, pool: ThreadPoolExecutor, random: Random, number: int) -> str:
@@ -329,7 +331,7 @@ def _put(cluster: Cluster, node: Node, key: str, value: str) -> int:
 def quorums(stage: Stage, background: Background) -> str:
     """Changes k under load, with kills and promotions between."""
     rounds = SHORT_QUORUM_ROUNDS if stage.options.short else QUORUM_ROUNDS
-    done: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     with (
         Cluster(stage, "quorums", FOLLOWERS, 2, **SETTINGS) as cluster,
         removed(stage.folder / "quorums"),
@@ -338,16 +340,18 @@ def quorums(stage: Stage, background: Background) -> str:
         cluster.wait_counting()
         trial = Trial(cluster, background, stage.random)
         for _ in range(rounds):
-            change_quorums(trial, done)
+            change_quorums(trial, counts)
             trial.settle()
         trial.check()
         cluster.kill(*cluster.nodes)
         cluster.check_logs()
-    done["acknowledged writes"] = trial.ledger.count(Outcome.ACKNOWLEDGED)
-    return f"{rounds} rounds of changes ({', '.join(f'{n} {what}' for what, n in done.items())})"
+    counts["acknowledged writes"] = trial.ledger.count(Outcome.ACKNOWLEDGED)
+    return (
+        f"{rounds} rounds of changes ({', '.join(f'{n} {action}' for action, n in counts.items())})"
+    )
 
 
-def change_quorums(trial: Trial, done: Counter[str]) -> None:
+def change_quorums(trial: Trial, counts: Counter[str]) -> None:
     """One round: some changes of k, a kill, perhaps a promotion."""
     cluster, random = trial.cluster, trial.random
 
@@ -356,15 +360,15 @@ def change_quorums(trial: Trial, done: Counter[str]) -> None:
             k = random.randint(1, FOLLOWERS)
             url = f"{cluster.leader.url}/admin/quorum"
             answer = cluster.client.post(url, json={"write_quorum": k})
-            done[f"changes answered {answer.status_code}"] += 1
+            counts[f"changes answered {answer.status_code}"] += 1
             time.sleep(random.uniform(0, MAX_AWAY_S))
         victim = random.choice(cluster.nodes)
         was_leader = victim is cluster.leader
         cluster.kill(victim)
-        done["kills"] += 1
+        counts["kills"] += 1
         if was_leader and random.random() < 0.5:
             answer = promote(cluster, random.choice(cluster.followers))
-            done[f"promotions answered {answer.status_code}"] += 1
+            counts[f"promotions answered {answer.status_code}"] += 1
         cluster.launch(victim)
         cluster.wait_up(victim)
         trial.follow()
@@ -381,8 +385,8 @@ def campaign(stage: Stage) -> str:
     """Runs all parts, or the one that was asked for."""
     chosen = [stage.options.part] if stage.options.part else list(PARTS)
     with Background() as background:
-        done = [PARTS[name](stage, background) for name in chosen]
-    return f"{'; '.join(itertools.chain(done))}; nothing lost but by force."
+        summaries = [PARTS[name](stage, background) for name in chosen]
+    return f"{'; '.join(itertools.chain(summaries))}; nothing lost but by force."
 
 
 def main() -> None:

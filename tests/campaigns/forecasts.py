@@ -65,23 +65,23 @@ def write_round_trips(folder: Path) -> None:
     source = random.Random(1)
     pings = [8 + source.lognormvariate(0, 1) for _ in range(2_000)]
     lossy = [6 + source.random() + (200 if source.random() < 0.03 else 0) for _ in range(2_000)]
-    for name, found in (("pings.txt", pings), ("lossy.txt", lossy)):
-        (folder / name).write_text("\n".join(f"{ms:.3f}" for ms in found), encoding="ascii")
+    for name, round_trips in (("pings.txt", pings), ("lossy.txt", lossy)):
+        (folder / name).write_text("\n".join(f"{ms:.3f}" for ms in round_trips), encoding="ascii")
 
 
 def run(stage: Stage, name: str, *arguments: str, codes: tuple[int, ...]) -> Path:
     """The folder of a run, which is made unless an earlier start has left it."""
-    kept, out = stage.folder / name.replace(" ", "-"), stage.folder / "unfinished"
-    if not kept.is_dir():
+    run_folder, out = stage.folder / name.replace(" ", "-"), stage.folder / "unfinished"
+    if not run_folder.is_dir():
         shutil.rmtree(out, ignore_errors=True)
         seed = str(random.Random(f"{stage.options.seed} {name}").getrandbits(32))
         command = [sys.executable, "-m", "orchestration", *arguments, "--quiet"]
-        code, said = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
+        code, output = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
         if code not in codes or not is_complete(out / "latest"):
-            raise Violation(f"{name} ended with {code}.", said.splitlines())
-        out.rename(kept)
+            raise Violation(f"{name} ended with {code}.", output.splitlines())
+        out.rename(run_folder)
         stage.say(f"  {name} is measured.")
-    return kept / "latest"
+    return run_folder / "latest"
 
 
 def is_complete(folder: Path) -> bool:
@@ -93,10 +93,10 @@ def response_ms(stage: Stage, engine: str, name: str, delay: str) -> dict[int, N
     form = ("--trials", "1") if stage.options.short else ("--trials", "3", "--duration", "10")
     options = ("--engine", engine, "--followers", "3", "--rate", str(RATE_PER_S), *form)
     folder = run(stage, name, "sweep", *options, "--delay", delay, codes=(OK, UNKNOWN))
-    found = read_run(folder)
+    stored_run = read_run(folder)
     times_ms = {}
-    for cell in cells_of(found.rows, found.manifest.ack):
-        lowest, width, counts = filled_buckets(response_times(found.rows, cell))
+    for cell in cells_of(stored_run.rows, stored_run.manifest.ack):
+        lowest, width, counts = filled_buckets(response_times(stored_run.rows, cell))
         shares = np.cumsum(counts) / np.sum(counts)
         times_ms[cell.k] = np.interp(SHARES, shares, (lowest + width / 2) / NS_PER_MS)
     return times_ms
@@ -118,10 +118,12 @@ def check_prices(stage: Stage, engine: str, name: str, delay: str) -> list[str]:
         sums_ms = np.add.outer(own[k], waits_ms)
         for percent, (share, least_ms) in ALLOWED.items():
             expected = np.percentile(sums_ms, percent)
-            found = np.interp(percent / 100, SHARES, times_ms)
-            line = f"{engine}, {name}, k={k}: p{percent} {found:.2f} ms, forecast {expected:.2f}"
+            measured_ms = np.interp(percent / 100, SHARES, times_ms)
+            line = (
+                f"{engine}, {name}, k={k}: p{percent} {measured_ms:.2f} ms, forecast {expected:.2f}"
+            )
             stage.say(f"  {line}")
-            if abs(found - expected) > max(share * found, least_ms):
+            if abs(measured_ms - expected) > max(share * measured_ms, least_ms):
                 wrong.append(line)
     return wrong
 
@@ -132,14 +134,16 @@ def check_losses(stage: Stage, name: str, delay: str) -> dict[str, bool]:
     options = ("--faults", "zone", "--k", "0,1", "--kills", kills, "--delay", delay)
     options += ("--rate", str(FAULTS_RATE_PER_S))
     folder = run(stage, f"losses {name}", "chaos", *options, codes=(OK, LOSING, UNKNOWN))
-    found = chaos_results.read(folder)
+    chaos_run = chaos_results.read(folder)
     within = {}
-    for one in chaos_results.summarise(found).goods:
-        lost = [len(each.lost) for each in found.rounds if each.k == one.k]
-        mean, forecast = statistics.fmean(lost), one.forecast or 0.0
+    for durability in chaos_results.summarise(chaos_run).goods:
+        lost = [len(each.lost) for each in chaos_run.rounds if each.k == durability.k]
+        mean, forecast = statistics.fmean(lost), durability.forecast or 0.0
         # Rare losses are Poisson: a sample without any has a variance all the same.
         error = (max(statistics.variance(lost), forecast) / len(lost)) ** 0.5
-        line = f"{name}, k={one.k}: {mean:.2f} writes lost in a fault, forecast {forecast:.2f}"
+        line = (
+            f"{name}, k={durability.k}: {mean:.2f} writes lost in a fault, forecast {forecast:.2f}"
+        )
         within[line] = abs(mean - forecast) <= half_width(error, len(lost) - 1)
         stage.say(f"  {line}")
     return within
@@ -151,7 +155,7 @@ def campaign(stage: Stage) -> str:
     chosen = ["two regions"] if stage.options.short else [*LAYOUTS]
     layouts = {
         name: (
-            [str(stage.folder / one) if ":" not in one else one for one in LAYOUTS[name].links],
+            [str(stage.folder / link) if ":" not in link else link for link in LAYOUTS[name].links],
             LAYOUTS[name].engines,
         )
         for name in chosen

@@ -25,8 +25,8 @@ PARTS = {"http": fuzz_http, "pages": fuzz_pages, "channel": fuzz_channel}
 def campaign(stage: Stage) -> str:
     """Runs all parts, or the one that was asked for."""
     only = stage.options.only
-    done = [fuzz(stage) for name, fuzz in PARTS.items() if only in {None, name}]
-    return f"{'; '.join(done)}: all refused, nothing taken, every node alive."
+    summaries = [fuzz(stage) for name, fuzz in PARTS.items() if only in {None, name}]
+    return f"{'; '.join(summaries)}: all refused, nothing taken, every node alive."
 
 
 def main() -> None:

@@ -123,6 +123,6 @@ def settle(cluster: Cluster) -> None:
     check_equal(cluster, cluster.nodes)
 
 
-def report(stage: Stage, what: str, counts: dict[str, int]) -> None:
+def report(stage: Stage, target: str, counts: dict[str, int]) -> None:
     parts = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
-    stage.console.print(f"  {what}: {parts}", markup=False, highlight=False)
+    stage.console.print(f"  {target}: {parts}", markup=False, highlight=False)

@@ -213,10 +213,10 @@ class HostileLeader:
         while True:
             payload = damaged(self._random, encode(self._hello))
             try:
-                found = _decode(payload)
+                decoded = _decode(payload)
             except DECODE_ERRORS:
                 return payload
-            if not isinstance(found, Hello) or found.epoch < self._hello.epoch:
+            if not isinstance(decoded, Hello) or decoded.epoch < self._hello.epoch:
                 return payload
 
     def _strange_hello(self) -> Hello:

@@ -77,7 +77,7 @@ def run_schemathesis(
     if token is not None:
         command += ["--header", f"Authorization: Bearer {token}"]
     hooks = {"SCHEMATHESIS_HOOKS": "tests.campaigns.fuzz_checks", "PYTHONPATH": str(ROOT)}
-    done = subprocess.run(
+    process = subprocess.run(
         command,
         env={**os.environ, **hooks},
         cwd=stage.folder,
@@ -85,12 +85,12 @@ def run_schemathesis(
         text=True,
         check=False,
     )
-    lines = done.stdout.splitlines()
+    lines = process.stdout.splitlines()
     with_token = "with" if token else "without"
-    if done.returncode:
+    if process.returncode:
         raise Violation(
             f"schemathesis found something on the {node.name} {with_token} token.",
-            failures_of(lines) + done.stderr.splitlines(),
+            failures_of(lines) + process.stderr.splitlines(),
         )
     generated = next((line.strip() for line in lines if " generated, " in line), "nothing")
     stage.say(f"  {node.name} {with_token} token: {generated}")

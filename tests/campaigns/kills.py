@@ -170,15 +170,17 @@ def kill_followers(stage: Stage, background: Background, rounds: int) -> str:
 
 def campaign(stage: Stage) -> str:
     """Runs both parts, or the one that was asked for."""
-    done: list[str] = []
+    summaries: list[str] = []
     is_short, only = stage.options.short, stage.options.only
     with Background() as background:
         if only != "leader":
-            done.append(kill_followers(stage, background, SHORT_ROUNDS if is_short else ROUNDS))
+            summaries.append(
+                kill_followers(stage, background, SHORT_ROUNDS if is_short else ROUNDS)
+            )
         if only != "followers":
             rounds = SHORT_LEADER_ROUNDS if is_short else LEADER_ROUNDS
-            done.append(kill_leaders(stage, background, rounds))
-    return f"{'; '.join(done)}; nothing lost, nothing twice, no failed write visible."
+            summaries.append(kill_leaders(stage, background, rounds))
+    return f"{'; '.join(summaries)}; nothing lost, nothing twice, no failed write visible."
 
 
 def main() -> None:

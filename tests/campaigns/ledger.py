@@ -123,11 +123,11 @@ class Ledger:
 
         Every write must have its position by now, or have failed.
         """
-        known = {position for write in self.writes for position in write.positions}
+        known_positions = {position for write in self.writes for position in write.positions}
         nowhere = [w for w in self.writes if w.may_be_visible and not w.positions]
         wrong = [f"{_name(write)} is still without a position" for write in nowhere]
-        if not nowhere and appended != len(known):
-            wrong.append(f"the log got {appended} entries from {len(known)} writes")
+        if not nowhere and appended != len(known_positions):
+            wrong.append(f"the log got {appended} entries from {len(known_positions)} writes")
         return wrong
 
     def check_view(self, view: Mapping[str, PromiseHolds]) -> list[str]:
@@ -202,9 +202,9 @@ def _origin_problem(key: str, held: PromiseHolds, writes: list[Write]) -> str:
 
 def _name(write: Write) -> str:
     key, value = next(iter(write.changes.items()))
-    what = f"deletion of {key!r}" if value is None else f"{value!r} at {key!r}"
+    description = f"deletion of {key!r}" if value is None else f"{value!r} at {key!r}"
     more = f" and {len(write.changes) - 1} more" if len(write.changes) > 1 else ""
-    return f"the {write.outcome} write {what}{more} {tuple(write.position or ())}"
+    return f"the {write.outcome} write {description}{more} {tuple(write.position or ())}"
 
 
 def _shown(held: PromiseHolds | None) -> str:

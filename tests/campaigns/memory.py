@@ -87,7 +87,7 @@ def peaks(samples: Sequence[Sample], window_s: float) -> list[Sample]:
     for sample in samples:
         number = int((sample.at_s - start_s) / window_s)
         if start_s + (number + 1) * window_s <= end_s:
-            windows[number] = max(windows.get(number, sample), sample, key=lambda one: one.bytes)
+            windows[number] = max(windows.get(number, sample), sample, key=lambda peak: peak.bytes)
     return list(windows.values())
 
 

@@ -64,13 +64,13 @@ def sites_of(source: str) -> list[Site]:
     starts = [0]
     for line in lines:
         starts.append(starts[-1] + len(line))
-    found = []
+    sites = []
     for node, kind, new in _Finder().find(ast.parse(source)):
         start = starts[node.lineno - 1] + node.col_offset
         end = starts[(node.end_lineno or 0) - 1] + (node.end_col_offset or 0)
         old = source.encode()[start:end].decode()
-        found.append(Site(node.lineno, kind, start, end, old, new))
-    return sorted(found, key=lambda site: (site.start, site.end, site.kind, site.new))
+        sites.append(Site(node.lineno, kind, start, end, old, new))
+    return sorted(sites, key=lambda site: (site.start, site.end, site.kind, site.new))
 
 
 Found = tuple["ast.expr | ast.stmt", str, str]

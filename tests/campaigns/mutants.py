@@ -93,9 +93,11 @@ def check_green(tree: Path, mutations: Sequence[Mutation], seed: int) -> None:
         Violation: They are not, so that red would mean nothing.
     """
     tests = sorted({test for mutation in mutations for test in mutation.tests})
-    done = run_tests(tree, tests, seed, TESTS_TIMEOUT_S)
-    if done is None or done.returncode != GREEN:
-        lines = done.stdout.splitlines()[-SHOWN_LINES:] if done else ["they did not end in time"]
+    process = run_tests(tree, tests, seed, TESTS_TIMEOUT_S)
+    if process is None or process.returncode != GREEN:
+        lines = (
+            process.stdout.splitlines()[-SHOWN_LINES:] if process else ["they did not end in time"]
+        )
         raise Violation("The tests are not green without a mutation.", lines)
 
 
@@ -103,11 +105,11 @@ def try_mutation(tree: Path, mutation: Mutation, seed: int) -> tuple[Fate, float
     """Applies one mutation, runs its tests, takes it back; tells what came of it, in how long."""
     start_s = time.monotonic()
     with broken(tree / mutation.path, lambda text: text.replace(mutation.old, mutation.new)):
-        done = run_tests(tree, mutation.tests, seed, TESTS_TIMEOUT_S)
+        process = run_tests(tree, mutation.tests, seed, TESTS_TIMEOUT_S)
     took_s = time.monotonic() - start_s
-    if done is None or done.returncode not in {GREEN, RED}:
+    if process is None or process.returncode not in {GREEN, RED}:
         return Fate.BROKEN, took_s
-    return Fate.KILLED if done.returncode == RED else Fate.SURVIVED, took_s
+    return Fate.KILLED if process.returncode == RED else Fate.SURVIVED, took_s
 
 
 def main() -> None:

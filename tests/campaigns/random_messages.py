@@ -75,7 +75,7 @@ def _value(random: Random, kind: inspect.Type) -> Any:
 def _number(random: Random, kind: inspect.IntType) -> int:
     if kind.ge is None or kind.le is None or random.random() < WILD_SHARE:
         return random.choice(NUMBERS)
-    return random.choice([one for one in NUMBERS if kind.ge <= one <= kind.le])
+    return random.choice([number for number in NUMBERS if kind.ge <= number <= kind.le])
 
 
 def _bounded_text(random: Random, kind: inspect.StrType) -> str:

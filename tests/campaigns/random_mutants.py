@@ -138,10 +138,10 @@ def note_lines(stage: Stage, tree: Path) -> dict[str, Lines]:
         return run_python(tree, command, NOTING_TIMEOUT_S, variables)
 
     with ThreadPoolExecutor(stage.options.workers) as pool:
-        for done in pool.map(run, SUITES):
-            if done.returncode != GREEN:
+        for process in pool.map(run, SUITES):
+            if process.returncode != GREEN:
                 raise Violation(
-                    "The tests are not green without a mutation.", done.stdout.splitlines()[-30:]
+                    "The tests are not green without a mutation.", process.stdout.splitlines()[-30:]
                 )
     red = set(
         re.findall(r"^(?:FAILED|ERROR) (.+?)(?: - .*)?$", run([CLUSTER_SUITE]).stdout, re.MULTILINE)
@@ -197,9 +197,9 @@ def mutant_at(stage: Stage, tree: Path, path: str, site: Site, executed: Lines) 
         here = set().union(*executed.values())
     own = {test for test in here if test != AT_IMPORT and not is_cluster_test(test)}
     named = {
-        found.relative_to(tree).as_posix()
-        for found in (tree / "tests").rglob(f"test_{Path(path).stem}*.py")
-        if not is_cluster_test(found.relative_to(tree).as_posix())
+        test_file.relative_to(tree).as_posix()
+        for test_file in (tree / "tests").rglob(f"test_{Path(path).stem}*.py")
+        if not is_cluster_test(test_file.relative_to(tree).as_posix())
     }
     clusters = {test for test in here if is_cluster_test(test)}
     return Mutant(
@@ -251,13 +251,13 @@ def _red_one(tree: Path, tests: Sequence[str], seed: int, timeout_s: float) -> s
     """What is red now: a test, or that they hang, or cannot even be collected; None if nothing."""
     chosen = tree / "chosen-tests.txt"
     chosen.write_text("\n".join(tests) + "\n", encoding="utf-8")
-    done = run_tests(tree, [f"@{chosen}"], seed, timeout_s)
-    if done is None:
+    process = run_tests(tree, [f"@{chosen}"], seed, timeout_s)
+    if process is None:
         return HANGS
-    if done.returncode == GREEN:
+    if process.returncode == GREEN:
         return None
-    found = re.search(r"^(?:FAILED|ERROR) (\S+)", done.stdout, re.MULTILINE)
-    return found[1] if found else "it cannot be collected"
+    failure = re.search(r"^(?:FAILED|ERROR) (\S+)", process.stdout, re.MULTILINE)
+    return failure[1] if failure else "it cannot be collected"
 
 
 def _short(text: str) -> str:

@@ -55,22 +55,24 @@ def campaign(stage: Stage) -> str:
         return replay(stage, stage.options.replay)
     deadline_s = time.monotonic() + SHORT_S if stage.options.short else None
     runs = stage.options.runs
-    found: list[str] = []
+    violations: list[str] = []
     totals: Counter[str] = Counter()
     with ProcessPoolExecutor(stage.options.processes) as pool:
-        for done in results(pool, seeds_from(stage.options.seed), runs, deadline_s):
-            for seed, violation, counts in done:
+        for outcome in results(pool, seeds_from(stage.options.seed), runs, deadline_s):
+            for seed, violation, counts in outcome:
                 totals.update(counts, runs=1)
                 if violation:
-                    found.append(f"--replay {seed}: {violation}")
-                    stage.console.print(found[-1], markup=False)
-            if len(found) >= stage.options.most:
+                    violations.append(f"--replay {seed}: {violation}")
+                    stage.console.print(violations[-1], markup=False)
+            if len(violations) >= stage.options.most:
                 pool.shutdown(cancel_futures=True)
                 break
-    what = ", ".join(f"{totals[name]:,} {name}" for name in sorted(totals))
-    if found:
-        raise Violation(f"{len(found)} of {totals['runs']} runs broke a promise ({what}).", found)
-    return f"no promise broken in {totals['runs']:,} runs of {STEPS} steps ({what})."
+    summary = ", ".join(f"{totals[name]:,} {name}" for name in sorted(totals))
+    if violations:
+        raise Violation(
+            f"{len(violations)} of {totals['runs']} runs broke a promise ({summary}).", violations
+        )
+    return f"no promise broken in {totals['runs']:,} runs of {STEPS} steps ({summary})."
 
 
 def seeds_from(first: int) -> Iterator[list[int]]:

@@ -140,12 +140,12 @@ def wait(cluster: Cluster, job: Job, seconds: float) -> None:
 
 def watch_disks(cluster: Cluster, job: Job, seconds: float) -> dict[str, list[float]]:
     """Waits; returns each node's disk use in MiB at some times."""
-    found: dict[str, list[float]] = {node.name: [] for node in cluster.nodes}
+    samples: dict[str, list[float]] = {node.name: [] for node in cluster.nodes}
     for _ in range(DISK_SAMPLES):
         wait(cluster, job, seconds / DISK_SAMPLES)
         for node in cluster.nodes:
-            found[node.name].append(node.disk_bytes() / MIB)
-    return found
+            samples[node.name].append(node.disk_bytes() / MIB)
+    return samples
 
 
 def report(stage: Stage, growths: list[NodeGrowth]) -> None:

@@ -69,12 +69,12 @@ def test_rounds_of_a_tool_that_judges_well_are_held(stage, monkeypatch):
         "the same store: 2 of 2 right; a store slower by 50%: 1 of 1 right; "
         "a store with the same median and twice the p99: 1 of 1 right"
     )
-    told = stage.console.file.getvalue()
-    assert "the same store, right: nothing called changed" in told
-    assert "twice the p99, right: k=1: " in told
-    assert "Round 1 of 1" in told
+    output = stage.console.file.getvalue()
+    assert "the same store, right: nothing called changed" in output
+    assert "twice the p99, right: k=1: " in output
+    assert "Round 1 of 1" in output
     outcomes = (stage.folder / comparisons.OUTCOMES).read_text(encoding="utf-8").splitlines()
-    names = [f"round1-{what}" for what in ("same1", "same2", "slower", "uneven")]
+    names = [f"round1-{variant}" for variant in ("same1", "same2", "slower", "uneven")]
     assert [line.partition(",")[0] for line in outcomes] == names
     assert read_noise_floor(stage.folder / FILE_NAME).deviation.keys() == {0, 1}
     noise = (stage.folder / comparisons.NOISE).read_text(encoding="utf-8")
@@ -109,9 +109,9 @@ def test_alarms_between_equal_stores_are_a_violation(stage, monkeypatch):
     """Runs that get slower and slower, which no calibration saw, are called changed."""
     monkeypatch.setattr(comparisons, "SHORT", replace(QUICK, calibrated=0))
     monkeypatch.setattr(comparisons, "sweep", sweeping(slowness=5.0))
-    with pytest.raises(Violation, match="the same store: 0 of 2 right") as found:
+    with pytest.raises(Violation, match="the same store: 0 of 2 right") as raised:
         comparisons.campaign(stage)
-    assert found.value.evidence[0].startswith("round1-same1, the same store, WRONG: k=0: ")
+    assert raised.value.evidence[0].startswith("round1-same1, the same store, WRONG: k=0: ")
 
 
 def run_of(folder, p50, p99):
@@ -147,17 +147,17 @@ def test_uneven_delays_keep_the_median_of_a_disturbed_run(tmp_path):
 def test_slower_delays_lengthen_every_write_by_a_share_of_the_median(tmp_path):
     """A tenth of 12 ms are 1.2 ms, on both ends of the range."""
     low, high = comparisons.DELAY_MS
-    found = comparisons.slower_ms(run_of(tmp_path, 12.0, 18.0), 0.1)
-    assert found == pytest.approx((low + 1.2, high + 1.2))
+    delays_ms = comparisons.slower_ms(run_of(tmp_path, 12.0, 18.0), 0.1)
+    assert delays_ms == pytest.approx((low + 1.2, high + 1.2))
 
 
 @pytest.mark.parametrize("noise", [Noise(0.05, 0.1, 0.5), Noise(0.1, 0.02), Noise(0.0, 0.1)])
 def test_components_are_those_that_runs_were_made_with(noise):
     """Restarts, trials and their memory, from 2,000 runs of six trials."""
-    found = components(runs_of(noise, (2_000, 1), 6, np.random.default_rng(71))[:, 0])
-    assert found.restart == pytest.approx(noise.restart, abs=0.012)
-    assert found.trial == pytest.approx(noise.trial, rel=0.1)
-    assert found.memory == pytest.approx(noise.memory, abs=0.06)
+    estimate = components(runs_of(noise, (2_000, 1), 6, np.random.default_rng(71))[:, 0])
+    assert estimate.restart == pytest.approx(noise.restart, abs=0.012)
+    assert estimate.trial == pytest.approx(noise.trial, rel=0.1)
+    assert estimate.memory == pytest.approx(noise.memory, abs=0.06)
 
 
 def test_measured_noise_is_printed_as_the_constant_that_simulations_take(tmp_path):

@@ -77,7 +77,7 @@ class Turns:
             time.sleep(SAMPLE_S)
             if self._is_on and (frame := sys._current_frames().get(self._thread)) is not None:
                 stack = traceback.extract_stack(frame)[-SHOWN_FRAMES:]
-                self._seen[" < ".join(one.name for one in reversed(stack))] += 1
+                self._seen[" < ".join(caller.name for caller in reversed(stack))] += 1
 
     def take(self) -> dict[str, Any]:
         """Returns what there was, and forgets it."""
@@ -149,9 +149,9 @@ class Writes:
             self._write()
             return
         seconds = time.monotonic() - self._began_s
-        told = {"written": self._written, "seconds": seconds, "held_up_s": self._longest_s}
+        report = {"written": self._written, "seconds": seconds, "held_up_s": self._longest_s}
         with self._path.open("a", encoding="utf-8") as file:
-            file.write(json.dumps(told) + "\n")
+            file.write(json.dumps(report) + "\n")
 
     def _write(self) -> None:
         from kv_app.core.messages import Operation  # noqa: PLC0415

@@ -28,13 +28,13 @@ MEMORIES = np.linspace(-0.9, 0.95, 186)
 def measured_noise(runs: Sequence[Run]) -> dict[int, dict[str, Noise]]:
     """The noise of each figure at each k that enough runs of one scenario have."""
     cells = [trials_by_cell(run) for run in runs]
-    found: dict[int, dict[str, Noise]] = {}
+    noise_by_k: dict[int, dict[str, Noise]] = {}
     for key in cells[0]:
         for name in FIGURES:
-            quoted = [values for of in cells if (values := values_of(of[key], name).values)]
+            quoted = [values for by_k in cells if (values := values_of(by_k[key], name).values)]
             if len(quoted) >= RUNS_NEEDED:
-                found.setdefault(key.k, {})[name] = components(np.log(quoted))
-    return found
+                noise_by_k.setdefault(key.k, {})[name] = components(np.log(quoted))
+    return noise_by_k
 
 
 def components(logs: np.ndarray) -> Noise:
@@ -69,8 +69,8 @@ def as_constant(noise: dict[int, dict[str, Noise]], runs: int) -> list[str]:
     for k, figures in noise.items():
         lines.append(f"    {k}: {{")
         lines += [
-            f'        "{name}": Noise({of.restart:.4f}, {of.trial:.4f}, {of.memory:.2f}),'
-            for name, of in figures.items()
+            f'        "{name}": Noise({noise.restart:.4f}, {noise.trial:.4f}, {noise.memory:.2f}),'
+            for name, noise in figures.items()
         ]
         lines.append("    },")
     return [*lines, "}"]

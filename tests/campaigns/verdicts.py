@@ -85,9 +85,9 @@ def campaign(stage: Stage) -> str:
     """
     seeds = [stage.random.randrange(1 << 32) for _ in range(1 if stage.options.short else SEEDS)]
     only = stage.options.only
-    builds = [one for one in BUILDS if only in {None, one.name}]
+    builds = [build for build in BUILDS if only in {None, build.name}]
     if stage.options.short:
-        builds = [one for one in builds if one.k == 1]
+        builds = [build for build in builds if build.k == 1]
     tries = [Try(build, seed) for build in builds for seed in seeds]
     results = try_each(make_trees(stage, WORKERS), tries, partial(run, stage))
     wrong = []
@@ -106,24 +106,33 @@ def campaign(stage: Stage) -> str:
     return f"{len(builds)} builds at {len(seeds)} seeds, each judged rightly."
 
 
-def run(stage: Stage, tree: Path, one: Try) -> tuple[str, int]:
+def run(stage: Stage, tree: Path, attempt: Try) -> tuple[str, int]:
     """Loses leaders of a build; the verdict, and how many operations its witness has."""
-    build = one.build
-    out = stage.folder / "out" / f"{build.name}-{build.k}-{one.seed}".replace(" ", "-")
+    build = attempt.build
+    out = stage.folder / "out" / f"{build.name}-{build.k}-{attempt.seed}".replace(" ", "-")
     # What a crashed leader had sent still arrives; of one whose zone is lost it does not.
     arguments = ("--k", str(build.k), "--kills", str(KILLS), "--faults", "zone")
-    more = ("--rule", build.rule, "--seed", str(one.seed), "--out", str(out), "--quiet", "--json")
+    more = (
+        "--rule",
+        build.rule,
+        "--seed",
+        str(attempt.seed),
+        "--out",
+        str(out),
+        "--quiet",
+        "--json",
+    )
     command = ["-m", "orchestration", "chaos", *arguments, *more]
     variables = {"QUORUMETER_STATE_DIR": str(stage.folder / "state")}
     mutation = build.mutation
     if mutation is None:
-        done = run_python(tree, command, LIMIT_S, variables)
+        process = run_python(tree, command, LIMIT_S, variables)
     else:
         with broken(tree / mutation.path, lambda text: text.replace(mutation.old, mutation.new)):
-            done = run_python(tree, command, LIMIT_S, variables)
-    if not done.stdout:
-        raise Violation(f"{build.name} was not judged.", done.stderr.splitlines())
-    summary: dict[str, Any] = json.loads(done.stdout)
+            process = run_python(tree, command, LIMIT_S, variables)
+    if not process.stdout:
+        raise Violation(f"{build.name} was not judged.", process.stderr.splitlines())
+    summary: dict[str, Any] = json.loads(process.stdout)
     (parts,) = out.glob("*/*/parts.jsonl")
     witness = json.loads(parts.read_text().splitlines()[0])["witness"]
     return summary["verdict"], len(witness)

@@ -41,7 +41,7 @@ def check_equal(cluster: Cluster, nodes: Sequence[Node]) -> None:
         if digest == first[1]:
             continue
         pairs = zip(first[1]["buckets"], digest["buckets"], strict=True)
-        buckets = [number for number, (one, other) in enumerate(pairs) if one != other]
+        buckets = [number for number, (digest, other) in enumerate(pairs) if digest != other]
         evidence = [f"{first[0].name}: {_brief(first[1])}", f"{node.name}: {_brief(digest)}"]
         evidence.append(f"buckets that differ: {len(buckets)} of {BUCKETS}")
         evidence += _differences(cluster, first[0], node, buckets)
@@ -58,10 +58,12 @@ def _brief(digest: Mapping[str, Any]) -> str:
     return ", ".join(f"{name} {digest[name]}" for name in ("epoch", "contiguous", "keys"))
 
 
-def _differences(cluster: Cluster, one: Node, other: Node, buckets: Sequence[int]) -> list[str]:
+def _differences(cluster: Cluster, first: Node, other: Node, buckets: Sequence[int]) -> list[str]:
     lines: list[str] = []
     for bucket in buckets:
-        shown = [cluster.get(node, f"/digest?bucket={bucket}")["versions"] for node in (one, other)]
+        shown = [
+            cluster.get(node, f"/digest?bucket={bucket}")["versions"] for node in (first, other)
+        ]
         for key in sorted(shown[0].keys() | shown[1].keys()):
             versions = [each.get(key) for each in shown]
             if versions[0] != versions[1]:

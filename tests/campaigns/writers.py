@@ -165,10 +165,12 @@ class Writers:
     def _note(self, write: Write, answer: Answer) -> None:
         error = answer.body.get("error", {})
         if answer.status == HTTPStatus.OK:
-            told = {position_of(result) for result in answer.body.get("results", [answer.body])}
-            if len(told) > 1:
-                self.surprises.append(f"a batch was answered with positions {sorted(told)}")
-            for position in told:
+            positions = {
+                position_of(result) for result in answer.body.get("results", [answer.body])
+            }
+            if len(positions) > 1:
+                self.surprises.append(f"a batch was answered with positions {sorted(positions)}")
+            for position in positions:
                 write.note(Outcome.ACKNOWLEDGED, position)
         elif answer.status == HTTPStatus.GATEWAY_TIMEOUT:
             write.note(Outcome.UNKNOWN, position_of(error))

@@ -12,32 +12,32 @@ PROJECT = "quorumeter-test"
 
 def docker(*arguments: str) -> str:
     """What a docker command printed."""
-    done = subprocess.run(
+    process = subprocess.run(
         ["docker", *arguments], capture_output=True, text=True, timeout=600, check=False
     )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    assert process.returncode == 0, process.stderr
+    return process.stdout
 
 
 def compose_commands() -> list[list[str]]:
     """Each Compose that this machine has."""
-    found = []
+    commands = []
     if (
         subprocess.run(
             ["docker", "compose", "version"], capture_output=True, check=False
         ).returncode
         == 0
     ):
-        found.append(["docker", "compose"])
+        commands.append(["docker", "compose"])
     if shutil.which("docker-compose"):
-        found.append(["docker-compose"])
-    assert found, "neither docker compose nor docker-compose answers"
-    return found
+        commands.append(["docker-compose"])
+    assert containers, "neither docker compose nor docker-compose answers"
+    return commands
 
 
 def compose(command: list[str], *arguments: str) -> str:
     """What a Compose command printed, for the project of this test."""
-    done = subprocess.run(
+    process = subprocess.run(
         [*command, "-p", PROJECT, *arguments],
         cwd=ROOT,
         capture_output=True,
@@ -45,5 +45,5 @@ def compose(command: list[str], *arguments: str) -> str:
         timeout=900,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    assert process.returncode == 0, process.stderr
+    return process.stdout

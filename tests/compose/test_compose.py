@@ -87,10 +87,10 @@ def test_node_runs_as_a_user_without_the_tools(command):
 def test_sweep_attaches_to_containers_that_run(command, tmp_path):
     """From the host the followers' own names mean nothing; the leader relays what they hold."""
     assert command
-    done = Tool(tmp_path).run("sweep", "--attach", URLS[0], "--k", "1", "--trials", "1",
+    process = Tool(tmp_path).run("sweep", "--attach", URLS[0], "--k", "1", "--trials", "1",
                               "--duration", "1s", "--json", "--out", tmp_path / "out")  # fmt: skip
-    assert_told(done.returncode, tmp_path / "out")
-    cell = json.loads(done.stdout)["cells"][0]
+    assert_told(process.returncode, tmp_path / "out")
+    cell = json.loads(process.stdout)["cells"][0]
     assert cell["samples"] > 0
     assert (cell["errors"], cell["parity"]) == ({}, "match")
 
@@ -127,10 +127,10 @@ def test_failover_from_the_host_promotes_a_container(command, tmp_path):
     assert command
     nodes = [word for url in URLS for word in ("--node", url)]
     lose_leader("leader", URLS[1:])
-    done = Tool(tmp_path).run("failover", *nodes, "--to", "follower3", "--yes", "--json")
-    assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert (told["promotion"]["leader"], list(told["silent"])) == ("follower3", [URLS[0]])
+    process = Tool(tmp_path).run("failover", *nodes, "--to", "follower3", "--yes", "--json")
+    assert process.returncode == 0, process.stderr
+    report = json.loads(process.stdout)
+    assert (report["promotion"]["leader"], list(report["silent"])) == ("follower3", [URLS[0]])
     delays = httpx.get(f"{URLS[3]}/admin/delays", timeout=10).json()
     assert (delays["min_delay_ms"], delays["max_delay_ms"]) == (0, 100)
 

@@ -10,9 +10,9 @@ def test_sweep_runs_on_compose_and_removes_it(tmp_path):
     """`quorumeter sweep --engine compose` builds, measures, reports and leaves no container."""
     tool = Tool(tmp_path)
     before = docker("ps", "-aq")
-    done = tool.run("sweep", "--engine", "compose", "--k", "0,3", "--trials", "1", "--duration",
+    process = tool.run("sweep", "--engine", "compose", "--k", "0,3", "--trials", "1", "--duration",
                     "2s", "--out", tmp_path / "out")  # fmt: skip
-    assert_told(done.returncode, tmp_path / "out")
+    assert_told(process.returncode, tmp_path / "out")
     summary = json.loads((run_folder(tmp_path / "out") / "summary.json").read_text())
     assert summary["engine"] == "compose"
     cells = summary["cells"]

@@ -137,8 +137,8 @@ def row_of(option):
 
 def with_figures(page):
     before, _, rest = page.partition(BEGIN)
-    _, found, after = rest.partition(END)
-    assert found, f"README.md has no {BEGIN} and {END}"
+    _, marker, after = rest.partition(END)
+    assert marker, f"README.md has no {BEGIN} and {END}"
     return f"{before}{BEGIN}\n\n{figures()}\n\n{END}{after}"
 
 

@@ -74,22 +74,22 @@ def commands_of(page: Path) -> list[str]:
 
 def invocations_of(page: Path, program: str) -> list[Invocation]:
     """Each time that a page runs a program: ``quorumeter sweep --k 3 | less`` as three words."""
-    found: list[Invocation] = []
+    invocations: list[Invocation] = []
     for line in commands_of(page):
         words = _words(line)
         for index, word in enumerate(words):
             if word == program:
                 arguments = words[index + 1 :]
                 end = next((i for i, each in enumerate(arguments) if each in _BREAKS), None)
-                found.append(Invocation(arguments[:end], line))
-    return found
+                invocations.append(Invocation(arguments[:end], line))
+    return invocations
 
 
 def table_after(page: Path, heading: str) -> list[list[str]]:
     """The rows of the first table below a heading, without its head."""
     text = page.read_text(encoding="utf-8")
-    _, found, rest = text.partition(f"# {heading}\n")
-    if not found:
+    _, separator, rest = text.partition(f"# {heading}\n")
+    if not separator:
         raise LookupError(f"{name_of(page)} has no heading {heading!r}")
     rows: list[list[str]] = []
     for line in rest.splitlines():
@@ -103,15 +103,15 @@ def table_after(page: Path, heading: str) -> list[list[str]]:
 
 def fields_below(page: Path, heading: str) -> dict[str, list[str]]:
     """The names in the first column of a table; those below a bold row by the name in that row."""
-    found: dict[str, list[str]] = {"": []}
+    fields: dict[str, list[str]] = {"": []}
     group = ""
     for first, *_ in table_after(page, heading):
         if first.startswith("**"):
             group = first.strip("*`")
-            found[group] = []
+            fields[group] = []
         else:
-            found[group] += _INLINE_CODE.findall(first)
-    return found
+            fields[group] += _INLINE_CODE.findall(first)
+    return fields
 
 
 def _words(line: str) -> list[str]:

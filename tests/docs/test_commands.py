@@ -26,7 +26,11 @@ QUORUMETER_SESSIONS = {"sweep": "sweep", "saturate": "saturate", "web": "web"}
 
 def options_of(command):
     """A command's options by all their names."""
-    names = [name for one in command.params for name in (*one.opts, *one.secondary_opts)]
+    names = [
+        name
+        for parameter in command.params
+        for name in (*parameter.opts, *parameter.secondary_opts)
+    ]
     return {name for name in names if name.startswith("-")} | {"--help", "-h"}
 
 
@@ -77,8 +81,8 @@ def unknown_words(arguments):
     command = cli.commands.get(arguments[0])
     if command is None:
         return arguments[:1]
-    given = {word.split("=")[0] for word in arguments if word.startswith("-")}
-    return sorted(given - options_of(command))
+    used_options = {word.split("=")[0] for word in arguments if word.startswith("-")}
+    return sorted(used_options - options_of(command))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
@@ -95,11 +99,11 @@ def test_every_call_of_quorumeter_exists(page):
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_every_nox_session_exists(page):
     """And what is handed on to quorumeter behind ``--`` exists too."""
-    known = sessions()
+    session_names = sessions()
     for call in invocations_of(page, "nox"):
         before, *behind = " ".join(call.arguments).split(" -- ")
         named = before.split()[1:] if before.startswith("-s") else []
-        assert set(named) <= known, call.line
+        assert set(named) <= session_names, call.line
         if behind and named and named[0] in QUORUMETER_SESSIONS:
             assert not unknown_words([QUORUMETER_SESSIONS[named[0]], *behind[0].split()]), call.line
 
@@ -107,10 +111,10 @@ def test_every_nox_session_exists(page):
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_every_option_in_a_sentence_exists(page):
     """An option that is named alone is quorumeter's, the load generator's or the bench's."""
-    known = set().union(*(options_of(command) for command in cli.commands.values()))
-    known |= load_options() | bench_options() | LOCUSTS_OWN | OTHERS
+    valid_options = set().union(*(options_of(command) for command in cli.commands.values()))
+    valid_options |= load_options() | bench_options() | LOCUSTS_OWN | OTHERS
     named = {code.split()[0].split("=")[0] for code in inline_code_of(page) if code[:2] == "--"}
-    assert not named - known
+    assert not named - valid_options
 
 
 @pytest.mark.parametrize(

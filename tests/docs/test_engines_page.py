@@ -26,9 +26,9 @@ def services():
 def test_the_table_of_engines_is_the_registrys():
     """Names, programs, packages, what is swept, and the kinds of acknowledgments in their order."""
     rows = re.findall(r"^\| `(\w+)` \| (.*) \|$", PAGE, re.MULTILINE)
-    found = {name: rest.split(" | ") for name, rest in rows if len(rest.split(" | ")) == 4}
-    assert [*found] == [*ENGINES]
-    for name, (program, source, axis, acks) in found.items():
+    table = {name: rest.split(" | ") for name, rest in rows if len(rest.split(" | ")) == 4}
+    assert [*table] == [*ENGINES]
+    for name, (program, source, axis, acks) in table.items():
         engine = ENGINES[name]
         assert program == (f"`{engine.program.name}`" if engine.program.name else ABSENT)
         assert acks == ", ".join(engine.acks)
@@ -55,7 +55,7 @@ def test_each_profile_has_three_containers():
     rows = re.findall(
         r"^\| `(\w+)` \| `\w+://[\w@.]+:(\d+)\S*` \| (\d+), (\d+) \|", CLUSTERS, re.MULTILINE
     )
-    assert {name: list(found) for name, *found in rows} == ports
+    assert {name: list(columns) for name, *columns in rows} == ports
     assert ports.keys() <= ENGINES.keys()
 
 

@@ -12,11 +12,11 @@ PAGE = ROOT / "docs" / "guides" / "histories.md"
 
 
 def block_of(language):
-    found = re.search(
+    match = re.search(
         rf"^```{language}\n(.*?)^```$", PAGE.read_text("utf-8"), re.MULTILINE | re.DOTALL
     )
-    assert found is not None
-    return found[1]
+    assert match is not None
+    return match[1]
 
 
 def test_example_is_judged_as_shown(tmp_path, capsys):
@@ -24,8 +24,8 @@ def test_example_is_judged_as_shown(tmp_path, capsys):
     path = tmp_path / "history.jsonl"
     path.write_text(block_of("json"), encoding="utf-8")
     assert run(["check", str(path)]) == 1
-    told = capsys.readouterr()
-    assert (told.err + told.out).split() == block_of("text").split()
+    captured = capsys.readouterr()
+    assert (captured.err + captured.out).split() == block_of("text").split()
 
 
 def test_example_in_python_runs():

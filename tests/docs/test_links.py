@@ -28,6 +28,6 @@ def test_pages_are_all_reachable_from_the_readme():
             continue
         reached.add(page)
         targets = [(page.parent / link.partition("#")[0]).resolve() for link in links_of(page)]
-        waiting += [found for found in targets if found.suffix == ".md" and found.exists()]
-        waiting += [found for folder in targets if folder.is_dir() for found in folder.glob("*.md")]
+        waiting += [page for page in targets if page.suffix == ".md" and page.exists()]
+        waiting += [page for folder in targets if folder.is_dir() for page in folder.glob("*.md")]
     assert not set(PAGES) - reached

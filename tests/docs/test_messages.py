@@ -96,9 +96,9 @@ def test_every_command_that_is_to_be_typed_is_understood(line):
 
 
 def test_every_option_in_a_message_exists():
-    known = set().union(*(options_of(command) for command in cli.commands.values()))
-    known |= load_options() | options_of(uvicorn.main) | LOCUSTS_OWN | OTHERS
-    assert not set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", " ".join(TEXTS))) - known
+    valid_options = set().union(*(options_of(command) for command in cli.commands.values()))
+    valid_options |= load_options() | options_of(uvicorn.main) | LOCUSTS_OWN | OTHERS
+    assert not set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", " ".join(TEXTS))) - valid_options
 
 
 def test_every_page_that_the_code_names_exists():

@@ -45,18 +45,20 @@ def test_metrics_on_the_page_are_those_that_each_role_has(tmp_path):
     leads, follows = (metrics_of(role, None) for role in (Role.LEADER, Role.FOLLOWER))
     on_disk = metrics_of(Role.LEADER, tmp_path / "l") - leads
     assert metrics_of(Role.FOLLOWER, tmp_path / "f") - follows == on_disk
-    told = dict.fromkeys(on_disk, "with `DATA_DIR`")
-    told |= dict.fromkeys(leads & follows, "both")
-    told |= dict.fromkeys(leads - follows, "leader") | dict.fromkeys(follows - leads, "follower")
-    assert shown == told
+    expected = dict.fromkeys(on_disk, "with `DATA_DIR`")
+    expected |= dict.fromkeys(leads & follows, "both")
+    expected |= dict.fromkeys(leads - follows, "leader") | dict.fromkeys(
+        follows - leads, "follower"
+    )
+    assert shown == expected
 
 
 def test_queries_and_alerts_ask_for_metrics_that_there_are(tmp_path):
     """A name that is mistyped would never raise an alarm."""
-    known = metrics_of(Role.LEADER, tmp_path / "l") | metrics_of(Role.FOLLOWER, None)
+    exported = metrics_of(Role.LEADER, tmp_path / "l") | metrics_of(Role.FOLLOWER, None)
     used = set(re.findall(rf"\b{PREFIX}\w+", PAGE))
-    parts = {f"{name}{part}" for name in known for part in ("_bucket", "_sum", "_count")}
-    assert used - known - parts == set()
+    parts = {f"{name}{part}" for name in exported for part in ("_bucket", "_sum", "_count")}
+    assert used - exported - parts == set()
 
 
 @pytest.mark.parametrize("code", [EXIT_USAGE, EXIT_STORAGE])

@@ -80,14 +80,14 @@ def test_rules_name_code_that_there_is():
 
 def test_rules_name_tests_that_there_are():
     """A rule without a test is a hope; a test that was renamed is looked for in vain."""
-    known = all_tests()
+    test_names = all_tests()
     named = {rule.number: _CODE.findall(rule.guarded_by) for rule in rules()}
     assert [number for number, names in named.items() if not names] == []
     unknown = [
         f"rule {number}: there is no {name}"
         for number, names in named.items()
         for name in names
-        if name not in known
+        if name not in test_names
     ]
     assert unknown == []
 

@@ -24,5 +24,8 @@ def test_messages_are_those_of_the_protocol():
     """Each message of the channel is in its table, with its fields in wire order."""
     rows = table_after(DOCS / "protocol.md", "Messages")
     written = {row[1].strip("`"): re.findall(r"`(\w+)`", row[3]) for row in rows}
-    known = (*messages.LeaderMessage.__args__, *messages.FollowerMessage.__args__)
-    assert written == {one.__name__: list(one.__struct_fields__) for one in known}
+    message_types = (*messages.LeaderMessage.__args__, *messages.FollowerMessage.__args__)
+    assert written == {
+        message_type.__name__: list(message_type.__struct_fields__)
+        for message_type in message_types
+    }

@@ -29,8 +29,8 @@ OTHERS = "Files of advise and compare-engines"
 
 
 def names_of(structure):
-    found = fields(structure) if is_dataclass(structure) else msgspec.structs.fields(structure)
-    return {field.name for field in found}
+    members = fields(structure) if is_dataclass(structure) else msgspec.structs.fields(structure)
+    return {field.name for field in members}
 
 
 @pytest.mark.parametrize(
@@ -87,8 +87,8 @@ def test_small_records_are_explained_where_they_stand(structure):
 
 def test_manifest_is_explained():
     """All that a report needs of it, and all that the example has."""
-    found = json.loads((example.EXAMPLE / "manifest.json").read_text("utf-8")).keys()
-    wanted = found | names_of(records.Manifest) | names_of(chaos_results.ChaosManifest)
+    manifest_keys = json.loads((example.EXAMPLE / "manifest.json").read_text("utf-8")).keys()
+    wanted = manifest_keys | names_of(records.Manifest) | names_of(chaos_results.ChaosManifest)
     assert wanted <= set(fields_below(PAGE, "manifest.json")[""])
 
 

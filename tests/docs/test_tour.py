@@ -38,15 +38,15 @@ def lines_of(file, name):
     body: list[ast.stmt] = ast.parse((ROOT / file).read_text(encoding="utf-8")).body
     lines = 0
     for part in name.split("."):
-        found = [
+        matches = [
             node
             for node in body
             if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
             and node.name == part
         ]
-        if not found:
+        if not matches:
             return 0
-        body, lines = found[0].body, (found[0].end_lineno or 0) - found[0].lineno + 1
+        body, lines = matches[0].body, (matches[0].end_lineno or 0) - matches[0].lineno + 1
     return lines
 
 

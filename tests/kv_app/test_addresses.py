@@ -99,7 +99,7 @@ def test_name_that_looks_like_a_number_stays_a_name(host):
 
 def test_node_finds_itself_by_its_name_or_else_by_its_url():
     """The name comes first: several nodes may be told to advertise the same."""
-    everyone = [Member(f"n{one}", f"http://n{one}:1") for one in range(3)]
+    everyone = [Member(f"n{index}", f"http://n{index}:1") for index in range(3)]
     assert own_url(everyone, "other", "http://n2:1") == "http://n2:1"
     assert own_url(everyone, "n1", "http://elsewhere:1") == "http://n1:1"
     assert own_url(everyone, "other", "http://elsewhere:1") == "http://elsewhere:1"

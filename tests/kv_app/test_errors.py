@@ -27,9 +27,9 @@ EVERY = all_store_errors()
 def test_error_tree_is_walked_completely():
     """No class of the module is missing from the list that tests and documentation use."""
     defined = {
-        found
-        for _, found in inspect.getmembers(errors, inspect.isclass)
-        if issubclass(found, StoreError) and found is not StoreError
+        error_class
+        for _, error_class in inspect.getmembers(errors, inspect.isclass)
+        if issubclass(error_class, StoreError) and error_class is not StoreError
     }
     assert set(EVERY) == defined
     assert len(EVERY) == len(defined)

@@ -45,15 +45,15 @@ def port():
 )
 def test_healthcheck_asks_the_node_itself_where_it_listens(host, port, *, is_healthy):
     """Not a proxy that the container was given, and not another address than the node's."""
-    found = re.search(r"HEALTHCHECK.*?CMD (\[.*?\])\n", DOCKERFILE.read_text(), re.DOTALL)
-    assert found is not None
-    program, *arguments = json.loads(found[1])
+    match = re.search(r"HEALTHCHECK.*?CMD (\[.*?\])\n", DOCKERFILE.read_text(), re.DOTALL)
+    assert match is not None
+    program, *arguments = json.loads(match[1])
     assert program == "python"
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, *arguments],
         env={"HOST": host, "PORT": str(port), **PROXIES},
         capture_output=True,
         check=False,
         timeout=60,
     )
-    assert (done.returncode == 0) == is_healthy, done.stderr
+    assert (process.returncode == 0) == is_healthy, process.stderr

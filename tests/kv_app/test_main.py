@@ -28,7 +28,9 @@ def test_many_new_clients_are_let_in_within_a_few_turns():
     async def count_turns():
         loop, turns = asyncio.get_running_loop(), 0
         listeners = listen(Settings(host="127.0.0.1", port=0))
-        servers = [await loop.create_server(Door, sock=one, backlog=CLIENTS) for one in listeners]
+        servers = [
+            await loop.create_server(Door, sock=listener, backlog=CLIENTS) for listener in listeners
+        ]
         address = listeners[0].getsockname()
         clients = [socket.create_connection(address) for _ in range(CLIENTS)]
         while arrived < CLIENTS:

@@ -270,7 +270,7 @@ class Cluster:
         source = random.Random(self.seed + 1)
         random.seed(self.seed + 2)
         with contextlib.ExitStack() as stack:
-            for where, name, what in (
+            for where, name, replacement in (
                 (link, "connect", self.network.connect),
                 (recovery, "open_storage", self._open_storage),
                 (rebase, "quarantine", self._on_quarantine),
@@ -289,7 +289,7 @@ class Cluster:
                 *self._leader_hooks(),
                 *self._replica_hooks(),
             ):
-                stack.enter_context(patch.object(where, name, what))
+                stack.enter_context(patch.object(where, name, replacement))
             yield
 
     def _leader_hooks(self) -> list[Hook]:
@@ -322,23 +322,23 @@ class Cluster:
     def _replica_hooks(self) -> list[Hook]:
         save, finish_snapshot = Replica.save, Replica.finish_snapshot
 
-        def note_save(one: Replica, **changes: Any) -> None:
-            save(one, **changes)
-            if one.hard_state.promise is not None and not self.is_foreign(one):
-                self.promises.add(one.hard_state.promise)
+        def note_save(replica: Replica, **changes: Any) -> None:
+            save(replica, **changes)
+            if replica.hard_state.promise is not None and not self.is_foreign(replica):
+                self.promises.add(replica.hard_state.promise)
 
-        def note_snapshot(one: Replica, position: int) -> None:
-            finish_snapshot(one, position)
+        def note_snapshot(replica: Replica, position: int) -> None:
+            finish_snapshot(replica, position)
             self._counts["snapshots"] += 1
             for node in self.nodes():
-                if node.replica is one:
+                if node.replica is replica:
                     check_disk(node)
 
         return [(Replica, "save", note_save), (Replica, "finish_snapshot", note_snapshot)]
 
-    def is_foreign(self, one: Replica) -> bool:
+    def is_foreign(self, replica: Replica) -> bool:
         """Tells if a replica is of another cluster."""
-        return one.settings.node_id in {host.name for host in self.foreigners}
+        return replica.settings.node_id in {host.name for host in self.foreigners}
 
     def _open_storage(self, data_dir: Any, node_id: str, role: Role) -> Any:
         [host] = [host for host in self.hosts if host.name == str(data_dir)]
@@ -401,8 +401,8 @@ class Cluster:
             return
         lost = {name for name, _ in self.lost_lives}
         made = self.history_of(leader.writes._replica)
-        others = [one for one in self.histories.values() if one is not made]
-        joined = set().union(*(one.joined for one in others))
+        others = [history for history in self.histories.values() if history is not made]
+        joined = set().union(*(history.joined for history in others))
         electors = [host.name for host in self.hosts]
         if len(electors) % 2 == 0:
             electors = electors[1:]
@@ -410,8 +410,8 @@ class Cluster:
         if len(empty) <= len(electors) // 2:
             raise Violation(f"a cluster was made anew, and only {empty} have nothing")
 
-    def note(self, what: str) -> None:
-        self.trace.append(f"{self.clock.now_s - 1000:9.4f} {what}")
+    def note(self, event: str) -> None:
+        self.trace.append(f"{self.clock.now_s - 1000:9.4f} {event}")
 
     @contextlib.contextmanager
     def tasks_of(self, _host: Host) -> Iterator[None]:
@@ -486,8 +486,8 @@ class Cluster:
         return [host.node for host in self.hosts if host.node is not None]
 
     def leader(self) -> Leader | None:
-        leaders = [one.leader for one in self.nodes() if one.leader and one.leader.is_open]
-        return max(leaders, key=lambda one: one.epoch, default=None)
+        leaders = [node.leader for node in self.nodes() if node.leader and node.leader.is_open]
+        return max(leaders, key=lambda leader: leader.epoch, default=None)
 
     # --- what is done -----------------------------------------------------------------------------
 
@@ -570,8 +570,8 @@ class Cluster:
         except StoreError as error:
             if isinstance(error, IdempotencyConflictError):
                 history.count("conflicts")
-                known: Any = error.details
-                history.conflicted(name, (known["epoch"], known["seq"]))
+                details: Any = error.details
+                history.conflicted(name, (details["epoch"], details["seq"]))
             if is_new and value is not None:
                 self.history_of(node.replica).refused.add(value)
         else:
@@ -603,10 +603,10 @@ class Cluster:
         shown = (version.epoch, version.seq) if version is not None else (0, 0)
         if shown >= floor:
             return
-        known = history.acknowledged[floor]
+        acknowledged = history.acknowledged[floor]
         if version is None and history.was_deleted(key, floor):
             return
-        if known.holders <= self.lost_lives:
+        if acknowledged.holders <= self.lost_lives:
             return
         raise Violation(f"I8: {node.settings.node_id} reads {key} at {shown}, {floor} was before")
 
@@ -664,8 +664,8 @@ class Cluster:
     def slow_down(self) -> None:
         """Makes the calls of one node to another slow, or stops the reading of a follower."""
         if self.random.random() < 0.5:
-            one, other = self.random.choices([host.url for host in self.hosts], k=2)
-            self.network.slow_s[one, other] = self.random.expovariate(1.0)
+            source, other = self.random.choices([host.url for host in self.hosts], k=2)
+            self.network.slow_s[source, other] = self.random.expovariate(1.0)
         else:
             self.network.congest_some(self.random.expovariate(1 / 0.3))
 
@@ -680,7 +680,7 @@ class Cluster:
 
     def lie(self) -> None:
         """Sends what nobody honest would send, on a channel of theirs."""
-        channels = [one for one in self.network.channels if not one.is_over]
+        channels = [channel for channel in self.network.channels if not channel.is_over]
         if channels:
             self.random.choice(channels).lie(self.random)
             self._counts["lies"] += 1
@@ -787,10 +787,10 @@ class Cluster:
             await node.replica.group_commit.flush()
             copy = Disk()
             copy.durable.values = dict(disk.durable.values)
-            found = recovery.recover(
+            recovered = recovery.recover(
                 mount(copy, node.replica.hard_state), self.shape.idempotency_keys
             )
-            check_recovered(node, found.state, found.idempotency)
+            check_recovered(node, recovered.state, recovered.idempotency)
 
 
 def _fail(error: StorageError) -> None:

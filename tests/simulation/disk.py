@@ -50,14 +50,16 @@ class Contents:
 
     def apply(self, changes: list[Change]) -> None:
         """Takes a batch."""
-        for what, key, value in changes:
-            if what == "put":
+        for operation, key, value in changes:
+            if operation == "put":
                 self.values[key] = value
-            elif what == "delete":
+            elif operation == "delete":
                 self.values.pop(key, None)
             else:
-                for one in [one for one in self.values if key <= one < value]:
-                    del self.values[one]
+                for deleted_key in [
+                    stored_key for stored_key in self.values if key <= stored_key < value
+                ]:
+                    del self.values[deleted_key]
 
 
 class Disk:
@@ -74,8 +76,8 @@ class Disk:
 
     def crash(self, random: Random) -> None:
         """Loses some of what was not synced: what was written last goes first."""
-        kept = random.randint(0, len(self.unsynced))
-        for changes in self.unsynced[:kept]:
+        surviving = random.randint(0, len(self.unsynced))
+        for changes in self.unsynced[:surviving]:
             self.durable.apply(changes)
         self.unsynced = []
 

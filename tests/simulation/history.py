@@ -100,9 +100,9 @@ class History:
     uses: dict[str, list[Position]] = field(default_factory=dict)
     keyed: list[Position] = field(default_factory=list)
 
-    def count(self, what: str) -> None:
+    def count(self, event: str) -> None:
         """Counts something, for the summary of a run."""
-        self.counts[what] = self.counts.get(what, 0) + 1
+        self.counts[event] = self.counts.get(event, 0) + 1
 
     # --- what happens -----------------------------------------------------------------------------
 
@@ -140,10 +140,10 @@ class History:
         if (record := leader.log.get(entry.seq)) is not None:
             return record.entry == entry
         settled = self.settled.get(entry.seq)
-        known = self.acknowledged.get(position)
-        if known is None and settled is not None and settled.entry == entry:
-            known = settled
-        return known is not None and not known.holders <= self.lost_lives
+        previous = self.acknowledged.get(position)
+        if previous is None and settled is not None and settled.entry == entry:
+            previous = settled
+        return previous is not None and not previous.holders <= self.lost_lives
 
     def conflicted(self, key: str, position: Position) -> None:
         """A retry was refused: its key means a write of a position (I5).
@@ -152,9 +152,11 @@ class History:
             Violation: The key means a newer write, which was acknowledged.
         """
         for other in self.uses.get(key, ()):
-            known = self.acknowledged.get(other)
-            if other > position and known is not None and self.is_promised(other):
-                self._excuse(known, f"I5: {key} means {position} again, {other} was acknowledged")
+            previous = self.acknowledged.get(other)
+            if other > position and previous is not None and self.is_promised(other):
+                self._excuse(
+                    previous, f"I5: {key} means {position} again, {other} was acknowledged"
+                )
 
     def acknowledge(
         self,
@@ -215,7 +217,7 @@ class History:
 
     def _check_order(self, other: Opening, opening: Opening) -> None:
         """What one epoch began without never comes back in a later one."""
-        older, newer = sorted((other, opening), key=lambda one: one.epoch)
+        older, newer = sorted((other, opening), key=lambda candidate: candidate.epoch)
         for seq, epoch in newer.entries.items():
             if epoch < older.epoch and seq > older.start and not older.has((epoch, seq)):
                 raise Violation(
@@ -238,25 +240,25 @@ class History:
                     raise Violation(f"I5: {key} is at {before} and at {position}")
             seen[key] = position
         for key, (_, seq) in seen.items():
-            found = leader.writes.idempotency.find(key)
-            if found is not None and found.seq != seq:
-                raise Violation(f"I5: {key} is at {seq} and remembered at {found.seq}")
+            remembered = leader.writes.idempotency.find(key)
+            if remembered is not None and remembered.seq != seq:
+                raise Violation(f"I5: {key} is at {seq} and remembered at {remembered.seq}")
 
     def check_remembered(self, node: Node) -> None:
         """A voter remembers the last idempotency keys of what it holds (I5)."""
         index = node.replica.idempotency
         for position in self.keyed[-min(self.idempotency_keys, CHECKED_KEYS) :]:
-            known = self.acknowledged.get(position)
-            if known is None or not holds(node, known.entry):
+            acknowledged = self.acknowledged.get(position)
+            if acknowledged is None or not holds(node, acknowledged.entry):
                 continue
-            key = known.entry.idempotency_key or ""
-            found = index.find(key)
+            key = acknowledged.entry.idempotency_key or ""
+            remembered = index.find(key)
             if max(self.uses[key]) == position and (
-                found is None or (found.epoch, found.seq) != position
+                remembered is None or (remembered.epoch, remembered.seq) != position
             ):
-                where = found and (found.epoch, found.seq)
+                where = remembered and (remembered.epoch, remembered.seq)
                 self._excuse(
-                    known,
+                    acknowledged,
                     f"I5: {node.settings.node_id} remembers {key} at {where}, it is at {position}",
                 )
 
@@ -281,19 +283,19 @@ class History:
             for position, entry in self.entries.items()
         )
 
-    def _excuse(self, write: Acknowledged, what: str) -> None:
+    def _excuse(self, write: Acknowledged, description: str) -> None:
         """Lets a loss pass if all who held the write have lost their data since."""
         if not write.holders <= self.lost_lives:
-            raise Violation(what)
+            raise Violation(description)
         self.count("lost with all that held it")
 
     def check_known(self, entry: Entry) -> None:
         """An entry is what was appended at its position, everywhere (I6); never a refused one."""
         if entry.operation == Operation.NOOP:
             self.entries.setdefault((entry.epoch, entry.seq), entry)
-        known = self.entries.get((entry.epoch, entry.seq))
-        if known != entry:
-            raise Violation(f"I6: {entry} where {known} was appended")
+        appended = self.entries.get((entry.epoch, entry.seq))
+        if appended != entry:
+            raise Violation(f"I6: {entry} where {appended} was appended")
         if entry.value in self.refused:
             raise Violation(f"I5: {entry} was definitely refused")
 
@@ -307,20 +309,20 @@ class History:
         for seq in range(first, settled + 1):
             record = leader.log.get(seq) if leader is not None else None
             entry = record.entry if record is not None else replica.log.get(seq)
-            known = self.settled.get(seq)
-            if entry is None or (known is not None and known.entry == entry):
+            previous = self.settled.get(seq)
+            if entry is None or (previous is not None and previous.entry == entry):
                 continue
-            if known is not None:
-                self._excuse(known, f"I11: {entry} is settled, and so is {known.entry}")
+            if previous is not None:
+                self._excuse(previous, f"I11: {entry} is settled, and so is {previous.entry}")
             self.settled[seq] = Acknowledged(
-                entry, {life_of(one) for one in nodes if holds(one, entry)}
+                entry, {life_of(holder) for holder in nodes if holds(holder, entry)}
             )
 
     def check_dropped(self, entry: Entry) -> None:
         """What is kept aside as lost is not what later epochs have (I1): that would mislead."""
-        known = self.settled.get(entry.seq)
-        is_settled = known is not None and known.entry == entry
-        write = self.acknowledged.get((entry.epoch, entry.seq), known if is_settled else None)
+        settled = self.settled.get(entry.seq)
+        is_settled = settled is not None and settled.entry == entry
+        write = self.acknowledged.get((entry.epoch, entry.seq), settled if is_settled else None)
         position = entry.epoch, entry.seq
         is_deleted = any(self.was_deleted(key, position) for key in keys_of(entry))
         if write is not None and not is_deleted:
@@ -411,8 +413,8 @@ def check_recovered(node: Node, state: State, idempotency: IdempotencyIndex) -> 
             f"I12: {name} shows {node.state.values()}, after a restart {state.values()}"
         )
     for write in node.replica.idempotency.remembered(MAX_SEQ):
-        found = idempotency.find(write.idempotency_key)
-        if found is None or (found.epoch, found.seq) != (write.epoch, write.seq):
+        remembered = idempotency.find(write.idempotency_key)
+        if remembered is None or (remembered.epoch, remembered.seq) != (write.epoch, write.seq):
             raise Violation(f"I12: {name} does not remember {write} after a restart")
 
 

@@ -71,12 +71,12 @@ class Script:
             (a, b) for a in urls for b in urls if (a in some) != (b in some)
         }
 
-    def cut(self, one: int, other: int) -> None:
-        a, b = self.hosts[one].url, self.hosts[other].url
+    def cut(self, first: int, other: int) -> None:
+        a, b = self.hosts[first].url, self.hosts[other].url
         self.cluster.network.blocked |= {(a, b), (b, a)}
 
-    def join(self, one: int, other: int) -> None:
-        a, b = self.hosts[one].url, self.hosts[other].url
+    def join(self, first: int, other: int) -> None:
+        a, b = self.hosts[first].url, self.hosts[other].url
         self.cluster.network.blocked -= {(a, b), (b, a)}
 
     def mend(self) -> None:
@@ -156,10 +156,10 @@ def play(
     async def main(_: int) -> None:
         for host in cluster.hosts:
             host.start()
-        one = Script(cluster)
+        sim = Script(cluster)
         if is_formed:
-            await one.ready()
-        await script(one)
+            await sim.ready()
+        await script(sim)
         await cluster.heal()
 
     cluster._main = main

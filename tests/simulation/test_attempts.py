@@ -15,24 +15,24 @@ from tests.simulation.network import SimulatedPeers
 from tests.simulation.scripted import play
 
 
-def seal_of(one, epoch, attempt="attempt"):
+def seal_of(sim, epoch, attempt="attempt"):
     """Returns what an attempt at an epoch asks of others."""
-    return Seal(one.node(0).replica.hard_state.cluster_id, Promise(epoch, "another", attempt))
+    return Seal(sim.node(0).replica.hard_state.cluster_id, Promise(epoch, "another", attempt))
 
 
 def test_promise_outlives_the_process_that_gave_it():
     """Else one node could be in two majorities."""
 
-    async def script(one):
-        seal = seal_of(one, 5)
-        assert isinstance(await one.node(2).responder.seal(seal), Sealed)
-        disk = one.host(2).disk
+    async def script(sim):
+        seal = seal_of(sim, 5)
+        assert isinstance(await sim.node(2).responder.seal(seal), Sealed)
+        disk = sim.host(2).disk
         assert disk is not None
         disk.unsynced = []
-        one.host(2).crash(wiped=False)
-        one.host(2).start()
-        assert one.node(2).replica.hard_state.promise == seal.promise
-        assert isinstance(await one.node(2).responder.seal(seal_of(one, 5, "other")), Rejected)
+        sim.host(2).crash(wiped=False)
+        sim.host(2).start()
+        assert sim.node(2).replica.hard_state.promise == seal.promise
+        assert isinstance(await sim.node(2).responder.seal(seal_of(sim, 5, "other")), Rejected)
 
     play(script, followers=3, write_quorum=2)
 
@@ -40,31 +40,31 @@ def test_promise_outlives_the_process_that_gave_it():
 def test_what_a_seal_names_outlives_the_process_that_answered():
     """The attempt relies on it: nobody else need hold it."""
 
-    async def script(one):
+    async def script(sim):
         syncs, disk, commits = (
-            one.host(2)._syncs,
-            one.host(2).disk,
-            one.node(2).replica.group_commit,
+            sim.host(2)._syncs,
+            sim.host(2).disk,
+            sim.node(2).replica.group_commit,
         )
         assert syncs is not None
         assert disk is not None
         assert commits is not None
         syncs._mean_s = 5.0
         for value in "12":
-            record = one.append(one.node(0), "a", value)
-            await one.until(lambda seq=record.entry.seq: one.node(2).replica.held.holds(seq))
+            record = sim.append(sim.node(0), "a", value)
+            await sim.until(lambda seq=record.entry.seq: sim.node(2).replica.held.holds(seq))
         assert commits._entries  # the second one is not even written while the first one is synced
         seq = record.entry.seq
-        entry = one.node(2).replica.log.get(seq)
-        seal = seal_of(one, 5)
-        one.host(0).crash(wiped=False)
-        sealed = await one.node(2).responder.seal(seal)
+        entry = sim.node(2).replica.log.get(seq)
+        seal = seal_of(sim, 5)
+        sim.host(0).crash(wiped=False)
+        sealed = await sim.node(2).responder.seal(seal)
         assert isinstance(sealed, Sealed)
         assert sealed.contiguous >= seq
         disk.unsynced = []
-        one.host(2).crash(wiped=False)
-        one.host(2).start()
-        assert one.node(2).replica.log.get(seq) == entry
+        sim.host(2).crash(wiped=False)
+        sim.host(2).start()
+        assert sim.node(2).replica.log.get(seq) == entry
 
     play(script, followers=3, write_quorum=2)
 
@@ -72,20 +72,20 @@ def test_what_a_seal_names_outlives_the_process_that_answered():
 def test_node_whose_epoch_did_not_open_yet_is_no_leader():
     """It takes no write and answers no read as one: the epoch may never begin."""
 
-    async def script(one):
-        one.host(0).crash(wiped=False)
-        one.cluster.network.closed = {host.url for host in one.hosts}
-        attempt = asyncio.create_task(one.promote(1))
-        await one.until(lambda: one.node(1).pending_leader is not None)
-        node = one.node(1)
+    async def script(sim):
+        sim.host(0).crash(wiped=False)
+        sim.cluster.network.closed = {host.url for host in sim.hosts}
+        attempt = asyncio.create_task(sim.promote(1))
+        await sim.until(lambda: sim.node(1).pending_leader is not None)
+        node = sim.node(1)
         with pytest.raises(NotLeaderError):
             node.require_leader()
         with pytest.raises(NotReadyError):
             check_ready(node)
         assert node.role is Role.FOLLOWER
-        one.cluster.network.closed = set()
+        sim.cluster.network.closed = set()
         assert isinstance(await attempt, PromotionResult)
-        assert node.require_leader() is one.leader
+        assert node.require_leader() is sim.leader
 
     play(script, followers=3, write_quorum=2)
 
@@ -102,12 +102,12 @@ def test_second_promotion_of_a_node_joins_the_first(monkeypatch):
 
     monkeypatch.setattr(SimulatedPeers, "call", noted)
 
-    async def script(one):
-        first, second = await asyncio.gather(one.promote(1), one.promote(1))
+    async def script(sim):
+        first, second = await asyncio.gather(sim.promote(1), sim.promote(1))
         assert isinstance(first, PromotionResult)
         assert second == first
-        assert first.epoch == one.leader.epoch == 2
-        assert sorted(probed) == sorted(one.hosts[number].url for number in (0, 2, 3))
+        assert first.epoch == sim.leader.epoch == 2
+        assert sorted(probed) == sorted(sim.hosts[number].url for number in (0, 2, 3))
 
     play(script, followers=3, write_quorum=2)
 
@@ -115,19 +115,19 @@ def test_second_promotion_of_a_node_joins_the_first(monkeypatch):
 def test_retry_of_a_write_that_an_epoch_began_without_is_a_new_write():
     """Who held the first one, dropped it and leads later must not take it for done."""
 
-    async def script(one):
-        await one.put(one.node(0), "a", "settled")
-        one.part(0, 1)
-        lost = one.append(one.node(0), "a", "again", "i1").entry
-        await one.until(lambda: one.node(1).replica.held.holds(lost.seq))
-        assert isinstance(await one.promote(2), PromotionResult)
-        await one.put(one.node(2), "b", "in between")
-        one.mend()
-        await one.ready()
-        assert isinstance(await one.promote(1), PromotionResult)
-        again = await one.put(one.node(1), "a", "again", "i1")
+    async def script(sim):
+        await sim.put(sim.node(0), "a", "settled")
+        sim.part(0, 1)
+        lost = sim.append(sim.node(0), "a", "again", "i1").entry
+        await sim.until(lambda: sim.node(1).replica.held.holds(lost.seq))
+        assert isinstance(await sim.promote(2), PromotionResult)
+        await sim.put(sim.node(2), "b", "in between")
+        sim.mend()
+        await sim.ready()
+        assert isinstance(await sim.promote(1), PromotionResult)
+        again = await sim.put(sim.node(1), "a", "again", "i1")
         assert again.entry.epoch == 3
-        assert one.node(1).state.values() == {"a": "again", "b": "in between"}
+        assert sim.node(1).state.values() == {"a": "again", "b": "in between"}
 
     play(script, followers=3, write_quorum=2)
 
@@ -136,15 +136,15 @@ def test_retry_of_a_write_that_an_epoch_began_without_is_a_new_write():
 def test_promoted_node_that_loses_its_data_is_called_back_to_lead(*, is_durable):
     """It has nobody's URL, and the others would wait for it."""
 
-    async def script(one):
-        await one.put(one.node(0), "a", "1")
-        assert isinstance(await one.promote(2), PromotionResult)
-        await one.ready()
-        await one.put(one.node(2), "b", "2")
-        one.host(2).crash(wiped=True)
-        one.host(2).start()
-        await one.ready()
-        assert one.node(2).leader is not None
-        assert one.node(2).state.values() == {"a": "1", "b": "2"}
+    async def script(sim):
+        await sim.put(sim.node(0), "a", "1")
+        assert isinstance(await sim.promote(2), PromotionResult)
+        await sim.ready()
+        await sim.put(sim.node(2), "b", "2")
+        sim.host(2).crash(wiped=True)
+        sim.host(2).start()
+        await sim.ready()
+        assert sim.node(2).leader is not None
+        assert sim.node(2).state.values() == {"a": "1", "b": "2"}
 
     play(script, followers=2, write_quorum=1, is_durable=is_durable)

@@ -12,14 +12,14 @@ from tests.simulation.scripted import play
 def test_leader_lost_while_the_cluster_is_made_comes_back_by_itself(followers, *, is_durable):
     """Some hold the base, and not enough: the others know that they have forgotten nothing."""
 
-    async def script(one):
-        await one.moment(lambda: one.node(0).leader and one.node(0).leader.base)
+    async def script(sim):
+        await sim.moment(lambda: sim.node(0).leader and sim.node(0).leader.base)
         await asyncio.sleep(0.0015)  # some have it by then
-        one.host(0).crash(wiped=False)
-        await one.pause(0.5)
-        one.host(0).start()
-        await one.ready()
-        await one.put(one.node(0), "a", "1")
+        sim.host(0).crash(wiped=False)
+        await sim.pause(0.5)
+        sim.host(0).start()
+        await sim.ready()
+        await sim.put(sim.node(0), "a", "1")
 
     for seed in range(3):
         play(script, followers, 1, is_durable=is_durable, seed=seed, is_formed=False)
@@ -29,18 +29,18 @@ def test_leader_lost_while_the_cluster_is_made_comes_back_by_itself(followers, *
 def test_follower_that_was_heard_and_is_another_one_now_stops_no_cluster(followers):
     """It lost its memory between its welcome and the base, or before the others were heard."""
 
-    async def script(one):
+    async def script(sim):
         for number in range(2, followers + 1):
-            one.host(number).crash(wiped=False)
-        await one.pause(1.0)
-        one.host(1).crash(wiped=False)
+            sim.host(number).crash(wiped=False)
+        await sim.pause(1.0)
+        sim.host(1).crash(wiped=False)
         for number in range(2, followers):
-            one.host(number).start()
-        await one.pause(1.0)
+            sim.host(number).start()
+        await sim.pause(1.0)
         for number in {1, followers}:
-            one.host(number).start()
-        await one.ready()
-        await one.put(one.node(0), "a", "1")
+            sim.host(number).start()
+        await sim.ready()
+        await sim.put(sim.node(0), "a", "1")
 
     play(script, followers, 1, is_durable=False, is_formed=False)
 
@@ -49,13 +49,13 @@ def test_follower_that_was_heard_and_is_another_one_now_stops_no_cluster(followe
 def test_follower_lost_between_its_founding_and_its_base_stops_no_cluster(followers):
     """The base was on its way to a life that is over; all others being there, it is let in."""
 
-    async def script(one):
-        await one.moment(lambda: one.node(0).leader and one.node(0).leader.base)
+    async def script(sim):
+        await sim.moment(lambda: sim.node(0).leader and sim.node(0).leader.base)
         for number in range(1, followers + 1):
-            one.host(number).crash(wiped=False)
-            one.host(number).start()
-        await one.ready()
-        await one.put(one.node(0), "a", "1")
+            sim.host(number).crash(wiped=False)
+            sim.host(number).start()
+        await sim.ready()
+        await sim.put(sim.node(0), "a", "1")
 
     for seed in range(3):
         play(script, followers, 1, is_durable=False, seed=seed, is_formed=False)
@@ -64,18 +64,18 @@ def test_follower_lost_between_its_founding_and_its_base_stops_no_cluster(follow
 def test_followers_that_learned_of_a_cluster_that_is_gone_make_a_new_one():
     """They hold nothing of it, and would be other nodes in the new one: it is told before."""
 
-    async def script(one):
+    async def script(sim):
         for number in (1, 2, 3):
-            one.host(number).crash(wiped=False)
-        await one.pause(0.3)
+            sim.host(number).crash(wiped=False)
+        await sim.pause(0.3)
         for number in (1, 2):
-            one.host(number).start()
-        await one.pause(2.0)  # they are learners now: too few confirm the leader
-        one.host(0).crash(wiped=False)
-        one.host(0).start()
-        await one.until(lambda: one.cluster.leader() is not None)
-        one.host(3).start()
-        await one.ready()
-        await one.put(one.node(0), "a", "1")
+            sim.host(number).start()
+        await sim.pause(2.0)  # they are learners now: too few confirm the leader
+        sim.host(0).crash(wiped=False)
+        sim.host(0).start()
+        await sim.until(lambda: sim.cluster.leader() is not None)
+        sim.host(3).start()
+        await sim.ready()
+        await sim.put(sim.node(0), "a", "1")
 
     play(script, 3, 2, is_durable=False)

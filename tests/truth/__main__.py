@@ -54,19 +54,19 @@ def campaign(stage: Stage) -> str:
     # One that is tried again is added to those that are there.
     with out.open("wb" if options.only is None else "ab", buffering=0) as file:
         for number in numbers if options.only is None else [options.only]:
-            finding, known = examine(stage, program, draw(options.seed, number))
+            finding, document = examine(stage, program, draw(options.seed, number))
             findings.append(finding)
-            file.write(msgspec.json.encode(known) + b"\n")
+            file.write(msgspec.json.encode(document) + b"\n")
             stage.console.print(str(finding), markup=False, highlight=False)
     if len(findings) > 1:
         stage.console.print(table_of(findings))
     stage.say(f"All that is known of each condition: {out}")
-    found = tally(findings)
+    totals = tally(findings)
     if missed := missed_goals(findings):
         raise Violation(" ".join(missed), [str(each) for each in findings if each.is_evidence])
     return (
-        f"{found.false} of {found.quoted} quotes false; "
-        f"{found.right_quoted} of {found.right} right figures quoted"
+        f"{totals.false} of {totals.quoted} quotes false; "
+        f"{totals.right_quoted} of {totals.right} right figures quoted"
     )
 
 
@@ -146,9 +146,9 @@ def table_of(findings: Sequence[Finding]) -> Table:
     traits = zip(*(condition.kinds for condition in by_rate), strict=True)
     for kind in dict.fromkeys(kind for trait in traits for kind in ("all", *trait)):
         chosen = [each for each in findings if kind in {"all", *each.condition.kinds}]
-        found = tally(chosen)
-        share = f"{found.right_quoted / found.right:.0%}" if found.right else "-"
-        cells = (len(chosen), found.quoted, found.false, found.right, share, found.late)
+        counts = tally(chosen)
+        share = f"{counts.right_quoted / counts.right:.0%}" if counts.right else "-"
+        cells = (len(chosen), counts.quoted, counts.false, counts.right, share, counts.late)
         table.add_row(kind, *map(str, cells), end_section=kind == "all")
     return table
 

@@ -59,10 +59,10 @@ class Figure(NamedTuple):
 
     def __str__(self) -> str:
         """Both values, and what is wrong with that."""
-        said, true = ("-" if ms is None else f"{ms:.2f}" for ms in (self.said_ms, self.true_ms))
+        reported, true = ("-" if ms is None else f"{ms:.2f}" for ms in (self.said_ms, self.true_ms))
         late = " late" if self.is_late else ""
         verdict = ("" if self.is_right else " FALSE") if self.is_quoted else " withheld"
-        return f"{said}/{true}{late}{verdict}"
+        return f"{reported}/{true}{late}{verdict}"
 
 
 def _tolerated_ms(true_ms: float) -> float:
@@ -167,12 +167,12 @@ def missed_goals(findings: Sequence[Finding]) -> list[str]:
         missed.append(
             f"{everywhere.false} of {everywhere.quoted} quotes are false, {MOST_FALSE:.0%} may be."
         )
-    for where, found, least in (
+    for where, counts, least in (
         ("", everywhere, LEAST_QUOTED),
         (" without hogs", alone, LEAST_QUOTED_ALONE),
     ):
-        if found.withheld > max((1 - least) * found.right, CHANCE_WITHHELD):
-            share = f"{found.right_quoted} of {found.right} right figures{where}"
+        if counts.withheld > max((1 - least) * counts.right, CHANCE_WITHHELD):
+            share = f"{counts.right_quoted} of {counts.right} right figures{where}"
             missed.append(f"{share} are quoted, {least:.0%} have to be.")
     if miscounted := sum(finding.is_miscounted for finding in findings):
         missed.append(f"{miscounted} of {len(findings)} trials have lost or doubled answers.")

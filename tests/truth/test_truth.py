@@ -78,8 +78,8 @@ def simulated(number, factor):
 
 def judged(*figures, hogs=0.0):
     condition = draw(7, 1 if hogs else 0)
-    found = {str(index): each for index, each in enumerate(figures)}
-    return Finding(condition, found, "ok", counted=1_000, answered=1_000)
+    by_name = {str(index): each for index, each in enumerate(figures)}
+    return Finding(condition, by_name, "ok", counted=1_000, answered=1_000)
 
 
 def test_recorder_that_adds_a_twentieth_is_found_out():

@@ -37,7 +37,7 @@ def on_windows(*arguments, state):
     reader, writer = os.pipe()
     environment = os.environ | {"QUORUMETER_STATE_DIR": as_there(state), "NO_COLOR": "1"}
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             [str(PYTHON), *arguments],
             cwd=state,
             env=environment,
@@ -48,12 +48,12 @@ def on_windows(*arguments, state):
             check=False,
         )
         os.set_blocking(reader, False)
-        said = os.read(reader, 1 << 16).decode(errors="replace")
+        output = os.read(reader, 1 << 16).decode(errors="replace")
     finally:
         os.close(reader)
         os.close(writer)
-    assert done.returncode == 0, said
-    return said
+    assert process.returncode == 0, output
+    return output
 
 
 def as_there(path):
@@ -64,7 +64,9 @@ def as_there(path):
 def nodes():
     """The pids of all nodes that Wine runs."""
     wanted = ["python.exe", "-m", "kv_app"]
-    every = [(one.pid, one.info["cmdline"] or []) for one in psutil.process_iter(["cmdline"])]
+    every = [
+        (process.pid, process.info["cmdline"] or []) for process in psutil.process_iter(["cmdline"])
+    ]
     return {pid for pid, line in every if [part.split("\\")[-1] for part in line[:3]] == wanted}
 
 
@@ -79,16 +81,16 @@ def test_a_sweep_ends_with_a_whole_report(tmp_path):
     """Each k is measured and its replicas match; no log has a traceback."""
     options = ("--trials", "1", "--k", "0,1", "--followers", "2", "--duration", "3")
     reports = tmp_path / "reports"
-    said = on_windows(
+    output = on_windows(
         *("-m", "orchestration", "sweep", *options, "--out", as_there(reports)),
         state=tmp_path,
     )
     summary = json.loads((reports / "latest" / "summary.json").read_text())
-    assert [cell["k"] for cell in summary["cells"]] == [0, 1], said
+    assert [cell["k"] for cell in summary["cells"]] == [0, 1], output
     for name in ("report.html", "report.md", "quorum_vs_latency.png", "percentile_spectrum.png"):
         assert (reports / "latest" / name).stat().st_size
     trials = (reports / "latest" / "trials.jsonl").read_text().splitlines()
-    assert [json.loads(line)["parity"]["status"] for line in trials] == ["match", "match"], said
+    assert [json.loads(line)["parity"]["status"] for line in trials] == ["match", "match"], output
     for log in reports.glob("writes/*/**/*.log"):
         assert "Traceback" not in log.read_text(), log
 
@@ -111,8 +113,8 @@ def test_tests_of_what_differs_there_pass(tmp_path):
     rootdir = f"--rootdir={as_there(ROOT)}"
     config = f"--config-file={as_there(ROOT / 'pyproject.toml')}"
     options = ("-q", "-p", "no:cacheprovider", "--no-header", rootdir, config)
-    said = on_windows("-m", "pytest", *options, *tests, state=tmp_path)
-    sys.stdout.write(said)
+    output = on_windows("-m", "pytest", *options, *tests, state=tmp_path)
+    sys.stdout.write(output)
 
 
 if not PYTHON.exists():

@@ -76,7 +76,7 @@ class Cutter:
 
     def told(self) -> str:
         """Returns what came of all cuts so far."""
-        counts = ", ".join(f"{count:,} {what}" for what, count in self.results.most_common())
+        counts = ", ".join(f"{count:,} {outcome}" for outcome, count in self.results.most_common())
         return f"{self.results.total():,} cuts: {counts}"
 
     def end(self) -> None:
@@ -127,7 +127,9 @@ class Cutter:
         self.failures[kind] += 1
         if self.failures[kind] <= SHOWN:
             disk = recording.disk_at(cut.at, self._stage.options.page)
-            cut = smallest(cut, lambda one: kind_of(self.try_cut(recording, disk, one)) == kind)
+            cut = smallest(
+                cut, lambda candidate: kind_of(self.try_cut(recording, disk, candidate)) == kind
+            )
             folder = keep(self._stage.folder, recording, cut)
             self.evidence.append(f"--again {folder}: {result.fault}: {result.details}")
             self.evidence += disk.explain(cut)
@@ -141,21 +143,21 @@ class Cutter:
 
 
 def _result_of(answer: Path, status: int) -> Result:
-    found = answer.read_bytes()
+    encoded = answer.read_bytes()
     answer.unlink()
     if status:
-        return Result("crashed", f"the process ended with {status}: {found[:200]!r}")
-    result: Result = pickle.loads(found)
+        return Result("crashed", f"the process ended with {status}: {encoded[:200]!r}")
+    result: Result = pickle.loads(encoded)
     return result
 
 
 def keep(folder: Path, recording: Recording, cut: Cut) -> Path:
     """Keeps a cut, to be made again."""
-    kept = Path(tempfile.mkdtemp(prefix="kept-", dir=folder))
+    evidence_folder = Path(tempfile.mkdtemp(prefix="kept-", dir=folder))
     operations = recording.operations[: cut.at]
     short = Recording(recording.first, operations, recording.history, recording.is_new)
-    (kept / "recording").write_bytes(pickle.dumps((short, cut)))
-    return kept
+    (evidence_folder / "recording").write_bytes(pickle.dumps((short, cut)))
+    return evidence_folder
 
 
 def again(stage: Stage, folder: Path) -> str:

@@ -55,9 +55,9 @@ class Cut:
     def only(self, losses: list[Loss]) -> Cut:
         return replace(
             self,
-            names=next((lost for what, _, lost in losses if what == "names"), 0),
-            pages={key: lost for what, key, lost in losses if what == "page"},
-            sizes={key: lost for what, key, lost in losses if what == "size"},
+            names=next((lost for kind, _, lost in losses if kind == "names"), 0),
+            pages={key: lost for kind, key, lost in losses if kind == "page"},
+            sizes={key: lost for kind, key, lost in losses if kind == "size"},
         )
 
 
@@ -124,15 +124,15 @@ class File:
             for offset, data in self.since
             if offset < end and (data is None or offset + len(data) > first)
         ]
-        kept = sum(data is not None for _, data in changes) - lost
+        surviving = sum(data is not None for _, data in changes) - lost
         for offset, data in changes:
             if data is None:
                 begin = max(offset - first, 0)
                 page[begin:] = bytes(len(page) - begin)
                 continue
-            if kept <= 0:
+            if surviving <= 0:
                 break
-            kept -= 1
+            surviving -= 1
             begin, stop = max(offset, first), min(offset + len(data), end)
             page[begin - first : stop - first] = data[begin - offset : stop - offset]
         return page
@@ -247,17 +247,17 @@ class Disk:
 
     def explain(self, cut: Cut) -> list[str]:
         """Returns the losses of a cut, one line each."""
-        kept, all_there = self._paths(cut.names), self._paths(0)
+        surviving, all_there = self._paths(cut.names), self._paths(0)
         lines = [
             f"lost: {' '.join(map(str, operation))}"
             for operation in self._naming[len(self._naming) - cut.names :]
         ]
-        for number, path in {**kept, **all_there}.items():
+        for number, path in {**surviving, **all_there}.items():
             file = self._files[number]
             if not file.since:
                 continue
             line = f"{path}: {len(file.synced)} bytes synced, {file.sizes()[-1]} written"
-            if pages := sorted(page for one, page in cut.pages if one == number):
+            if pages := sorted(page for file_number, page in cut.pages if file_number == number):
                 shown = ", ".join(map(str, pages[:8])) + (" ..." if len(pages) > 8 else "")
                 line += f"; lost {len(pages)} of {len(file.dirty_pages())} pages: {shown}"
             if number in cut.sizes:
@@ -275,12 +275,12 @@ def _lost(way: str, dirty: dict[int, dict[int, int]], random: Random) -> list[tu
     every = [(number, page) for number, pages in dirty.items() for page in pages]
     if way == "none" or not every:
         return []
-    one = random.choice(every)
+    loss = random.choice(every)
     gone = {number for number in dirty if random.random() < 0.5}
     first = {number: random.choice(sorted(pages)) for number, pages in dirty.items() if pages}
     is_lost: dict[str, Callable[[tuple[int, int]], bool]] = {
-        "one": lambda page: page == one,
-        "all but one": lambda page: page != one,
+        "one": lambda page: page == loss,
+        "all but one": lambda page: page != loss,
         "half": lambda _: random.random() < 0.5,
         "files": lambda page: page[0] in gone,
         "tail": lambda page: page[1] >= first[page[0]],

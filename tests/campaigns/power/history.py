@@ -71,18 +71,18 @@ class History:
             ValueError: A process did not find what the one before it had written.
         """
         initial, batches = parts[0][0], list[list[journal.Change]]()
-        kept: dict[str, tuple[int, bytes]] = {}
+        quarantined: dict[str, tuple[int, bytes]] = {}
         for begun, did, files in parts:
             if batches:
                 *_, (digest, _) = journal.states(initial, batches)
                 if digest != journal.digest_of(begun):
                     raise ValueError("a node that was killed lost something, without a power cut")
             batches += did
-            kept = files | kept
+            quarantined = files | quarantined
         digests = [digest for digest, _ in journal.states(initial, batches)]
-        return cls(initial, batches, kept, digests)
+        return cls(initial, batches, quarantined, digests)
 
-    def restart(self, _stage: Stage, folder: Path, told: int) -> Result:
+    def restart(self, _stage: Stage, folder: Path, acknowledged: int) -> Result:
         """Opens a node's disk and compares it with what was written.
 
         Args:
@@ -91,38 +91,46 @@ class History:
         """
         logging.disable(logging.ERROR)
         try:
-            found, notice = asyncio.run(_open(folder))
+            recovered, notice = asyncio.run(_open(folder))
         except StorageError as error:
             return Result("refused", str(error))
         except Exception as error:  # noqa: BLE001  a node would end with it
             return Result("crashed", f"{type(error).__name__}: {error}")
-        return Result("", notice) if told < 0 else self._compare(found, told, folder, notice)
+        return (
+            Result("", notice)
+            if acknowledged < 0
+            else self._compare(recovered, acknowledged, folder, notice)
+        )
 
-    def _compare(self, found: dict[bytes, bytes], told: int, folder: Path, notice: str) -> Result:
-        digest = journal.digest_of(found)
-        batches = [at for at, one in enumerate(self.digests) if one == digest]
+    def _compare(
+        self, recovered: dict[bytes, bytes], acknowledged: int, folder: Path, notice: str
+    ) -> Result:
+        digest = journal.digest_of(recovered)
+        batches = [at for at, candidate in enumerate(self.digests) if candidate == digest]
         if not batches:
-            return Result("mixed", self._difference(found, told))
-        if batches[-1] < told:
-            return Result("lost", f"holds batch {batches[-1]}, but others were told of {told}")
-        batch = next(at for at in batches if at >= told)
+            return Result("mixed", self._difference(recovered, acknowledged))
+        if batches[-1] < acknowledged:
+            return Result(
+                "lost", f"holds batch {batches[-1]}, but others were told of {acknowledged}"
+            )
+        batch = next(at for at in batches if at >= acknowledged)
         for name, (since, contents) in self.kept.items():
             path = folder / "node" / "quarantine" / name
             if since <= batch and not (path.is_file() and path.read_bytes() == contents):
                 return Result("quarantine", f"{name} is not there, or not whole")
         return Result("", notice)
 
-    def _difference(self, found: dict[bytes, bytes], told: int) -> str:
+    def _difference(self, recovered: dict[bytes, bytes], acknowledged: int) -> str:
         wanted = next(
             contents
             for at, (_, contents) in enumerate(journal.states(self.initial, self.batches))
-            if at == told
+            if at == acknowledged
         )
-        missing = [key for key in wanted if key not in found]
-        other = [key for key in wanted if key in found and found[key] != wanted[key]]
-        more = [key for key in found if key not in wanted]
+        missing = [key for key in wanted if key not in recovered]
+        other = [key for key in wanted if key in recovered and recovered[key] != wanted[key]]
+        more = [key for key in recovered if key not in wanted]
         return (
-            f"holds what there never was; beside batch {told}, of which others were told, "
+            f"holds what there never was; beside batch {acknowledged}, of which others were told, "
             f"{len(missing)} keys are missing {missing[:SHOWN]}, {len(other)} differ "
             f"{other[:SHOWN]}, {len(more)} are new {more[:SHOWN]}"
         )
@@ -132,7 +140,7 @@ async def _open(folder: Path) -> tuple[dict[bytes, bytes], str]:
     """Returns all that a node's disk holds, and what was repaired."""
     replica = Replica.open(settings_of(folder))
     assert replica.storage is not None
-    found = journal.contents_of(replica.storage._database)
+    contents = journal.contents_of(replica.storage._database)
     notice = replica.storage.notice
     replica.close()
-    return found, notice
+    return contents, notice

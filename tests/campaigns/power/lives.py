@@ -47,8 +47,10 @@ class Recording:
     def moment(self, random: Random) -> int:
         """Returns how many operations are done when the power goes."""
         if random.random() < STARTING_SHARE:
-            marks = [at for at, one in enumerate(self.operations) if one[0] == "mark"]
-            starts = [at for at, one in enumerate(marks[:-1]) if self.operations[one][1] == STARTS]
+            marks = [at for at, operation in enumerate(self.operations) if operation[0] == "mark"]
+            starts = [
+                at for at, index in enumerate(marks[:-1]) if self.operations[index][1] == STARTS
+            ]
             start = random.choice(starts)
             return random.randint(marks[start], marks[start + 1])
         return random.randint(self.first, len(self.operations))

@@ -22,7 +22,7 @@ BATCHES: list[list[journal.Change]] = [
 
 
 @pytest.mark.parametrize(
-    ("found", "told", "fault"),
+    ("recovered", "acknowledged", "fault"),
     [
         ({b"a": b"2"}, 2, ""),
         ({b"a": b"2", b"c": b"3"}, 2, ""),
@@ -33,15 +33,15 @@ BATCHES: list[list[journal.Change]] = [
     ],
 )
 def test_storage_holds_what_there_was_after_a_batch_no_older_than_others_were_told_of(
-    found, told, fault, tmp_path
+    recovered, acknowledged, fault, tmp_path
 ):
     """A part of a batch, or a later one without an earlier one, there never was."""
     history = History.of([({}, BATCHES, {"1.jsonl": (3, b"dropped")})])
     if not fault:
-        kept = tmp_path / "node" / "quarantine" / "1.jsonl"
-        kept.parent.mkdir(parents=True)
-        kept.write_bytes(b"dropped")
-    assert history._compare(found, told, tmp_path, "").fault == fault
+        quarantine_file = tmp_path / "node" / "quarantine" / "1.jsonl"
+        quarantine_file.parent.mkdir(parents=True)
+        quarantine_file.write_bytes(b"dropped")
+    assert history._compare(recovered, acknowledged, tmp_path, "").fault == fault
 
 
 def test_killed_process_must_leave_all_that_it_has_written():
@@ -66,7 +66,7 @@ def test_digest_after_each_batch_is_that_of_its_contents(batches):
 
 
 @pytest.mark.parametrize(
-    ("found", "told", "fault"),
+    ("recovered", "acknowledged", "fault"),
     [
         ({"a": "2", "b": "1"}, 3, ""),
         ({"a": "3", "b": "1"}, 2, ""),
@@ -76,10 +76,12 @@ def test_digest_after_each_batch_is_that_of_its_contents(batches):
         ({"a": "4", "b": "1"}, 3, "mixed"),
     ],
 )
-def test_nodes_show_of_each_key_what_its_client_was_told_last_or_wrote_later(found, told, fault):
+def test_nodes_show_of_each_key_what_its_client_was_told_last_or_wrote_later(
+    recovered, acknowledged, fault
+):
     """Of the writes that were answered before the power went."""
     deeds = Deeds([8100], 1, {"a": ["1", "2", "3"], "b": ["1"]}, [("a", 0), ("b", 0), ("a", 1)])
-    assert deeds.compare(found, told).fault == fault
+    assert deeds.compare(recovered, acknowledged).fault == fault
 
 
 def test_smallest_cut_has_only_the_losses_that_matter():
@@ -88,5 +90,5 @@ def test_smallest_cut_has_only_the_losses_that_matter():
     cut = Cut(9, names=2, pages=pages, sizes={3: 5})
     for seed in range(20):
         matter = set(random.Random(seed).sample(cut.losses(), 2))
-        found = smallest(cut, lambda one: matter <= set(one.losses()))  # noqa: B023  called at once
-        assert set(found.losses()) == matter
+        minimal = smallest(cut, lambda candidate: matter <= set(candidate.losses()))  # noqa: B023  called at once
+        assert set(minimal.losses()) == matter

@@ -67,28 +67,28 @@ class Deeds:
             node.environment["DATA_DIR"] = str(disks / node.name)
         return cluster
 
-    def restart(self, stage: Stage, folder: Path, told: int) -> Result:
+    def restart(self, stage: Stage, folder: Path, acknowledged: int) -> Result:
         """Starts all nodes on what a power cut left, and reads all keys."""
         enter_own_network()
         name = f"cut-{os.getpid()}"
         with removed(stage.folder / name), self.nodes_on(stage, name, folder) as cluster:
             try:
                 cluster.start()
-                found = cluster.get(cluster.find_leader(), "/dump")
+                recovered = cluster.get(cluster.find_leader(), "/dump")
                 cluster.check_logs()
             except Violation as violation:
                 return Result("refused", " ".join([violation.sentence, *violation.evidence]))
-        return self.compare(found, told)
+        return self.compare(recovered, acknowledged)
 
-    def compare(self, found: dict[str, str], told: int) -> Result:
+    def compare(self, recovered: dict[str, str], acknowledged: int) -> Result:
         """Holds what nodes show against the first answers of which their clients know."""
-        newest = dict.fromkeys(self.writes, -1) | dict(self.told[: max(told, 0)])
+        newest = dict.fromkeys(self.writes, -1) | dict(self.told[: max(acknowledged, 0)])
         for key, at in newest.items():
             writes = self.writes[key]
             allowed = {*writes[max(at, 0) :], *([None] if at < 0 else [])}
-            if found.get(key) not in allowed:
-                fault = "lost" if found.get(key) in {None, *writes} else "mixed"
-                value = str(found.get(key))[:40]
+            if recovered.get(key) not in allowed:
+                fault = "lost" if recovered.get(key) in {None, *writes} else "mixed"
+                value = str(recovered.get(key))[:40]
                 return Result(fault, f"{key} is {value!r}, not what write {at} or a later one left")
         return Result("", "")
 

@@ -128,10 +128,10 @@ def test_channel_of_a_page_is_refused_before_it_is_open(headers, token):
         app = create_app(Settings(cluster_token=token))
         sent: list[Any] = []
 
-        said = iter(("websocket.connect", "websocket.disconnect"))
+        events = iter(("websocket.connect", "websocket.disconnect"))
 
         async def receive():
-            return {"type": next(said)}
+            return {"type": next(events)}
 
         async def send(event):
             sent.append(event)

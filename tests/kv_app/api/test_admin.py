@@ -36,8 +36,8 @@ def dump_of(answer):
 
     async def check():
         peers = PeersOver(httpx.MockTransport(answer))
-        found = await _ask(peers, URL, "/dump", _checked_dump)
-        shown.update(json.loads(encode_json(found)))
+        dump = await _ask(peers, URL, "/dump", _checked_dump)
+        shown.update(json.loads(encode_json(dump)))
 
     run(check)
     return shown

@@ -36,13 +36,13 @@ async def test_batch_answers_each_operation_at_the_one_position():
     async with serving() as client:
         answer = await post(client, put("a", "1"), delete("b"), put("a", ""), put("é/ ", "🐘"))
         assert answer.status_code == 200
-        one = {"epoch": 1, "seq": 1, "follower_acks": 0, "quorum_met": True}
+        first = {"epoch": 1, "seq": 1, "follower_acks": 0, "quorum_met": True}
         assert answer.json() == {
             "results": [
-                {"key": "a", "value": "1", **one},
-                {"key": "b", "value": None, **one},
-                {"key": "a", "value": "", **one},
-                {"key": "é/ ", "value": "🐘", **one},
+                {"key": "a", "value": "1", **first},
+                {"key": "b", "value": None, **first},
+                {"key": "a", "value": "", **first},
+                {"key": "é/ ", "value": "🐘", **first},
             ]
         }
         assert (await client.get("/dump")).json() == {"a": "", "é/ ": "🐘"}
@@ -67,7 +67,9 @@ async def test_batches_leave_what_their_operations_one_by_one_leave():
                     operations.append(put(key, str(choose.random())))
                     model[key] = operations[-1]["value"]
             results = (await post(client, *operations)).json()["results"]
-            assert [result["key"] for result in results] == [one["key"] for one in operations]
+            assert [result["key"] for result in results] == [
+                operation["key"] for operation in operations
+            ]
             assert {result["seq"] for result in results} == {number}
             assert (await client.get("/dump")).json() == model
 
@@ -139,8 +141,8 @@ async def test_batch_that_does_not_say_that_it_is_json_is_malformed(kind):
         headers = {} if kind is None else {"Content-Type": kind}
         error = error_of(await client.post("/kv", content=body, headers=headers), "malformed")
         assert "application/json" in error["message"]
-        for said in ("application/json", "Application/JSON; charset=utf-8"):
-            answer = await client.post("/kv", content=body, headers={"Content-Type": said})
+        for content_type in ("application/json", "Application/JSON; charset=utf-8"):
+            answer = await client.post("/kv", content=body, headers={"Content-Type": content_type})
             assert answer.status_code == 200
 
 
@@ -207,7 +209,7 @@ async def test_batch_waits_once_for_its_quorum_and_shows_all_of_it_at_once(make_
         assert refused["limit"] == "MAX_IN_FLIGHT"
         network[2].client.acknowledge(1)
         results = (await waiting).json()["results"]
-        assert [(one["seq"], one["follower_acks"]) for one in results] == [(1, 1)] * 3
+        assert [(result["seq"], result["follower_acks"]) for result in results] == [(1, 1)] * 3
         assert (await client.get("/dump")).json() == {"a": "1", "b": "2", "c": "3"}
 
 

@@ -21,7 +21,7 @@ def serve_forming(check, network, timeout_s):
     def is_taught():
         """The leader has made the cluster, and waits for a majority to hold that."""
         return all(
-            follower.clients and any(isinstance(one, Base) for one in follower.client.frames)
+            follower.clients and any(isinstance(frame, Base) for frame in follower.client.frames)
             for follower in network.followers.values()
         )
 

@@ -319,8 +319,8 @@ async def test_two_idempotency_keys_are_malformed_and_write_nothing():
 def test_documented_answer_of_a_write_is_the_one_that_is_sent():
     """What is left to its default is the same in both."""
     sent = msgspec.json.encode(WriteBody("k", "v", 1, 2, 3))
-    told = WriteAnswer(key="k", value="v", epoch=1, seq=2, follower_acks=3)
-    assert told.model_dump() == msgspec.json.decode(sent)
+    expected = WriteAnswer(key="k", value="v", epoch=1, seq=2, follower_acks=3)
+    assert expected.model_dump() == msgspec.json.decode(sent)
 
 
 @pytest.mark.parametrize(
@@ -577,19 +577,19 @@ async def test_bug_of_the_node_is_an_internal_error_of_unknown_outcome(monkeypat
 
 async def test_start_on_data_that_cannot_be_used_is_reported_before_anything_is_served(tmp_path):
     """To whoever is to end the process; without one, to the server."""
-    told: list[StorageError] = []
+    failures: list[StorageError] = []
 
     async def start(node_id, on_failure):
         app = create_app(Settings(node_id=node_id, data_dir=tmp_path), on_failure)
         async with app.router.lifespan_context(app):
             """It runs."""
 
-    await start("one", told.append)
-    assert told == []
-    for handler in (told.append, None):
+    await start("one", failures.append)
+    assert failures == []
+    for handler in (failures.append, None):
         with pytest.raises(StorageError, match="contains the data of node 'one'"):
             await start("another", handler)
-    assert len(told) == 1
+    assert len(failures) == 1
 
 
 # --- a follower -------------------------------------------------------------------------------
@@ -658,17 +658,17 @@ async def test_status_tells_if_a_leader_has_a_channel_to_the_node():
 
 async def test_status_tells_of_which_record_its_quorum_is():
     """Who compares nodes sees which of them knows better; at first it is that of the base."""
-    told = ("write_quorum", "floor", "wanted", "config_epoch", "config_seq")
+    fields = ("write_quorum", "floor", "wanted", "config_epoch", "config_seq")
     async with serving_follower() as client:
         status = (await client.get("/admin/status")).json()
-        assert [status[name] for name in told] == [None, None, None, 0, 0]
+        assert [status[name] for name in fields] == [None, None, None, 0, 0]
         async with led(client) as channel:
             status = (await client.get("/admin/status")).json()
-            assert [status[name] for name in told] == [1, 1, 1, 0, 0]
+            assert [status[name] for name in fields] == [1, 1, 1, 0, 0]
             config = config_value(Config(base().config.members, 0, 0, 1))
             await channel.ask(entries(Entry(1, 7, int(Operation.CONFIG), CONFIG_KEY, config, None)))
             status = (await client.get("/admin/status")).json()
-            assert [status[name] for name in told] == [0, 0, 1, 1, 7]
+            assert [status[name] for name in fields] == [0, 0, 1, 1, 7]
 
 
 @pytest.mark.parametrize("bucket", ["-1", "256", "x", ""])

@@ -194,7 +194,7 @@ async def test_wait_for_each_rank_is_that_of_the_followers_in_their_order(make_n
             read = [ms for ms, count in waits[str(rank)] for _ in range(int(count))]
             assert read == pytest.approx(exact, rel=0.01)
             assert samples["ack_wait_ms_sum"][str(rank),] == sum(exact)
-            below = sum(one <= 200 for one in exact)
+            below = sum(latency <= 200 for latency in exact)
             assert samples["ack_wait_ms_bucket"]["200.0", str(rank)] == below
 
 

@@ -17,7 +17,7 @@ SIZES = range(1, 8)
 
 def members(number):
     """So many members; the first one led first."""
-    return tuple(Member(f"n{one}", f"http://n{one}") for one in range(number))
+    return tuple(Member(f"n{index}", f"http://n{index}") for index in range(number))
 
 
 @pytest.mark.parametrize("number", SIZES)

@@ -95,11 +95,11 @@ def test_held_positions_told_and_read_again_are_equal(steps):
     held = HeldPositions()
     for step in steps:
         change(held, {seq for seq in range(1, 60) if held.holds(seq)}, step)
-    told = HeldPositions(held.contiguous)
+    reported = HeldPositions(held.contiguous)
     for span in held.ranges_above():
-        told.add_range(span.first, span.last)
-    assert positions_of(told) == positions_of(held)
-    assert told.max_seq == held.max_seq
+        reported.add_range(span.first, span.last)
+    assert positions_of(reported) == positions_of(held)
+    assert reported.max_seq == held.max_seq
 
 
 def test_held_positions_of_a_snapshot_start_contiguous():
@@ -298,7 +298,7 @@ def take_step(log, model, name, argument):
         case "extend":
             new = [seq for seq in argument if seq > log.last_dropped_seq and seq not in model]
             entries = [make_record(seq).entry for seq in new]
-            entries = [replace(one, changes=(Change("k", "x" * one.seq),)) for one in entries]
+            entries = [replace(entry, changes=(Change("k", "x" * entry.seq),)) for entry in entries]
             log.extend(entries)
             model.update((entry.seq, entry) for entry in entries)
         case "drop_above":
@@ -331,7 +331,7 @@ def test_log_of_a_replica_holds_the_newest_entries_within_its_limits(steps, capa
         if name == "trim":
             log.trim(argument)
             left = log.above(0)
-            for entry in [one for seq, one in sorted(model.items()) if log.get(seq) is None]:
+            for entry in [entry for seq, entry in sorted(model.items()) if log.get(seq) is None]:
                 del model[entry.seq]
                 assert entry.seq <= min(argument, log.last_dropped_seq)
                 # It did not fit beside the newer ones, even if some of these are dropped next.
@@ -374,13 +374,13 @@ def test_idempotency_index_remembers_the_last_keys_and_no_others(capacity, keys)
         index.remember(make_record(seq, str(key)).entry)
     remembered = keys[len(keys) - min(capacity, len(keys)) :]
     for seq, key in enumerate(keys, start=1):
-        found = index.find(str(key))
+        match = index.find(str(key))
         if key in remembered:
-            assert found is not None
-            assert (found.epoch, found.seq, found.acks) == (1, seq, 0)
-            assert found.fingerprint == fingerprint_of(Operation.PUT, f"key{seq}", "value")
+            assert match is not None
+            assert (match.epoch, match.seq, match.acks) == (1, seq, 0)
+            assert match.fingerprint == fingerprint_of(Operation.PUT, f"key{seq}", "value")
         else:
-            assert found is None
+            assert match is None
 
 
 def test_idempotency_index_keeps_the_acknowledgments_of_a_commit():
@@ -388,9 +388,9 @@ def test_idempotency_index_keeps_the_acknowledgments_of_a_commit():
     index = IdempotencyIndex(1)
     index.remember(make_record(1, "a").entry)
     index.committed("a", 3)
-    found = index.find("a")
-    assert found is not None
-    assert found.acks == 3
+    remembered = index.find("a")
+    assert remembered is not None
+    assert remembered.acks == 3
 
 
 def test_idempotency_index_forgets_a_dropped_entry_and_no_other_with_its_key():
@@ -404,9 +404,9 @@ def test_idempotency_index_forgets_a_dropped_entry_and_no_other_with_its_key():
     index.forget(make_record(1, "a").entry)
     assert index.find("a") is None
     index.remember(make_record(5, "a").entry)
-    found = index.find("a")
-    assert found is not None
-    assert found.seq == 5
+    remembered = index.find("a")
+    assert remembered is not None
+    assert remembered.seq == 5
 
 
 def test_idempotency_index_ignores_the_commit_of_a_forgotten_key():
@@ -416,9 +416,9 @@ def test_idempotency_index_ignores_the_commit_of_a_forgotten_key():
     index.remember(make_record(2, "b").entry)
     index.committed("a", 3)
     assert index.find("a") is None
-    found = index.find("b")
-    assert found is not None
-    assert found.acks == 0
+    remembered = index.find("b")
+    assert remembered is not None
+    assert remembered.acks == 0
 
 
 def test_idempotency_index_that_is_empty_has_no_oldest_and_is_full_only_without_room():
@@ -437,18 +437,18 @@ def test_idempotency_index_tells_what_it_remembers_and_is_restored_from_it():
     assert len(index) == 3
     assert index.is_full
     assert index.oldest() == (1, 2)
-    told = list(index.remembered(3))
-    assert [(write.idempotency_key, write.epoch, write.seq) for write in told] == [
+    writes = list(index.remembered(3))
+    assert [(write.idempotency_key, write.epoch, write.seq) for write in writes] == [
         ("i2", 1, 2),
         ("i3", 1, 3),
     ]
     restored = IdempotencyIndex(2)
-    for write in told:
+    for write in writes:
         restored.restore(write)
-    found, original = restored.find("i3"), index.find("i3")
-    assert found is not None
+    recovered, original = restored.find("i3"), index.find("i3")
+    assert recovered is not None
     assert original is not None
-    assert found.fingerprint == original.fingerprint
+    assert recovered.fingerprint == original.fingerprint
     restored.remember(make_record(6, "i6").entry)
     assert restored.find("i2") is None
 
@@ -477,12 +477,14 @@ def test_idempotency_index_remembers_the_highest_positions_in_whatever_order_the
     newest = {key: seq for seq, key in sorted(uses.items())}
     model = sorted((seq, key) for key, seq in newest.items())
     model = model[len(model) - min(capacity, len(model)) :]
-    told = list(index.remembered(upto))
-    assert [(one.seq, one.idempotency_key) for one in told] == [
+    writes = list(index.remembered(upto))
+    assert [(write.seq, write.idempotency_key) for write in writes] == [
         (seq, key) for seq, key in model if seq <= upto
     ]
-    found = {key: index.find(key) for key in uses.values()}
-    assert {key: one.seq for key, one in found.items() if one} == {key: seq for seq, key in model}
+    remembered = {key: index.find(key) for key in uses.values()}
+    assert {key: write.seq for key, write in remembered.items() if write} == {
+        key: seq for seq, key in model
+    }
     assert index.oldest() == ((1, model[0][0]) if model else (0, 0))
     assert (len(index), index.is_full) == (len(model), len(model) == capacity)
 

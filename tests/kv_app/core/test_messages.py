@@ -243,8 +243,8 @@ def test_message_of_the_leader_cut_short_is_refused(message):
 
 def test_refusal_of_a_node_of_an_earlier_version_says_why():
     """It sends no cluster; without its reason nobody would know that it has to be updated."""
-    told = encode([4, "this node speaks version 3 of the protocol, not 4", 0])
-    message = msgspec.msgpack.decode(told, type=FollowerMessage)
+    refusal = encode([4, "this node speaks version 3 of the protocol, not 4", 0])
+    message = msgspec.msgpack.decode(refusal, type=FollowerMessage)
     assert message == Refusal("this node speaks version 3 of the protocol, not 4", 0, "")
 
 

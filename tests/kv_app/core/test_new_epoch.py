@@ -12,7 +12,7 @@ from kv_app.core.new_epoch import check_seal_quorum, next_config
 
 def members(number):
     """So many members; the first one led first."""
-    return tuple(Member(f"n{one}", f"http://n{one}") for one in range(number))
+    return tuple(Member(f"n{index}", f"http://n{index}") for index in range(number))
 
 
 def base_of(number, floor, epoch=1, leader=0):
@@ -42,12 +42,15 @@ def test_who_is_enough_meets_every_set_that_may_have_acknowledged(followers):
         base = base_of(number, floor)
         quorums = [set(some) for some in combinations(range(1, number), floor)]
         for some in powerset(range(number)):
-            found = check_seal_quorum(members(number), answers(base, some))
+            verdict = check_seal_quorum(members(number), answers(base, some))
             meets_all = 0 in some or all(quorum & set(some) for quorum in quorums)
-            is_majority = has_majority(members(number), [f"http://n{one}" for one in some])
-            assert found.is_sufficient is (bool(some) and meets_all and is_majority), (floor, some)
-            missing = {f"http://n{one}" for one in range(number) if one not in some}
-            assert set(found.missing) == missing
+            is_majority = has_majority(members(number), [f"http://n{index}" for index in some])
+            assert verdict.is_sufficient is (bool(some) and meets_all and is_majority), (
+                floor,
+                some,
+            )
+            missing = {f"http://n{index}" for index in range(number) if index not in some}
+            assert set(verdict.missing) == missing
 
 
 def powerset(numbers):
@@ -58,8 +61,8 @@ def powerset(numbers):
 def test_floor_of_0_needs_the_leader_itself():
     """Asynchronous replication: nobody else need have anything."""
     base = base_of(6, 0)
-    found = check_seal_quorum(members(6), answers(base, range(1, 6)))
-    assert "with k=0" in found.reason
+    verdict = check_seal_quorum(members(6), answers(base, range(1, 6)))
+    assert "with k=0" in verdict.reason
     assert check_seal_quorum(members(6), answers(base, range(6))).is_sufficient
 
 
@@ -68,18 +71,18 @@ def test_leader_that_lost_its_data_since_is_no_leader_and_no_follower():
     base = base_of(4, 1)
     some = answers(base, (1, 2))
     some["http://n0"] = sealed(0, base, life="another life")
-    found = check_seal_quorum(members(4), some)
-    assert not found.is_sufficient
-    assert "3 required" in found.reason
+    verdict = check_seal_quorum(members(4), some)
+    assert not verdict.is_sufficient
+    assert "3 required" in verdict.reason
 
 
 def test_learners_count_nowhere():
     """They have forgotten what they acknowledged, and what they promised."""
     base = base_of(4, 3)
-    some = answers(base, (1,)) | {f"http://n{one}": sealed(one, None) for one in (2, 3)}
-    found = check_seal_quorum(members(4), some)
-    assert found.voters == ("http://n1",)
-    assert not found.is_sufficient
+    some = answers(base, (1,)) | {f"http://n{index}": sealed(index, None) for index in (2, 3)}
+    verdict = check_seal_quorum(members(4), some)
+    assert verdict.voters == ("http://n1",)
+    assert not verdict.is_sufficient
 
 
 def test_founder_without_its_base_is_a_voter_with_an_empty_log_until_it_loses_its_life():
@@ -87,13 +90,13 @@ def test_founder_without_its_base_is_a_voter_with_an_empty_log_until_it_loses_it
 
     The leader may be lost in the moment in which the cluster is made.
     """
-    founders = {f"http://n{one}": f"life {one}" for one in (1, 2, 3)}
+    founders = {f"http://n{index}": f"life {index}" for index in (1, 2, 3)}
     base = msgspec.structs.replace(base_of(4, 3), founders=founders)
-    some = answers(base, (1,)) | {f"http://n{one}": sealed(one, None) for one in (2, 3)}
-    found = check_seal_quorum(members(4), some)
-    assert set(found.voters) == {"http://n1", "http://n2", "http://n3"}
-    assert (found.base, found.config) == (base, base.config)
-    assert found.is_sufficient
+    some = answers(base, (1,)) | {f"http://n{index}": sealed(index, None) for index in (2, 3)}
+    verdict = check_seal_quorum(members(4), some)
+    assert set(verdict.voters) == {"http://n1", "http://n2", "http://n3"}
+    assert (verdict.base, verdict.config) == (base, base.config)
+    assert verdict.is_sufficient
     some["http://n3"] = sealed(3, None, life="another")
     assert set(check_seal_quorum(members(4), some).voters) == {"http://n1", "http://n2"}
     del some["http://n1"]  # nobody is left who knows of the founding
@@ -103,7 +106,7 @@ def test_founder_without_its_base_is_a_voter_with_an_empty_log_until_it_loses_it
 def test_strangers_count_nowhere():
     """Who is no member was not asked for its acknowledgment."""
     base = base_of(4, 3)
-    some = answers(base, (1,)) | {f"http://x{one}": sealed(one, base) for one in (2, 3)}
+    some = answers(base, (1,)) | {f"http://x{index}": sealed(index, base) for index in (2, 3)}
     assert check_seal_quorum(members(4), some).voters == ("http://n1",)
 
 
@@ -111,9 +114,9 @@ def test_the_newest_base_decides_opened_or_not():
     """An epoch that never opened may have: nobody can tell from outside."""
     old, new = base_of(6, 5), base_of(6, 1, epoch=2, leader=1)
     some = answers(old, (2, 3, 4)) | {"http://n1": sealed(1, new)}
-    found = check_seal_quorum(members(6), some)
-    assert found.base == new
-    assert found.is_sufficient  # n1 led epoch 2 and still has what it took
+    verdict = check_seal_quorum(members(6), some)
+    assert verdict.base == new
+    assert verdict.is_sufficient  # n1 led epoch 2 and still has what it took
     without = answers(old, (3, 4)) | {"http://n2": sealed(2, new)}
     assert not check_seal_quorum(members(6), without).is_sufficient
 
@@ -124,9 +127,9 @@ def test_the_last_configuration_that_anybody_holds_decides():
     lowered = Config(members(6), 1, 1, 1)
     some = answers(base, (1, 2))
     some["http://n3"] = sealed(3, base, config=lowered, config_seq=9)
-    found = check_seal_quorum(members(6), some)
-    assert found.config == lowered
-    assert "5 required" in found.reason
+    verdict = check_seal_quorum(members(6), some)
+    assert verdict.config == lowered
+    assert "5 required" in verdict.reason
 
 
 def test_configuration_of_an_older_epoch_does_not_count():

@@ -62,15 +62,15 @@ positions = st.sets(st.integers(1, 20))
 @given(positions, positions)
 def test_positions_are_split_into_those_that_are_held_and_the_others(wanted, held):
     """As ranges, whose number has nothing to do with how far apart their ends are."""
-    found, missing = split(to_ranges(sorted(wanted)), to_ranges(sorted(held)))
-    assert seqs_of(found) == sorted(wanted & held)
+    present, missing = split(to_ranges(sorted(wanted)), to_ranges(sorted(held)))
+    assert seqs_of(present) == sorted(wanted & held)
     assert seqs_of(missing) == sorted(wanted - held)
 
 
 def test_ranges_without_end_are_split_at_once():
     """What a node says that it holds is never listed position by position."""
-    found, missing = split([SeqRange(1, MAX_SEQ)], [SeqRange(5, 1 << 61)])
-    assert found == [SeqRange(5, 1 << 61)]
+    present, missing = split([SeqRange(1, MAX_SEQ)], [SeqRange(5, 1 << 61)])
+    assert present == [SeqRange(5, 1 << 61)]
     assert missing == [SeqRange(1, 4), SeqRange((1 << 61) + 1, MAX_SEQ)]
 
 
@@ -175,7 +175,9 @@ WRONG_PROBED: list[dict[str, Any]] = [
 @pytest.mark.parametrize(
     ("answer", "change"),
     [(SEALED, change) for change in WRONG_SEALED] + [(PROBED, change) for change in WRONG_PROBED],
-    ids=lambda one: type(one).__name__ if isinstance(one, Answer) else str(one)[:60],
+    ids=lambda parameter: (
+        type(parameter).__name__ if isinstance(parameter, Answer) else str(parameter)[:60]
+    ),
 )
 def test_answer_that_cannot_be_is_refused(answer, change):
     """By its types, or by what its fields say together; as it is, it is taken."""
@@ -258,8 +260,8 @@ async def test_node_whose_answer_cannot_be_is_as_one_that_does_not_answer(lie):
     members[2].hold(put(1), put(2))
     members[0].replica.save(incarnation="its life")
     peers.lie = lie
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert (done.base.epoch, done.base.position) == (2, 2)
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert (promotion.base.epoch, promotion.base.position) == (2, 2)
     assert members[1].held == [(1, 1), (1, 2)]
 
 

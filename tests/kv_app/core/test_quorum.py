@@ -295,16 +295,18 @@ def test_after_its_end_nothing_is_committed_any_more():
 
 def test_base_is_committed_as_a_whole_and_told_of_in_order():
     """The epoch opens with it; what commits in its order is not told of a second time."""
-    told: list[tuple[int, int]] = []
+    notifications: list[tuple[int, int]] = []
     log = Log(NO_LIMIT, NO_LIMIT, last_seq=2)
     for seq in (3, 4, 5):
         entry = Entry(1, seq, int(Operation.PUT), "key", "value", None)
         log.append(LogRecord(entry, b"", 0, DelayModel(), 0, 0))
-    tracker = QuorumTracker(log, 0, lambda _: None, lambda first, last: told.append((first, last)))
+    tracker = QuorumTracker(
+        log, 0, lambda _: None, lambda first, last: notifications.append((first, last))
+    )
     assert (tracker.stable_seq, tracker.durable_seq) == (2, 5)
     tracker.commit_base()
     entry = Entry(2, 6, int(Operation.PUT), "key", "value", None)
     log.append(record := LogRecord(entry, b"", 0, DelayModel(), 0, 0))
     tracker.begin(record, is_durable=True)
-    assert told == [(3, 5)]
+    assert notifications == [(3, 5)]
     assert tracker.stable_seq == 6

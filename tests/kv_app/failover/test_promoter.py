@@ -125,13 +125,16 @@ def test_attempt_under_way_is_joined_if_it_does_what_is_wished(
             cast("Any", FakeNode()), cast("Any", None), cast("Any", None), lambda _: None
         )
         tasks = []
-        for one in (under_way, wish):
-            tasks.append(asyncio.create_task(promoter.promote(one)))
+        for request in (under_way, wish):
+            tasks.append(asyncio.create_task(promoter.promote(request)))
             await asyncio.sleep(0)  # each has seen what is under way
             await asyncio.sleep(0)
         is_asked.set()
         results = await asyncio.gather(*tasks, return_exceptions=True)
-        assert [str(one) for one in results] == ["attempt 1", "attempt 1" if joins else "attempt 2"]
+        assert [str(outcome) for outcome in results] == [
+            "attempt 1",
+            "attempt 1" if joins else "attempt 2",
+        ]
 
     run(check)
     assert made == ([under_way] if joins else [under_way, wish])
@@ -169,8 +172,8 @@ def promotion_of(node, urls):
     record = BaseRecord(2, hard_state.node_id, hard_state.incarnation, Config(members, 1, 1, 1), 0)
     promise = Promise(2, hard_state.node_id, "attempt")
     node.replica.save(cluster_id="c", base=record, promise=promise)
-    done = PromotionResult(2, (), 1, 1, 0, 0, "")
-    return NewEpoch(record, promise, is_blank=False, result=done)
+    promotion = PromotionResult(2, (), 1, 1, 0, 0, "")
+    return NewEpoch(record, promise, is_blank=False, result=promotion)
 
 
 async def test_candidate_that_is_given_up_leads_no_more_and_only_that_one(make_network):
@@ -282,8 +285,8 @@ def test_leader_that_lost_its_data_says_whom_its_cluster_has_beside_it(
         await node.stop()
 
     run(check)
-    told = (
+    message = (
         "FOLLOWER_URLS is ignored, because the members of a cluster cannot change, and this "
         "node's cluster was created with these other members: http://f1:1, http://f2:1"
     )
-    assert (told in caplog.text) is is_told
+    assert (message in caplog.text) is is_told

@@ -33,13 +33,13 @@ async def test_all_that_the_sealed_hold_is_the_log_of_the_next_epoch():
     members[1].hold(put(1), put(2))
     members[2].hold(put(1), put(3))
     await outbid(members[3], 6)
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert (done.base.epoch, done.promise.epoch, done.base.position) == (7, 7, 3)
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert (promotion.base.epoch, promotion.promise.epoch, promotion.base.position) == (7, 7, 3)
     assert members[1].held == [(1, 1), (1, 2), (1, 3)]
     others = {url_of(number) for number in (0, 2, 3)}
     assert set(peers.asked_for(CheckPromise)) == others
     assert peers.asked_for(Fetch) == [url_of(2)]
-    assert all(member.replica.hard_state.promise == done.promise for member in members)
+    assert all(member.replica.hard_state.promise == promotion.promise for member in members)
 
 
 async def test_nodes_that_answer_too_late_once_are_asked_again():
@@ -51,8 +51,8 @@ async def test_nodes_that_answer_too_late_once_are_asked_again():
             raise PeerError(f"{url} did not answer within 1 s")
 
     peers.before = before
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert done.base.epoch == 2
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert promotion.base.epoch == 2
 
 
 async def test_node_that_has_promised_newer_itself_has_nobody_else_promise():
@@ -86,7 +86,7 @@ async def test_blank_node_that_is_given_a_base_while_it_probes_keeps_it():
     peers.before = before
     with pytest.raises(OutbidError, match="the data of another cluster"):
         await promote(
-            blank.responder, peers, PromotionRequest(tuple(url_of(one) for one in (0, 2, 3)))
+            blank.responder, peers, PromotionRequest(tuple(url_of(number) for number in (0, 2, 3)))
         )
     assert (blank.replica.base_epoch, blank.held) == (1, [(1, 1)])
     assert blank.replica.held.holds(1)
@@ -166,8 +166,8 @@ async def test_entries_beside_the_newest_base_are_nobodys_any_more():
         members[number].begin(base_of(5, 4, position=1))
         members[number].hold(put(1, "old"))
     members[2].hold(put(2, "new", epoch=5))
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert done.base.position == 2
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert promotion.base.position == 2
     assert members[1].held == [(1, 1), (5, 2)]
 
 
@@ -175,8 +175,8 @@ async def test_position_that_nobody_holds_becomes_a_no_op_of_the_new_epoch():
     """One of the old epoch would be taken for the entry that an older node may still have there."""
     members, peers = make_cluster(4)
     members[1].hold(put(1), put(3))
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert (done.base.epoch, done.result.holes_filled) == (2, 1)
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert (promotion.base.epoch, promotion.result.holes_filled) == (2, 1)
     assert members[1].held == [(1, 1), (2, 2), (1, 3)]
     filled = members[1].replica.log.get(2)
     assert filled is not None
@@ -193,9 +193,9 @@ async def test_node_that_advertises_the_old_leaders_url_still_seals_the_old_lead
     """By its name it knows which member it is: else the cluster would lose the other for good."""
     members, peers = make_cluster(3)
     advertise(members[1], url_of(0))
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert set(done.result.sealed) == {url_of(0), url_of(1), url_of(2)}
-    assert all(member.replica.hard_state.promise == done.promise for member in members)
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert set(promotion.result.sealed) == {url_of(0), url_of(1), url_of(2)}
+    assert all(member.replica.hard_state.promise == promotion.promise for member in members)
     assert url_of(1) not in {url for url, _ in peers.asked}
 
 
@@ -203,7 +203,7 @@ def without_names(members):
     """Lets a cluster have been made before the names of its followers were known."""
     for member in members:
         record = base_of(1, len(members))
-        some = tuple(Member("", one.url) for one in record.config.members)
+        some = tuple(Member("", member.url) for member in record.config.members)
         config = msgspec.structs.replace(record.config, members=some)
         member.begin(msgspec.structs.replace(record, config=config))
 
@@ -221,8 +221,8 @@ async def test_node_whose_url_is_another_ones_leads_nothing_before_it_has_its_ow
     )
     assert [member.promised for member in members] == [1, 1, 1]
     advertise(members[1], url_of(1))
-    done = await promote(members[1].responder, peers, PromotionRequest())
-    assert set(done.result.sealed) == {url_of(0), url_of(1), url_of(2)}
+    promotion = await promote(members[1].responder, peers, PromotionRequest())
+    assert set(promotion.result.sealed) == {url_of(0), url_of(1), url_of(2)}
 
 
 async def test_snapshot_that_never_ends_is_given_up_after_a_time(monkeypatch):

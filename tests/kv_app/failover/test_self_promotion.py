@@ -72,10 +72,10 @@ async def promote_itself(node):
 
 def test_pauses_between_attempts_grow_and_are_never_those_of_another_node():
     """Two nodes that try at once outbid each other; in step they would for ever."""
-    one, other = FakeNode(), FakeNode()
+    first, other = FakeNode(), FakeNode()
 
     async def check():
-        comebacks = [SelfPromotion(cast("Any", node), cast("Any", node)) for node in (one, other)]
+        comebacks = [SelfPromotion(cast("Any", node), cast("Any", node)) for node in (first, other)]
         for comeback in comebacks:
             comeback.begin(after_s=0)
         for comeback in comebacks:
@@ -84,8 +84,8 @@ def test_pauses_between_attempts_grow_and_are_never_those_of_another_node():
 
     random.seed(1)  # that no two pauses are equal by chance
     run_simulated(check)
-    assert len(one.pauses_s) == len(other.pauses_s) == ATTEMPTS - 1
-    for number, (pause_s, other_s) in enumerate(zip(one.pauses_s, other.pauses_s, strict=True)):
+    assert len(first.pauses_s) == len(other.pauses_s) == ATTEMPTS - 1
+    for number, (pause_s, other_s) in enumerate(zip(first.pauses_s, other.pauses_s, strict=True)):
         mean_s = min(module.FIRST_PAUSE_S * 2**number, module.MAX_PAUSE_S)
         for taken_s in (pause_s, other_s):
             assert 0.49 * mean_s <= taken_s <= 1.51 * mean_s

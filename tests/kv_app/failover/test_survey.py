@@ -39,15 +39,15 @@ async def test_outlook_is_what_a_promotion_then_comes_to(wanted):
     outlook = await preview(members[1].responder, peers, wish)
     assert state_of(members) == before
     assert {type(question) for _, question in peers.asked} == {Probe}
-    done = await promote(members[1].responder, peers, wish)
+    promotion = await promote(members[1].responder, peers, wish)
     assert (outlook.refusal, outlook.leads_already) == ("", False)
     assert (outlook.epoch, outlook.write_quorum) == (
-        done.result.epoch,
-        done.result.write_quorum,
+        promotion.result.epoch,
+        promotion.result.write_quorum,
     )
-    assert set(outlook.seal_quorum.voters) == set(done.result.sealed)
+    assert set(outlook.seal_quorum.voters) == set(promotion.result.sealed)
     assert outlook.seal_quorum.missing == (url_of(3),)
-    assert outlook.nodes[url_of(2)].max_seq == done.result.entries == 2
+    assert outlook.nodes[url_of(2)].max_seq == promotion.result.entries == 2
 
 
 @pytest.mark.parametrize("silent", [(0, 2), (0, 2, 3), (0, 3)])

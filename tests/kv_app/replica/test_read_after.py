@@ -43,9 +43,9 @@ class Shown:
     def reaches(self, key, epoch, seq):
         """Looks through all that has arrived."""
         return any(
-            (one.epoch, one.seq) == (epoch, seq)
-            or ((one.epoch, one.seq) > (epoch, seq) and key in keys_of(one))
-            for one in self.entries
+            (entry.epoch, entry.seq) == (epoch, seq)
+            or ((entry.epoch, entry.seq) > (epoch, seq) and key in keys_of(entry))
+            for entry in self.entries
         )
 
 

@@ -49,9 +49,9 @@ def make_cluster(folder, monkeypatch):
 
 def test_node_without_a_disk_recovers_nothing():
     """All is in memory, and begins empty."""
-    found = recover(None, 10)
-    assert (len(found.state), len(found.idempotency)) == (0, 0)
-    assert positions_of(found.held) == (0, [])
+    recovered = recover(None, 10)
+    assert (len(recovered.state), len(recovered.idempotency)) == (0, 0)
+    assert positions_of(recovered.held) == (0, [])
 
 
 def test_what_is_found_is_made_durable_before_anything_is_told_of_it(folder, monkeypatch):
@@ -60,9 +60,9 @@ def test_what_is_found_is_made_durable_before_anything_is_told_of_it(folder, mon
         append(storage, put(1))
         order: list[str] = []
 
-        def noting(what, call):
+        def noting(label, call):
             def noted():
-                order.append(what)
+                order.append(label)
                 return call()
 
             return noted
@@ -79,8 +79,12 @@ def test_idempotency_keys_are_recovered_up_to_their_number_the_newest_ones(folde
         append(storage, *(put(seq, idempotency_key=f"i{seq}") for seq in range(1, 7)))
         storage.checkpoint((1, 4), (1, 4), 100)
         append(storage)
-        found = recover(storage, 3).idempotency
-        assert [write.idempotency_key for write in found.remembered(999)] == ["i4", "i5", "i6"]
+        idempotency = recover(storage, 3).idempotency
+        assert [write.idempotency_key for write in idempotency.remembered(999)] == [
+            "i4",
+            "i5",
+            "i6",
+        ]
 
 
 # --- followers --------------------------------------------------------------------------------
@@ -339,12 +343,12 @@ def test_batch_comes_back_from_the_disk_as_a_whole(folder, *, is_folded):
         if is_folded:
             storage.checkpoint((1, 2), (1, 2), 10)
     with opened(folder) as storage:
-        found = recover(storage, 10)
-        assert found.state.values() == {"a": "1", "c": "3"}
-        assert found.state.read("a") == Version("1", 1, 2)
-        assert found.state.read("b") == (None if is_folded else Version(None, 1, 2))
-        assert positions_of(found.held) == (2, [])
-        assert found.idempotency.find("once") is not None
+        recovered = recover(storage, 10)
+        assert recovered.state.values() == {"a": "1", "c": "3"}
+        assert recovered.state.read("a") == Version("1", 1, 2)
+        assert recovered.state.read("b") == (None if is_folded else Version(None, 1, 2))
+        assert positions_of(recovered.held) == (2, [])
+        assert recovered.idempotency.find("once") is not None
 
 
 # --- nodes ------------------------------------------------------------------------------------

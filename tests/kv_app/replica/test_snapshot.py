@@ -77,16 +77,16 @@ def messages_of(some):
 def read(messages):
     """Reads a snapshot to its end, and returns all its versions."""
     reader = SnapshotReader(messages[0], 1)
-    found: dict[str, Version] = {}
+    versions: dict[str, Version] = {}
     for message in messages[1:]:
         if isinstance(message, SnapshotChunk):
-            found.update(reader.read(message))
+            versions.update(reader.read(message))
             if message.ends_bucket:
                 bucket, present = reader.end_bucket()
-                assert present == {key for key in found if bucket_of(key) == bucket}
+                assert present == {key for key in versions if bucket_of(key) == bucket}
         elif isinstance(message, SnapshotEnd):
             reader.check_end(message)
-    return found
+    return versions
 
 
 # --- the messages -----------------------------------------------------------------------------
@@ -111,8 +111,8 @@ async def test_idempotency_keys_are_sent_in_messages_of_a_bounded_size(monkeypat
     monkeypatch.setattr(snapshot, "WRITES_PER_MESSAGE", 2)
     writes = [RememberedWrite(f"i{seq}", b"f", 1, seq) for seq in range(1, 6)]
     messages = decoded(snapshot_frames(State(), STABLE, writes))
-    told = [message.writes for message in messages if isinstance(message, SnapshotKeys)]
-    assert told == [writes[:2], writes[2:4], writes[4:]]
+    remembered = [message.writes for message in messages if isinstance(message, SnapshotKeys)]
+    assert remembered == [writes[:2], writes[2:4], writes[4:]]
     assert all(isinstance(message, SnapshotKeys) for message in messages[-4:-1])
 
 
@@ -139,7 +139,9 @@ def damage(messages, how):
             return [messages[0], *messages[2:]]
         case "other value":
             some = msgspec.msgpack.decode(chunk.versions, type=dict[str, Version])
-            some = {key: Version("wrong", one.epoch, one.seq) for key, one in some.items()}
+            some = {
+                key: Version("wrong", version.epoch, version.seq) for key, version in some.items()
+            }
             other = msgspec.structs.replace(chunk, versions=msgspec.Raw(encode(some)))
         case "other bucket":
             other = msgspec.structs.replace(chunk, bucket=chunk.bucket + 1)
@@ -168,7 +170,9 @@ async def test_chunk_that_is_damaged_or_not_the_next_one_is_refused_before_it_is
     messages = decoded(snapshot_frames(state_of(SAMPLE), STABLE))
     bad = damage(messages, how)
     first_bad = next(
-        index for index, (one, other) in enumerate(zip(messages, bad, strict=False)) if one != other
+        index
+        for index, (original, other) in enumerate(zip(messages, bad, strict=False))
+        if original != other
     )
     good = {
         key

@@ -34,8 +34,10 @@ batches = st.dictionaries(st.sampled_from(KEYS + NEIGHBOURS), values, max_size=4
 # One entry per position, as a cluster has it.
 logs = st.dictionaries(positions, writes | batches, max_size=20).map(
     lambda log: [
-        make_batch(position, what) if isinstance(what, dict) else make_entry(position, *what)
-        for position, what in log.items()
+        make_batch(position, contents)
+        if isinstance(contents, dict)
+        else make_entry(position, *contents)
+        for position, contents in log.items()
     ]
 )
 
@@ -164,15 +166,15 @@ def test_what_is_not_settled_can_be_taken_back(order, writes, settled):
     """
     state, model = State(), State()
     entries = {seq: make_entry((1, seq), *write) for seq, write in enumerate(writes, start=1)}
-    done = 0
+    steps = 0
     for seq in order:
         state.apply_unsettled(entries[seq])
         come = set(order[: order.index(seq) + 1])
-        while done < settled and done + 1 in come:
-            done += 1
-            state.settle([entries[done]])
+        while steps < settled and steps + 1 in come:
+            steps += 1
+            state.settle([entries[steps]])
     check_against(state, newest_of(list(entries.values())))
-    assert done == settled
+    assert steps == settled
     for seq in range(1, settled + 1):
         model.apply(entries[seq])
     chunks = {k: v for _, part, _ in state.settled_chunks(10, 99) for k, v in part.items()}
@@ -219,20 +221,20 @@ def test_digest_of_another_value_position_or_key_is_another(texts):
     """A wrong or swapped value, another position, a lost key: each shows, in its bucket alone."""
     contents: dict[str, str | None] = dict(zip(NEIGHBOURS, texts, strict=False))
     expected = filled([make_batch((1, 1), contents)]).digests()
-    one, other = NEIGHBOURS[:2]
+    first, other = NEIGHBOURS[:2]
     changed = {
         "swapped values": make_batch(
-            (1, 1), contents | {one: contents[other], other: contents[one]}
+            (1, 1), contents | {first: contents[other], other: contents[first]}
         ),
-        "another value": make_batch((1, 1), contents | {one: contents[other]}),
-        "a lost key": make_batch((1, 1), {k: v for k, v in contents.items() if k != one}),
+        "another value": make_batch((1, 1), contents | {first: contents[other]}),
+        "a lost key": make_batch((1, 1), {k: v for k, v in contents.items() if k != first}),
         "another seq": make_batch((1, 2), contents),
         "another epoch": make_batch((2, 1), contents),
     }
-    for what, entry in changed.items():
-        found = filled([entry]).digests()
-        differ = [n for n in range(BUCKETS) if found[n] != expected[n]]
-        assert differ == [bucket_of(one)], what
+    for difference, entry in changed.items():
+        digests = filled([entry]).digests()
+        differ = [n for n in range(BUCKETS) if digests[n] != expected[n]]
+        assert differ == [bucket_of(first)], difference
 
 
 @given(logs, logs, positions)
@@ -297,8 +299,8 @@ def test_state_that_took_a_snapshot_holds_it_and_what_is_newer(source_log, own_l
         old = model.get(key)
         if old is None or (version.epoch, version.seq) > (old.epoch, old.seq):
             model[key] = version
-    kept = {k: v for k, v in model.items() if k in snapshot or v.seq > position[1]}
-    check_against(copy, kept)
+    surviving = {k: v for k, v in model.items() if k in snapshot or v.seq > position[1]}
+    check_against(copy, surviving)
 
 
 def test_dropped_keys_are_named_and_other_buckets_left_alone():
@@ -374,14 +376,14 @@ def test_chunks_hold_every_key_once_within_their_limits(data, max_keys, max_char
 
 def test_chunks_of_a_state_that_changes_meanwhile_hold_the_versions_of_their_moment():
     """A stream of the state takes several turns; writes between them neither break nor stop it."""
-    one, two, three, late = NEIGHBOURS
+    first, two, three, late = NEIGHBOURS
     state = State()
-    for seq, key in enumerate([one, two, three], start=1):
+    for seq, key in enumerate([first, two, three], start=1):
         state.apply(make_entry((1, seq), key, None if key == three else "1"))
-    bucket = bucket_of(one)
+    bucket = bucket_of(first)
     parts = state.bucket_chunks(1, 100)
     before = [next(parts) for _ in range(bucket + 1)]
-    assert before[-1] == (bucket, {one: Version("1", 1, 1)}, False)
+    assert before[-1] == (bucket, {first: Version("1", 1, 1)}, False)
     state.apply(make_entry((1, 4), two, "2"))
     state.apply(make_entry((1, 5), late, "1"))
     state.forget_deletions(3)

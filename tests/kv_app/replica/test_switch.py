@@ -132,7 +132,7 @@ async def test_power_cut_at_any_step_leaves_the_old_log_or_the_new_base_whole(st
             assert database.steps_left < 0
         left = [found_on(contents) for contents in leftovers(disk)]
         seen += left
-        assert all(found in (OLD, new) for found in left)
+        assert all(contents in (OLD, new) for contents in left)
         if database.steps_left >= 0:  # it has come to its end, and may be told
             assert left[0] == new
             break
@@ -154,8 +154,8 @@ async def test_idempotency_keys_of_what_a_base_began_without_are_forgotten(stage
     assert replica.state.values() == new[2]
     for dropped in ("i2", "i3"):
         assert replica.idempotency.find(dropped) is None
-    kept = replica.idempotency.find("i1")
-    assert (kept is not None) is ((1, 1) in new[1])
+    remembered = replica.idempotency.find("i1")
+    assert (remembered is not None) is ((1, 1) in new[1])
 
 
 # --- what is dropped ----------------------------------------------------------------------------
@@ -163,10 +163,12 @@ async def test_idempotency_keys_of_what_a_base_began_without_are_forgotten(stage
 
 def quarantined_by(monkeypatch, replica, staged, record):
     """Switches; returns position, key and value of what is kept aside."""
-    kept: list[Entry] = []
-    monkeypatch.setattr("kv_app.replica.rebase.quarantine", lambda *args: kept.extend(args[-1]))
+    quarantined: list[Entry] = []
+    monkeypatch.setattr(
+        "kv_app.replica.rebase.quarantine", lambda *args: quarantined.extend(args[-1])
+    )
     rebase(replica, staged, record, Promise(record.epoch, "leader", "second"), 0)
-    return [(entry.epoch, entry.seq, entry.key, entry.value) for entry in kept]
+    return [(entry.epoch, entry.seq, entry.key, entry.value) for entry in quarantined]
 
 
 def in_memory(settled, *entries, **settings):
@@ -197,8 +199,8 @@ def test_what_a_snapshot_shows_is_not_dropped(monkeypatch):
         replica, 8, k1=Version("v1", 1, 1), k2=Version("same", 1, 2), k3=Version("new", 1, 7)
     )
     staged.install({"k5": Version("older", 1, 0)})
-    kept = quarantined_by(monkeypatch, replica, staged, base(2, 8))
-    assert kept == [(1, 5, "k5", "lost"), (1, 6, "k6", "v"), (1, 8, "", None)]
+    quarantined = quarantined_by(monkeypatch, replica, staged, base(2, 8))
+    assert quarantined == [(1, 5, "k5", "lost"), (1, 6, "k6", "v"), (1, 8, "", None)]
 
 
 def test_what_lies_beyond_a_base_is_dropped_though_a_snapshot_went_further(monkeypatch):
@@ -216,6 +218,6 @@ def test_after_force_what_was_settled_is_kept_aside_too(monkeypatch, forced):
     assert [entry.seq for entry in replica.log.above(0)] == [5, 6]
     staged = snapshot(replica, 3, k1=Version("v1", 1, 1), k9=Version("v9", 2, 3))
     record = msgspec.structs.replace(base(2, 2), forced=forced)
-    kept = quarantined_by(monkeypatch, replica, staged, record)
+    quarantined = quarantined_by(monkeypatch, replica, staged, record)
     lost = [(1, seq, f"k{seq}", "v") for seq in range(2, 7)]
-    assert kept == (lost if forced else [])
+    assert quarantined == (lost if forced else [])

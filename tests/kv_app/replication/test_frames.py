@@ -20,13 +20,13 @@ payloads = st.binary(max_size=40) | st.sampled_from([125, 126, 127, 65_535, 65_5
 
 def read_all(reader, data, cuts=()):
     """Returns what a reader finds in bytes that come in pieces."""
-    found, last = [], 0
+    frames, last = [], 0
     for cut in [*sorted(cut % (len(data) + 1) for cut in cuts), len(data)]:
         reader.feed(data[last:cut])
         last = cut
         while (frame := reader.read()) is not None:
-            found.append(frame)
-    return found
+            frames.append(frame)
+    return frames
 
 
 @pytest.mark.parametrize("masks", [True, False])
@@ -69,10 +69,10 @@ def test_any_bytes_are_frames_or_a_violation(data, cuts):
     outcomes = []
     for some in (cuts, []):
         reader = FrameReader(200, is_masked=True)
-        found: list[Frame] = []
+        frames: list[Frame] = []
         try:
-            found += read_all(reader, data, some)
-            outcomes.append(found)
+            frames += read_all(reader, data, some)
+            outcomes.append(frames)
         except ProtocolViolationError as error:
             outcomes.append(str(error))
     assert outcomes[0] == outcomes[1]

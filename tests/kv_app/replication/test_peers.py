@@ -24,12 +24,12 @@ URL = "http://127.0.0.1:8000"
 def test_messages_come_out_as_they_went_in_however_they_are_cut(messages, size):
     """A stream keeps no borders between messages."""
     stream = b"".join(map(framed, messages))
-    buffer, found = bytearray(), []
+    buffer, frames = bytearray(), []
     for first in range(0, len(stream), size):
         buffer += stream[first : first + size]
         while (frame := peers._take_frame(buffer)) is not None:
-            found.append(frame)
-    assert found == messages
+            frames.append(frame)
+    assert frames == messages
     assert not buffer
 
 

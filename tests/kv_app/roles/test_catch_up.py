@@ -50,8 +50,8 @@ async def some_turns():
 
 def begins(client):
     """Returns the snapshots that were begun: from where, up to where."""
-    found = [frame for frame in client.frames if isinstance(frame, SnapshotBegin)]
-    return [(one.since, one.stable_seq) for one in found]
+    beginnings = [frame for frame in client.frames if isinstance(frame, SnapshotBegin)]
+    return [(begin.since, begin.stable_seq) for begin in beginnings]
 
 
 def versions_since_the_last_begin(client):
@@ -236,10 +236,14 @@ def test_log_that_is_too_short_for_a_follower_to_catch_up_is_told_of_once(make_n
             while len(begins(client)) == rounds:
                 client.listener.on_writable()
                 await asyncio.sleep(0)
-        told = [one for one in caplog.records if "Increase LOG_ENTRIES" in one.getMessage()]
-        assert [one.levelname for one in told] == ["WARNING"]
+        warnings = [
+            record for record in caplog.records if "Increase LOG_ENTRIES" in record.getMessage()
+        ]
+        assert [record.levelname for record in warnings] == ["WARNING"]
         rounds_told = [
-            one for one in caplog.records if "the changes from position" in one.getMessage()
+            record
+            for record in caplog.records
+            if "the changes from position" in record.getMessage()
         ]
         assert len(rounds_told) == 1
         await leader.stop()
@@ -330,9 +334,9 @@ def test_idempotency_keys_are_made_ready_one_by_one(monkeypatch):
     index = IdempotencyIndex(10)
     for seq in range(1, 9):
         index.remember(put(seq, key=f"k{seq}", idempotency_key=f"i{seq}"))
-    told = index.remembered(7, since=2)
+    remembered = index.remembered(7, since=2)
     assert made == []
-    assert next(told).seq == 3
+    assert next(remembered).seq == 3
     index.remember(put(9, idempotency_key="i9"))
-    assert [write.seq for write in told] == [4, 5, 6, 7]
+    assert [write.seq for write in remembered] == [4, 5, 6, 7]
     assert made == [3, 4, 5, 6, 7]

@@ -201,13 +201,13 @@ async def test_follower_that_a_cluster_is_made_of_anew_tells_its_next_life_befor
     first = await channel.ask(hello("c1"))
     await channel.leave()
     visit = Channel(follower)
-    told = await visit.ask(hello("c2", is_formed=False))
-    assert told.incarnation != first.incarnation
+    answer = await visit.ask(hello("c2", is_formed=False))
+    assert answer.incarnation != first.incarnation
     hard_state = follower.replica.hard_state
     assert (hard_state.cluster_id, hard_state.incarnation) == ("c1", first.incarnation)
-    await visit.give_base(told)
+    await visit.give_base(answer)
     hard_state = follower.replica.hard_state
-    assert (hard_state.cluster_id, hard_state.incarnation) == ("c2", told.incarnation)
+    assert (hard_state.cluster_id, hard_state.incarnation) == ("c2", answer.incarnation)
 
 
 async def test_visitor_gives_way_to_a_leader_whose_cluster_is_made():
@@ -453,7 +453,7 @@ async def test_base_with_which_no_epoch_can_have_begun_is_not_held(wrong):
     """The follower would be a voter of a cluster that cannot be, durably."""
     follower = make_follower()
     channel = Channel(follower)
-    told = await channel.ask(hello())
-    assert await channel.refused(Base(wrong, told.incarnation))
+    answer = await channel.ask(hello())
+    assert await channel.refused(Base(wrong, answer.incarnation))
     assert channel.close_code == CLOSE_PROTOCOL
     assert follower.replica.hard_state.base is None

@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def storage(folder):
-    with opened(folder, node_id="f1") as found:
-        yield found
+    with opened(folder, node_id="f1") as database:
+        yield database
 
 
 def state_of(**versions):
@@ -56,9 +56,9 @@ def state_of(**versions):
 async def recovered_equals(follower, folder):
     """Holds what a restart finds against what the follower showed."""
     with opened(folder, node_id="f1") as storage:
-        found = recover(storage, 100)
-        assert found.state.values() == follower.replica.state.values()
-        assert positions_of(found.held) == positions_of(follower.replica.held)
+        recovered = recover(storage, 100)
+        assert recovered.state.values() == follower.replica.state.values()
+        assert positions_of(recovered.held) == positions_of(follower.replica.held)
 
 
 async def test_entries_are_acknowledged_after_their_sync_all_that_it_covers_at_once(
@@ -353,10 +353,10 @@ async def test_key_that_a_snapshot_has_no_more_goes_from_beneath_an_uncommitted_
         await channel.leave()
         await follower.stop()
     with opened(folder, node_id="f1") as storage:
-        found = recover(storage, 100)
-        assert found.state.values() == {"a": "not committed"}
-        found.state.revert_uncommitted()
-        assert found.state.values() == {}
+        recovered = recover(storage, 100)
+        assert recovered.state.values() == {"a": "not committed"}
+        recovered.state.revert_uncommitted()
+        assert recovered.state.values() == {}
 
 
 async def test_last_idempotency_keys_are_the_same_after_entries_out_of_order_a_fold_and_a_restart(
@@ -378,8 +378,8 @@ async def test_last_idempotency_keys_are_the_same_after_entries_out_of_order_a_f
         await channel.leave()
         await follower.stop()
     with opened(folder, node_id="f1") as storage:
-        found = recover(storage, 3).idempotency
-        assert [write.idempotency_key for write in found.remembered(99)] == keys
+        idempotency = recover(storage, 3).idempotency
+        assert [write.idempotency_key for write in idempotency.remembered(99)] == keys
 
 
 def test_idempotency_key_that_was_used_again_means_the_same_after_a_restart(folder):
@@ -390,9 +390,9 @@ def test_idempotency_key_that_was_used_again_means_the_same_after_a_restart(fold
             if checkpointed:
                 storage.checkpoint((1, checkpointed), (1, checkpointed), 100)
             append(storage)
-            found = recover(storage, 100).idempotency.find("again")
-            assert found is not None
-            assert found.seq == 2
+            remembered = recover(storage, 100).idempotency.find("again")
+            assert remembered is not None
+            assert remembered.seq == 2
 
 
 async def test_welcome_waits_for_the_disk_so_that_all_it_names_is_durable(storage, monkeypatch):

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def storage(folder):
-    with opened(folder, Role.LEADER, "leader") as found:
-        yield found
+    with opened(folder, Role.LEADER, "leader") as database:
+        yield database
 
 
 def put(leader, key="k", value="v"):
@@ -84,8 +84,10 @@ async def test_wait_for_a_follower_begins_when_the_leaders_disk_has_the_write(
     await waiting
     clock.advance(7)
     network[2].client.acknowledge(1)
-    found = leader.writes.ack_waits_ns
-    assert {rank: (sum(one.counts), one.total) for rank, one in found.items()} == {
+    waits_ns = leader.writes.ack_waits_ns
+    assert {
+        rank: (sum(histogram.counts), histogram.total) for rank, histogram in waits_ns.items()
+    } == {
         0: (1, 0),
         1: (1, 0),
         2: (1, 7_000_000),

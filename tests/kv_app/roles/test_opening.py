@@ -77,12 +77,14 @@ def test_restart_with_another_write_quorum_says_which_k_is_in_force(caplog, sett
 
     with caplog.at_level(logging.INFO, logger="kv_app.roles.leader"):
         run(check)
-    [line] = [one.getMessage() for one in caplog.records if "accepts writes" in one.getMessage()]
-    told = (
+    [line] = [
+        record.getMessage() for record in caplog.records if "accepts writes" in record.getMessage()
+    ]
+    message = (
         " WRITE_QUORUM=2 is ignored, because it applies only to a new cluster. Change k with "
         "POST /admin/quorum."
     )
-    assert line == "The leader accepts writes with k=0 in epoch 2." + told * is_told
+    assert line == "The leader accepts writes with k=0 in epoch 2." + message * is_told
 
 
 async def test_leader_that_waits_for_followers_says_why_each_is_not_connected(make_network):

@@ -139,12 +139,12 @@ async def start_promoted(network, config):
     """Returns the open leader of epoch 2, whose followers are voters and acknowledge nothing."""
     settings = Settings(node_id="leader", request_timeout_s=TIMEOUT_S, reconnect_max_s=0.01)
     own = Member("leader", settings.advertise_url)
-    members = (own, *(Member(one.node_id, url) for url, one in network.followers.items()))
+    members = (own, *(Member(follower.node_id, url) for url, follower in network.followers.items()))
     replica = make_replica(settings)
     replica.save(cluster_id="c1")
     config = Config(members, config.write_quorum, config.floor, config.wanted)
-    for one in network.followers.values():
-        one.base_epoch = 2
+    for follower in network.followers.values():
+        follower.base_epoch = 2
     leader = Leader(
         replica,
         Promise(2, "leader", "second"),

@@ -103,7 +103,7 @@ class Chaos:
 
     async def check_kept(self, node, end):
         """Lets a follower end and start again, and holds it to what it had acknowledged."""
-        [link] = [one for one in self.cluster.leader.links if one.url == node.url]
+        [link] = [link for link in self.cluster.leader.links if link.url == node.url]
         before = node.follower
         acknowledged = link.progress.held if link.is_connected else HeldPositions()
         await end()
@@ -112,9 +112,9 @@ class Chaos:
         for span in acknowledged.ranges_above():
             assert all(after.replica.held.holds(seq) for seq in range(span.first, span.last + 1))
         for key in KEYS:
-            was, found = before.replica.state.read(key), after.replica.state.read(key)
+            was, now = before.replica.state.read(key), after.replica.state.read(key)
             if was is not None and acknowledged.holds(was.seq):
-                assert (found.value if found else None) == was.value, (node.name, key)
+                assert (now.value if now else None) == was.value, (node.name, key)
 
     async def mend(self, node):
         """Lets a follower read again, on a new channel."""
@@ -140,10 +140,10 @@ def slow_sync(seed, sync):
     """Returns a sync that takes up to some milliseconds, in which more comes."""
     source = random.Random(seed)
 
-    def slow(one):
+    def slow(storage):
         if threading.current_thread() is not threading.main_thread():
             time.sleep(source.choice([0.0, 0.001, 0.003]))
-        sync(one)
+        sync(storage)
 
     return slow
 
@@ -184,9 +184,9 @@ async def test_what_was_acknowledged_is_on_every_replica_whatever_happened_to_th
     leader = cluster.start()
     assert leader.state.values() == shown
     for name, seq in history.acknowledged.items():
-        found = leader.writes.idempotency.find(name)
-        assert found is not None
-        assert found.seq == seq
+        remembered = leader.writes.idempotency.find(name)
+        assert remembered is not None
+        assert remembered.seq == seq
     await cluster.stop()
 
 
@@ -199,6 +199,6 @@ def check_replica(node, cluster, history):
             continue  # one whose outcome was unknown did commit after it
         assert (version.value if version else None) == value, (node.name, key)
     for name, seq in history.acknowledged.items():
-        found = node.follower.replica.idempotency.find(name)
-        assert found is not None, (node.name, name)
-        assert found.seq == seq
+        remembered = node.follower.replica.idempotency.find(name)
+        assert remembered is not None, (node.name, name)
+        assert remembered.seq == seq

@@ -77,7 +77,7 @@ async def test_a_lone_write_leaves_at_once_and_several_take_the_next_turns_with_
     put(leader, key="later")
     client = network[1].client
     await until(lambda: len(client.seqs) == first + 1)
-    assert [len(one.entries) for one in client.frames if isinstance(one, Entries)] == batches
+    assert [len(frame.entries) for frame in client.frames if isinstance(frame, Entries)] == batches
     await leader.stop()
 
 

@@ -222,9 +222,9 @@ async def test_place_of_a_connection_above_the_limit_is_free_again_when_it_ends(
         assert not any(client.is_ended for client in above)
         for client in above:
             client.protocol.connection_lost(None)
-    one = server.connect()
-    one.send(GET)
-    await refused(one, "not_attempted")  # and the limit is where it was
+    connection = server.connect()
+    connection.send(GET)
+    await refused(connection, "not_attempted")  # and the limit is where it was
 
 
 async def test_channel_gets_in_where_clients_have_taken_all_places():
@@ -255,9 +255,9 @@ async def opened(server, *frames):
     client = server.connect()
     client.send(CHANNEL)
     await settle()
-    for one in frames:
+    for encoded in frames:
         if not client.is_ended:
-            client.transport.protocol.data_received(one)
+            client.transport.protocol.data_received(encoded)
         await settle()
     return client
 
@@ -282,7 +282,7 @@ async def test_channels_that_say_nothing_keep_no_leader_out():
     leader.transport.protocol.data_received(frame(b"entries"))
     await until(lambda: server.app.taken == [7])
     assert not leader.is_ended
-    assert all(one.transport.is_aborted for one in idle)
+    assert all(connection.transport.is_aborted for connection in idle)
 
 
 async def test_channel_takes_few_bytes_before_its_hello_and_the_usual_ones_after_it():

@@ -142,12 +142,12 @@ async def test_connection_answers_as_the_application_does():
     parts = [*REQUESTS.values(), *LAST.values()]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(DirectCalls, "begin", counting)
-        found = await talk(parts, is_direct=True, answers=len(parts) + 1)
+        actual = await talk(parts, is_direct=True, answers=len(parts) + 1)
     expected = await talk(parts, is_direct=False, answers=len(parts) + 1)
-    for one, other in zip(found.split(b"HTTP/1.1 "), expected.split(b"HTTP/1.1 "), strict=True):
-        assert one == other
+    for answer, other in zip(actual.split(b"HTTP/1.1 "), expected.split(b"HTTP/1.1 "), strict=True):
+        assert answer == other
         # "ab -k" looks for the one alone, and would go on where the other ends the connection.
-        assert not (b"\r\nkeep-alive: " in one and b"\r\nconnection: close" in one)
+        assert not (b"\r\nkeep-alive: " in answer and b"\r\nconnection: close" in answer)
     assert taken == 14
 
 
@@ -162,11 +162,11 @@ def test_request_is_answered_alike_in_whatever_pieces_it_comes(data):
     parts = [whole[a:b] for a, b in zip([0, *cuts], [*cuts, len(whole)], strict=True)]
 
     async def check():
-        found, expected = [
+        actual, expected = [
             await talk(parts, is_direct=is_direct, answers=len(names))
             for is_direct in (True, False)
         ]
-        assert found == expected
+        assert actual == expected
 
     run(check)
 
@@ -187,10 +187,10 @@ def test_request_is_answered_alike_whatever_came_before_it(parts):
 
     async def check():
         answers = sum(part.count(b" HTTP/1.1") for part in parts)
-        found, expected = [
+        actual, expected = [
             await talk(parts, is_direct=is_direct, answers=answers) for is_direct in (True, False)
         ]
-        assert found == expected
+        assert actual == expected
 
     run(check)
 
@@ -273,9 +273,9 @@ async def test_bug_of_a_read_is_answered_alike(monkeypatch):
     """Nothing about followers is in it, as in that of a write."""
     monkeypatch.setattr(Node, "read", lambda *_: 1 // 0)
     get = REQUESTS["get"]
-    found = await talk([get], is_direct=True, answers=1)
-    assert found == await talk([get], is_direct=False, answers=1)
-    assert read_answers(found)[0].status == 500
+    actual = await talk([get], is_direct=True, answers=1)
+    assert actual == await talk([get], is_direct=False, answers=1)
+    assert read_answers(actual)[0].status == 500
 
 
 async def test_client_that_does_not_read_gets_no_more_answers():
@@ -300,7 +300,7 @@ async def test_date_of_an_answer_is_that_of_its_second():
         for date in (b"one", b"two"):
             world.state.default_headers = [(b"date", date)]
             client.protocol.data_received(put("1"))
-        assert [one.headers["date"] for one in read_answers(client.sent)] == ["one", "two"]
+        assert [answer.headers["date"] for answer in read_answers(client.sent)] == ["one", "two"]
 
 
 async def test_bug_is_answered_alike_and_the_write_not_tried_again(monkeypatch):

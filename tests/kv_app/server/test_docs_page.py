@@ -18,7 +18,7 @@ async def test_docs_show_every_call_and_load_nothing():
         assert re.findall(r'(?:src|href)="([^"]*)"', page) == ["/openapi.json"]
         paths = (await client.get("/openapi.json")).json()["paths"]
         calls = [f"{method.upper()} {path}" for path, item in paths.items() for method in item]
-        assert [unescape(found) for found in re.findall("<h2>(.*?)</h2>", page)] == calls
+        assert [unescape(heading) for heading in re.findall("<h2>(.*?)</h2>", page)] == calls
         assert "<code>not_attempted</code>" in page
 
 

@@ -243,8 +243,8 @@ async def test_head_at_the_limit_passes():
     client.send(head_of(MAX_HEAD_BYTES))
     for byte in range(0, MAX_HEAD_BYTES, 1000):
         slow.send(head_of(MAX_HEAD_BYTES)[byte : byte + 1000])
-    for one in (client, slow):
-        assert (await one.answered())[0].status == 200
+    for connection in (client, slow):
+        assert (await connection.answered())[0].status == 200
 
 
 @pytest.mark.parametrize("piece", [1000, 16_384, 250_000])  # the last is the largest read there is

@@ -75,23 +75,23 @@ def test_what_is_told_by_an_earlier_head_is_what_the_parser_finds(first, second,
     except httptools.HttpParserError:
         return
     data = second[:at] + inserted + second[at + cut :]
-    found = heads.read(data)
-    if found is not None:
-        scope, path, body = found
+    head = heads.read(data)
+    if head is not None:
+        scope, path, body = head
         parsed = Parsed(data)
         assert (parsed.completed, parsed.method, parsed.url, parsed.body) == (
             1, scope["method"], path, body,
         )  # fmt: skip
-        known = [one for one in scope["headers"] if one[0] != b"content-length"]
-        assert known == [one for one in parsed.headers if one[0] != b"content-length"]
+        headers = [header for header in scope["headers"] if header[0] != b"content-length"]
+        assert headers == [header for header in parsed.headers if header[0] != b"content-length"]
 
 
 def test_key_and_length_may_be_others():
     """All else is the same with most clients, from call to call."""
     heads = knowing(request())
-    found = heads.read(request(path="/kv/other/key", body="a longer body"))
-    assert found is not None
-    assert found[1:] == (b"/kv/other/key", b"a longer body")
+    head = heads.read(request(path="/kv/other/key", body="a longer body"))
+    assert head is not None
+    assert head[1:] == (b"/kv/other/key", b"a longer body")
     assert heads.read(request("GET", body="")) is None
 
 

@@ -27,7 +27,7 @@ def test_dropped_entries_are_in_a_file_of_their_own_a_line_each(tmp_path):
     quarantine(tmp_path, "n1", 2, [put(10)])
     first, second = sorted((tmp_path / "quarantine").iterdir())
     lines = [json.loads(line) for line in first.read_text(encoding="utf-8").splitlines()]
-    assert [(one["epoch"], one["seq"], one["operation"]) for one in lines] == [
+    assert [(line["epoch"], line["seq"], line["operation"]) for line in lines] == [
         (1, 7, "put"),
         (1, 8, "batch"),
         (1, 9, "delete"),

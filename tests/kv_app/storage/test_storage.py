@@ -34,12 +34,17 @@ def versions_in(storage):
 
 def test_new_disk_holds_a_node_of_its_name_that_knows_nothing(folder):
     """Each has an incarnation of its own, which it keeps."""
-    with opened(folder / "a" / "deep", Role.LEADER) as one, opened(folder / "b") as other:
-        assert one.hard_state == HardState(NODE_ID, Role.LEADER, one.hard_state.incarnation)
-        assert one.hard_state.format == FORMAT
-        assert len(one.hard_state.incarnation) == 16
-        assert one.hard_state.incarnation != other.hard_state.incarnation
-        first = one.hard_state
+    with (
+        opened(folder / "a" / "deep", Role.LEADER) as leader_storage,
+        opened(folder / "b") as other,
+    ):
+        assert leader_storage.hard_state == HardState(
+            NODE_ID, Role.LEADER, leader_storage.hard_state.incarnation
+        )
+        assert leader_storage.hard_state.format == FORMAT
+        assert len(leader_storage.hard_state.incarnation) == 16
+        assert leader_storage.hard_state.incarnation != other.hard_state.incarnation
+        first = leader_storage.hard_state
     with opened(folder / "a" / "deep", Role.FOLLOWER) as again:
         assert again.hard_state == first
         assert again.notice == ""
@@ -81,8 +86,8 @@ def test_disk_that_a_killed_node_was_making_is_made_anew_whatever_files_it_has(f
     append(storage, put(3))
     killed = crash(storage, live, folder / "killed")
     (killed / "store").rename(killed / "store.new")
-    with opened(killed) as found:
-        assert list(found.entries()) == []
+    with opened(killed) as reopened:
+        assert list(reopened.entries()) == []
     assert [path.name for path in killed.iterdir()] == ["store"]
 
 
@@ -315,11 +320,11 @@ def test_unfinished_write_is_cut_off_with_a_notice_once(folder):
     log = log_of(crash(storage, folder / "live", folder / "killed"))
     with log.open("r+b") as file:
         file.truncate(whole + 5)
-    with opened(folder / "killed") as found:
-        assert found.notice == f"Removed an incomplete 5-byte write from the end of {log}."
-        assert [entry.seq for entry in found.entries()] == [1]
-    with opened(folder / "killed") as found:
-        assert found.notice == ""
+    with opened(folder / "killed") as reopened:
+        assert reopened.notice == f"Removed an incomplete 5-byte write from the end of {log}."
+        assert [entry.seq for entry in reopened.entries()] == [1]
+    with opened(folder / "killed") as reopened:
+        assert reopened.notice == ""
 
 
 @pytest.mark.parametrize("at", [10, 50, -10])

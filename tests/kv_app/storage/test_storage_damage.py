@@ -154,10 +154,10 @@ def test_last_write_cut_at_any_byte_leaves_all_before_it_and_a_notice(sample):
     *_, start, end = sample.record_bounds()
     assert sample.cut(name, start) == expected(32)
     for size in range(start + 1, end):
-        found = sample.cut(name, size)
-        assert f"incomplete {size - start}-byte write" in found["notice"], size
-        assert found["notice"].endswith(f"{name}."), size
-        assert {**found, "notice": ""} == expected(32), size
+        outcome = sample.cut(name, size)
+        assert f"incomplete {size - start}-byte write" in outcome["notice"], size
+        assert outcome["notice"].endswith(f"{name}."), size
+        assert {**outcome, "notice": ""} == expected(32), size
 
 
 def test_last_write_with_any_flipped_bit_is_refused_or_gone_with_a_notice(sample):
@@ -168,14 +168,14 @@ def test_last_write_with_any_flipped_bit_is_refused_or_gone_with_a_notice(sample
     for at in range(start, end):
         bits = range(8) if at < start + HEADER_BYTES else [at % 8]
         for bit in bits:
-            found = sample.flip(name, at, bit)
-            if "refusal" in found:
-                assert "is corrupt" in found["refusal"]
+            outcome = sample.flip(name, at, bit)
+            if "refusal" in outcome:
+                assert "is corrupt" in outcome["refusal"]
                 continue
             cut += 1
             assert start + 4 <= at < start + 6, (at, bit)
-            assert f"incomplete {end - start}-byte write" in found["notice"]
-            assert {**found, "notice": ""} == expected(32), (at, bit)
+            assert f"incomplete {end - start}-byte write" in outcome["notice"]
+            assert {**outcome, "notice": ""} == expected(32), (at, bit)
     assert cut > 0
 
 
@@ -198,9 +198,9 @@ def test_last_write_whose_pages_never_came_is_gone_with_a_notice(sample):
         data = log.read_bytes()
         (store / log.name).write_bytes(data[: start + 12] + bytes(end - start - 12 + 4000))
 
-    found = sample.open(damage)
-    assert "Removed an incomplete" in found["notice"]
-    assert {**found, "notice": ""} == expected(32)
+    outcome = sample.open(damage)
+    assert "Removed an incomplete" in outcome["notice"]
+    assert {**outcome, "notice": ""} == expected(32)
 
 
 def test_last_write_of_many_blocks_cut_where_a_block_ends_is_gone_with_a_notice(sample):
@@ -213,9 +213,9 @@ def test_last_write_of_many_blocks_cut_where_a_block_ends_is_gone_with_a_notice(
     large = replace(sample, folder=crash(storage, folder / "live", folder / "killed"))
     assert large.open(lambda _: None)["held"] == [3, 3]
     for size in (start + 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 3, 3 * BLOCK_BYTES):
-        found = large.cut(large.file("*.log").name, size)
-        assert f"incomplete {size - start}-byte write" in found["notice"], size
-        assert (found["held"], found["values"]) == ([1, 1], {"k1": "v"}), size
+        outcome = large.cut(large.file("*.log").name, size)
+        assert f"incomplete {size - start}-byte write" in outcome["notice"], size
+        assert (outcome["held"], outcome["values"]) == ([1, 1], {"k1": "v"}), size
     sample.opened = large.opened
 
 
@@ -231,12 +231,12 @@ def places(size):
     return [index * (size - 1) // max(1, count - 1) for index in range(count)]
 
 
-def check_same_or_refused(found, where):
+def check_same_or_refused(outcome, where):
     """Holds a damaged copy to the promise; returns whether it was refused."""
-    if "refusal" in found:
-        assert "is corrupt" in found["refusal"] or "cannot be opened" in found["refusal"]
+    if "refusal" in outcome:
+        assert "is corrupt" in outcome["refusal"] or "cannot be opened" in outcome["refusal"]
         return True
-    assert found == expected(34), where
+    assert outcome == expected(34), where
     return False
 
 
@@ -244,12 +244,12 @@ def check_same_or_refused(found, where):
 def test_file_with_a_flipped_bit_is_refused_or_changes_nothing(pattern, sample):
     """Data is checked wherever it is; what is no data may be damaged without harm."""
     file = sample.file(pattern)
-    found = [
+    outcomes = [
         check_same_or_refused(sample.flip(file.name, at, at % 8), at)
         for at in places(file.stat().st_size)
     ]
     is_data = pattern in {"*.sst", "MANIFEST-*", "CURRENT"}
-    assert any(found) == is_data
+    assert any(outcomes) == is_data
 
 
 @pytest.mark.parametrize("pattern", FILES)
@@ -260,16 +260,16 @@ def test_file_that_is_cut_short_or_missing_is_refused_or_changes_nothing(pattern
         ends = {end for end, _ in complete_records(file.read_bytes())}
     else:
         ends = set()
-    found = [
+    outcomes = [
         check_same_or_refused(sample.cut(file.name, size), size)
         for size in places(file.stat().st_size)
         if size not in ends
     ]
-    found.append(
+    outcomes.append(
         check_same_or_refused(sample.open(lambda store: (store / file.name).unlink()), "missing")
     )
     is_data = pattern in {"*.sst", "MANIFEST-*", "CURRENT"}
-    assert any(found) == is_data
+    assert any(outcomes) == is_data
 
 
 def test_pages_that_the_last_record_of_the_manifest_lacks_are_no_damage(sample):
@@ -287,13 +287,13 @@ def test_pages_that_the_last_record_of_the_manifest_lacks_are_no_damage(sample):
             file.write(piece(FULL, record)[:-SECTOR_BYTES] + bytes(SECTOR_BYTES))
 
     for make, notices in ((damage, 1), (damage_both, 2)):
-        found = sample.open(make)
-        assert found["notice"].count("Removed an incomplete") == notices
-        assert {**found, "notice": ""} == expected(34)
+        outcome = sample.open(make)
+        assert outcome["notice"].count("Removed an incomplete") == notices
+        assert {**outcome, "notice": ""} == expected(34)
 
 
 def test_store_without_its_log_is_refused(sample):
     """There always is one, so that a missing one is not an empty one."""
     name = sample.file("*.log").name
-    found = sample.open(lambda store: (store / name).unlink())
-    assert "the write-ahead log does not continue" in found["refusal"]
+    outcome = sample.open(lambda store: (store / name).unlink())
+    assert "the write-ahead log does not continue" in outcome["refusal"]

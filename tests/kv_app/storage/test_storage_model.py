@@ -167,14 +167,14 @@ class Pair:
         if is_whole:
             self.model.is_installing = False
             self.model.checkpointed = position
-            self.model.log = {at: one for at, one in self.model.log.items() if at > position}
+            self.model.log = {at: entry for at, entry in self.model.log.items() if at > position}
             self.storage.finish_snapshot(position)
 
     def forget(self, seq):
         """Forgets the idempotency keys below a position."""
         below = (self.epoch, seq)
-        kept = self.model.remembered.items()
-        self.model.remembered = {at: write for at, write in kept if at >= below}
+        remembered = self.model.remembered.items()
+        self.model.remembered = {at: write for at, write in remembered if at >= below}
         self.storage.forget_remembered(below)
 
     def new_epoch(self):
@@ -213,17 +213,19 @@ class Pair:
     def check(self):
         """Holds what is on the disk against the model."""
         append(self.storage)
-        found, model = recover(self.storage, MANY), self.model
+        recovered, model = recover(self.storage, MANY), self.model
         shown = model.shown()
-        assert {key: found.state.read(key) for key in KEYS} == {key: shown.get(key) for key in KEYS}
+        assert {key: recovered.state.read(key) for key in KEYS} == {
+            key: shown.get(key) for key in KEYS
+        }
         held = model.held()
-        assert positions_of(found.held) == positions_of(held)
-        assert found.held.max_seq == held.max_seq
-        remembered = list(found.idempotency.remembered(MANY))
+        assert positions_of(recovered.held) == positions_of(held)
+        assert recovered.held.max_seq == held.max_seq
+        remembered = list(recovered.idempotency.remembered(MANY))
         assert sorted(remembered, key=lambda write: (write.epoch, write.seq)) == (
             model.idempotency()
         )
-        assert [(one.epoch, one.seq) for one in self.storage.entries()] == sorted(model.log)
+        assert [(entry.epoch, entry.seq) for entry in self.storage.entries()] == sorted(model.log)
 
 
 kinds = st.sampled_from(["put", "delete", "batch", "noop"])

@@ -200,7 +200,7 @@ def test_zeros_behind_the_last_record_are_an_unfinished_end():
 )
 def test_pieces_that_do_not_make_records_are_not_read(pieces):
     """Neither an end without a beginning nor a beginning within a record is whole."""
-    data = b"".join(piece(*one) for one in pieces)
+    data = b"".join(piece(*arguments) for arguments in pieces)
     expected = [payload for kind, payload in pieces[:1] if kind == FULL]
     assert [payload for _, payload in wal_check.complete_records(data)] == expected
 
@@ -219,9 +219,9 @@ def test_torn_end_is_found_and_cut_in_the_newest_file_only(tmp_path):
     whole = write_log([b"a" * 40, b"b" * 40])
     write_files(tmp_path, _9=whole, _10=whole + whole[:20])
     (tmp_path / "notes.log").write_text("of somebody else")
-    found = wal_check.find_torn_end(tmp_path)
-    assert found == wal_check.TornEnd(tmp_path / "000010.log", len(whole), 20)
-    found.cut()
+    torn_end = wal_check.find_torn_end(tmp_path)
+    assert torn_end == wal_check.TornEnd(tmp_path / "000010.log", len(whole), 20)
+    torn_end.cut()
     assert (tmp_path / "000010.log").read_bytes() == whole
     assert wal_check.find_torn_end(tmp_path) is None
 
@@ -339,8 +339,8 @@ def test_write_that_does_not_follow_the_one_before_it_is_damage(tmp_path):
     write_files(tmp_path, _8=whole, _9=write_log([write(6)]))
     assert wal_check.find_damage(tmp_path) is None
     write_files(tmp_path, _8=whole[: ends[-2]])
-    found = f"writes are missing in or before {tmp_path / '000009.log'}"
-    assert wal_check.find_damage(tmp_path) == found
+    message = f"writes are missing in or before {tmp_path / '000009.log'}"
+    assert wal_check.find_damage(tmp_path) == message
     zeros = bytes(BLOCK_BYTES - ends[0])
     write_files(tmp_path, _8=whole[: ends[0]] + zeros + write_log([write(3)]), _9=b"")
     assert wal_check.find_damage(tmp_path) is not None

@@ -7,11 +7,11 @@ from kv_app.errors import InternalError, StoreError
 
 def all_store_errors() -> list[type[StoreError]]:
     """Returns every error class that a client can see, ordered by status and code."""
-    found: list[type[StoreError]] = []
+    classes: list[type[StoreError]] = []
     queue = [*StoreError.__subclasses__()]
     while queue:
         error = queue.pop()
         if "code" in vars(error) or error is InternalError:
-            found.append(error)
+            classes.append(error)
         queue.extend(error.__subclasses__())
-    return sorted(found, key=lambda error: (error.http_status, error.code))
+    return sorted(classes, key=lambda error: (error.http_status, error.code))

@@ -100,7 +100,7 @@ class FakeClient:
     @property
     def entries(self) -> list[Entry]:
         """All entries that were sent, in the order of their sending."""
-        batches = [one.entries for one in self.frames if isinstance(one, Entries | Delayed)]
+        batches = [frame.entries for frame in self.frames if isinstance(frame, Entries | Delayed)]
         return [entry for batch in batches for entry in batch]
 
     @property

@@ -20,15 +20,15 @@ def open_one(folder: Path) -> dict[str, object]:
     """Opens a folder as a node does when it starts."""
     try:
         storage = open_storage(folder, "n", Role.FOLLOWER)
-        found = recover(storage, 1000)
+        recovered = recover(storage, 1000)
         storage.close()
     except StorageError as error:
         return {"refusal": str(error)}
-    remembered = list(found.idempotency.remembered(1 << 62))
+    remembered = list(recovered.idempotency.remembered(1 << 62))
     return {
         "notice": storage.notice,
-        "held": [found.held.contiguous, found.held.max_seq],
-        "values": found.state.values(),
+        "held": [recovered.held.contiguous, recovered.held.max_seq],
+        "values": recovered.state.values(),
         "keys": [write.idempotency_key for write in remembered],
         "cluster_id": storage.hard_state.cluster_id,
     }

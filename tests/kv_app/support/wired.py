@@ -182,7 +182,7 @@ class Wired:
     ) -> WiredChannel:
         """Opens a channel to a follower."""
         del headers, max_bytes
-        [node] = [one for one in self.followers if one.name in url]
+        [node] = [follower for follower in self.followers if follower.name in url]
         if not node.is_up:
             raise ConnectionRefusedError("nobody listens there")
         node.channel = WiredChannel(node, listener)
