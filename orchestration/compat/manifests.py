@@ -7,7 +7,7 @@ contain nothing else, so their spec is derived from them.
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any, cast, get_args
 
 import msgspec
 
@@ -97,7 +97,7 @@ def clusters_of_sweep(
     is_resized = name in ENGINES and ENGINES[name].axis == "size" and not is_attached
     sizes = [2 * k for k in scenario.get("quorums", ())] if is_resized else []
     return tuple(
-        replace(spec, ack=level if level in get_args(Ack) else "").with_followers(size)
+        replace(spec, ack=cast("Ack", level if level in get_args(Ack) else "")).with_followers(size)
         for level in acks
         for size in sizes or [followers]
     )

@@ -22,6 +22,7 @@ import psutil
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.commands.chaos import command as chaos
 from orchestration.engines.kv.client import NodeClient
 from orchestration.errors import ClusterError
 from orchestration.system import processes
@@ -221,6 +222,23 @@ def here_and_now(folder):
         known = manifest[part].keys() - {"quorumeter"}
         manifest[part] |= {name: now[name] for name in known & now.keys()}
     path.write_text(json.dumps(manifest))
+
+
+def test_a_chaos_run_is_resumed_with_its_plan(tmp_path, monkeypatch):
+    folder = shutil.copytree(run_in(HERE / "af77791e" / "chaos"), tmp_path / "chaos" / "old")
+    here_and_now(folder)
+    before = json.loads((folder / "manifest.json").read_text())
+    started = []
+    monkeypatch.setattr(chaos, "_check_engine", lambda _: None)
+    monkeypatch.setattr(chaos, "_on_cluster", lambda cluster_run, *_: started.append(cluster_run))
+    assert run(["chaos", "--resume", str(folder), "--kills", "1", "--quiet"]) == 1
+    specs = {cluster_run.plan.cluster for cluster_run in started}
+    assert [(spec.engine, spec.ack, spec.delay_ms) for spec in specs] == [
+        ("postgres", "fsync", (1, 3))
+    ]
+    after = json.loads((folder / "manifest.json").read_text())
+    assert after["plan"] == before["plan"] | {"kills": 1}
+    assert before.keys() <= after.keys()
 
 
 def test_a_stopped_sweep_is_finished_or_says_why_not(stored, monkeypatch, capsys):

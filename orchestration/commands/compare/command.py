@@ -23,7 +23,7 @@ from orchestration.config.request import DEFAULT_OUT
 from orchestration.errors import ExitCode, UsageError
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
-from orchestration.runner.run_types import kind_of
+from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
 from orchestration.system.files import replace_file
@@ -75,7 +75,7 @@ def exit_code(comparison: Comparison) -> ExitCode:
 
 def read(run_dir: Path) -> Run:
     """The run in a folder; refuses kinds that cannot be compared."""
-    if why := kind_of(run_dir).why_incomparable:
+    if why := run_type_of(run_dir).why_incomparable:
         raise UsageError(f"{run_dir} is {why}.")
     try:
         return read_run(run_dir)

@@ -18,7 +18,7 @@ from orchestration.report import sections
 from orchestration.report.charts import GREY, MANY_KS
 from orchestration.report.document import Chart, Column, Document, Prose, Table, Terms, words
 from orchestration.report.sections import STAMP_TONES
-from orchestration.runner.run_types import Kind
+from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.text import ABSENT, count, exact, fixed, latency_decimals
@@ -458,7 +458,7 @@ def conclude(summary: SaturationSummary, **_: bool) -> tuple[ExitCode, str]:
     return OF_VERDICT[summary.verdict], summary.headline if summary.verdict == "unknown" else ""
 
 
-KIND = Kind(
+RUN_TYPE = RunType(
     read=read,
     summarise=summarise,
     document=document,

@@ -536,6 +536,15 @@ def test_plan_of_a_run_survives_its_manifest(tmp_path, is_released):
         assert chaos_results.read(run.folder.path).manifest.plan == plan
 
 
+def test_resume_does_not_take_over_a_data_folder_of_the_user(tmp_path, capsys):
+    """The run would remove that folder at its end."""
+    run = create_run(tmp_path, make_plan(chaos_request(acks=("fsync",)), fresh_seed=1))
+    run.record()
+    run.folder.node_data.mkdir()
+    assert run_command(["chaos", "--resume", str(run.folder.path)]) == 64
+    assert "did not create that folder" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(
     ("engine", "followers", "losses"),
     [
