@@ -11,7 +11,7 @@ from msgspec.structs import asdict, replace
 from orchestration.analysis.links import Link
 from orchestration.cli.main import run as run_command
 from orchestration.commands.chaos import command, results
-from orchestration.commands.chaos.campaign import FinalState, Stage, judge_part
+from orchestration.commands.chaos.campaign import ClusterRun, FinalState, judge_part
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.report import document
 from orchestration.commands.chaos.results import _completed, summarise
@@ -58,9 +58,9 @@ def checked(tmp_path, rounds, *lost_at_ms):
     ]
     write_history(tmp_path / "clients.jsonl", writes)
     plan = make_plan(chaos_request(quorums="1"), fresh_seed=1)
-    stage = Stage(plan, RunFolder(path=tmp_path, root=tmp_path), 0, 1, SignalGuard())
+    cluster_run = ClusterRun(plan, RunFolder(path=tmp_path, root=tmp_path), 0, 1, SignalGuard())
     state = FinalState({f"once-{at_ms}": "v" for at_ms in kept_at_ms}, "match", "")
-    return run_of(*judge_part(stage, rounds, [str(tmp_path / "clients.jsonl")], state))
+    return run_of(*judge_part(cluster_run, rounds, [str(tmp_path / "clients.jsonl")], state))
 
 
 @pytest.mark.parametrize(
@@ -118,8 +118,8 @@ def test_fault_that_is_not_counted_has_a_reason(tmp_path):
     reason = "1 fault that did not occur while writes were in flight"
     assert first_row(run)["failovers with data loss"] == "0 of 1"
     assert reason in notes_of(run)
-    stage = Stage(run.manifest.plan, RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard())
-    assert reason in command._describe_part(stage, run.rounds, run.parts[0])
+    cluster_run = ClusterRun(run.manifest.plan, RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard())
+    assert reason in command._describe_part(cluster_run, run.rounds, run.parts[0])
 
 
 def test_stale_reads_beside_a_valid_verdict_are_explained():
@@ -255,7 +255,7 @@ def test_leader_alone_in_its_zone_gets_a_new_cluster_for_each_fault():
     request = chaos_request(links=(link, link), quorums="0,1", kills=2, faults="zone")
     plan = make_plan(request, fresh_seed=1)
     assert plan.clusters() == [(0, 1), (0, 1), (1, 1), (1, 1)]
-    assert plan.strikes(1, 2, 1)[0].followers == ()
+    assert plan.planned_faults(1, 2, 1)[0].followers == ()
     assert [plan.keeps_writes(k) for k in plan.quorums] == [False, True]
 
 
@@ -271,7 +271,7 @@ def stored(tmp_path):
     """The folder of a run on this machine that has no faults yet."""
     folder = RunFolder(tmp_path / "chaos" / "20260101T000000Z", tmp_path)
     folder.path.mkdir(parents=True)
-    command._write(folder, command.make_manifest(folder, make_plan(ChaosRequest(), fresh_seed=1)))
+    command.create_run(folder, make_plan(ChaosRequest(), fresh_seed=1)).record()
     return folder.path
 
 

@@ -12,7 +12,7 @@ from html.parser import HTMLParser
 import pytest
 
 from orchestration.analysis import stats
-from orchestration.commands.sweep.report import KIND as SWEEP
+from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
 from orchestration.load.contract.results import decode_histogram
 from orchestration.runs.folder import publish
 from orchestration.runs.records import UnreadableRunError, read_run

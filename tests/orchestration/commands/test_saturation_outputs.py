@@ -7,8 +7,8 @@ import re
 import pytest
 
 from orchestration.commands.saturate import report as saturate_report
-from orchestration.commands.saturate.report import KIND as SATURATE
-from orchestration.runs.folder import kind_of
+from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
+from orchestration.runs.folder import run_type_name
 from orchestration.runs.records import UnreadableRunError
 from tests.orchestration.commands.test_files import Page
 from tests.orchestration.report import simulated
@@ -46,16 +46,16 @@ def test_run_is_drawn_the_same_again(folder):
 def test_runs_are_told_apart(folder, tmp_path):
     """A sweep is no saturation run, and neither is nothing."""
     write_run(folder, goal(), [])
-    assert kind_of(folder) == "saturate"
+    assert run_type_name(folder) == "saturate"
     sweep = simulated.write_run(tmp_path / "sweep", [])
-    assert kind_of(sweep) == "sweep"
-    assert kind_of(tmp_path) == "sweep"
+    assert run_type_name(sweep) == "sweep"
+    assert run_type_name(tmp_path) == "sweep"
     with pytest.raises(UnreadableRunError, match="not a run of quorumeter saturate"):
         SATURATE.write(sweep)
     (sweep / "manifest.json").write_text(
         json.dumps(simulated.manifest(saturation={"objective": 5}))
     )
-    assert kind_of(sweep) == "sweep"
+    assert run_type_name(sweep) == "sweep"
     with pytest.raises(UnreadableRunError, match="damaged"):
         SATURATE.write(sweep)
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orchestration.commands.saturate import report as saturate_report
 from orchestration.commands.saturate import results as saturate_results
-from orchestration.commands.saturate.report import KIND as SATURATE
+from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.commands.saturate.results import SearchRun, summarise
 from orchestration.findings.validity import judge_answers
 from orchestration.runs.records import read_run
