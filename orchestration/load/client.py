@@ -146,16 +146,16 @@ class Leader:
 def _series_of_calls(function: Callable[[], Any]) -> Series:
     """Runs a function in a greenlet, and yields the operations that it calls on `Leader`."""
     caller = greenlet(function)
-    found = caller.switch()
+    call = caller.switch()
     while not caller.dead:
         try:
-            outcome = yield found
+            outcome = yield call
         except Exception as error:  # noqa: BLE001 - the function handles it
-            found = caller.throw(error)
+            call = caller.throw(error)
         else:
-            found = caller.switch(outcome)
-    if isinstance(found, Generator):  # a function of the current kind
-        yield from found
+            call = caller.switch(outcome)
+    if isinstance(call, Generator):  # the function returned a `Series` itself
+        yield from call
 
 
 # --------------------------------------------------------------------------------------------------
@@ -186,7 +186,7 @@ def now_ns() -> int:
 def _select_on_windows(
     reads: Sequence[int], writes: Sequence[int], _: Sequence[int], timeout_s: float
 ) -> tuple[Sequence[int], Sequence[int], Sequence[int]]:
-    """As `select` elsewhere: Windows needs a socket, and lists failed connections apart."""
+    """Emulates POSIX `select`. Windows needs a socket, and lists failed connects separately."""
     if not (reads or writes):
         _sleep(timeout_s)
         return (), (), ()
@@ -222,16 +222,16 @@ def _ask_for_short_time_slices() -> None:
     if (policy := os.sched_getscheduler(0)) != os.SCHED_OTHER:
         return  # the user has chosen another policy
     nice = os.getpriority(os.PRIO_PROCESS, 0)
-    wanted = _SCHEDULING.pack(_SCHEDULING.size, policy, 0, nice, 0, SLICE_NS, 0, 0)
-    ctypes.CDLL(None).syscall(number, 0, wanted, 0)  # older kernels ignore the slice or refuse
+    attributes = _SCHEDULING.pack(_SCHEDULING.size, policy, 0, nice, 0, SLICE_NS, 0, 0)
+    ctypes.CDLL(None).syscall(number, 0, attributes, 0)  # older kernels ignore the slice or refuse
 
 
 # --------------------------------------------------------------------------------------------------
 # Sends requests for any number of users from one greenlet, and times them.
 
-# How long answers may stay unread if the system records when they arrived. To read several at once
+# How long responses may stay unread if the system records their arrival. Reading several at once
 # saves wake-ups, and does not change the measured times.
-PATIENCE_NS = NS_PER_MS
+MAX_UNREAD_NS = NS_PER_MS
 # A sleep ends 50 to 100 us late even on idle cores, and a quick store answers in that time. So the
 # process wakes early and polls the clock, for at most this share of the wait; on Windows, where
 # sleeps end only at ticks, up to half of it.
@@ -243,11 +243,11 @@ STEP_NS = 500
 
 
 class Client(ABC):
-    """Carries requests to an engine's nodes and records when they are answered.
+    """Sends requests to an engine's nodes and records when the responses arrive.
 
     One greenlet sends, and calls `sleep_until` or `wait_for_answers` in between; only these calls
     read answers and run other greenlets. A greenlet for each request would take more than 150 us of
-    processor time: at 3,000 requests/s half a core, which the store would lack.
+    CPU time. At 3,000 requests/s that is half a core, which the store could not use.
 
     Attributes:
         finished: requests that have ended since the caller last emptied this list.
@@ -265,7 +265,7 @@ class Client(ABC):
         self._next_read_ns = 0
         # An estimate of how late a sleep ends.
         self._lateness_ns = TICK_NS
-        # Series and partly sent requests: their next step must not wait for `PATIENCE_NS`.
+        # Series and partly sent requests: their next step must not wait for `MAX_UNREAD_NS`.
         self._urgent_steps = 0
         self._reads: Sequence[int] = self._others.fds
         self._writes: Sequence[int] = ()
@@ -283,7 +283,7 @@ class Client(ABC):
 
     @abstractmethod
     def prepare(self, write_quorum: int | None) -> None:
-        """As `WireProtocol.prepare`; raises a DriverError if the target does not answer."""
+        """As `WireProtocol.prepare`; raises a DriverError if the target is unreachable."""
 
     @abstractmethod
     def followers(self) -> list[str]:
@@ -302,16 +302,16 @@ class Client(ABC):
         self._others.close()
 
     def lag_ms(self) -> float:
-        """How late the other greenlets ran, 99th percentile."""
+        """The 99th percentile of the other greenlets' scheduling lag."""
         return self._others.late.percentiles_ns((99,))[0] / NS_PER_MS
 
     def ask(self, operation: Any) -> Any:
-        """Carries out one operation; returns its outcome or raises its DriverError."""
+        """Executes one operation; returns its outcome or raises its DriverError."""
         (outcome,) = self.ask_all([operation])
         return outcome
 
     def ask_all(self, operations: Iterable[Any], *, at_once: int = 1) -> list[Any]:
-        """Carries out operations, `at_once` at a time, and returns their outcomes in any order.
+        """Executes operations, `at_once` at a time, and returns their outcomes in any order.
 
         Raises the first failure, and then sends no further operations.
         """
@@ -337,7 +337,7 @@ class Client(ABC):
         """Returns at `due_ns`.
 
         Reads the answers that arrive meanwhile. If the system records their arrival, the last ones
-        may stay unread for `PATIENCE_NS`.
+        may stay unread for `MAX_UNREAD_NS`.
         """
         others = self._others
         wait_ns = due_ns - now_ns()
@@ -348,7 +348,7 @@ class Client(ABC):
                 self._take_turn()
             elif left_ns <= 0:
                 break
-            elif left_ns < PATIENCE_NS and self.has_arrival_times and not self._urgent_steps:
+            elif left_ns < MAX_UNREAD_NS and self.has_arrival_times and not self._urgent_steps:
                 _sleep(left_ns / NS_PER_S)  # blocks all greenlets
             else:
                 self._wait(min(left_ns, others.next_turn_ns - at_ns))
@@ -385,11 +385,11 @@ class Client(ABC):
         """Ends the requests that have been answered, and drops closed connections."""
         self._receive()
         if self.has_arrival_times:
-            self._next_read_ns = now_ns() + PATIENCE_NS
+            self._next_read_ns = now_ns() + MAX_UNREAD_NS
 
     @abstractmethod
     def _receive(self) -> None:
-        """Takes all data that has arrived, without waiting."""
+        """Reads all data that has arrived, without waiting."""
 
     def _end(self, exchange: Exchange, end_ns: int) -> None:
         exchange.end_ns = end_ns

@@ -70,8 +70,8 @@ class ClusterPage:
     def _answer(self, request: Request) -> Answer | None:
         """None passes the request on to Locust."""
         method, path = request.method, request.path
-        if why := why_foreign(method, path, dict(request.headers), own_names=self._names):
-            return _refusal(why)
+        if reason := why_foreign(method, path, dict(request.headers), own_names=self._names):
+            return _refusal(reason)
         # Browsers share cookies among all ports of a host.
         cookie = f"quorumeter-{request.environ['SERVER_PORT']}"
         may_act = not self._secret or _is_same(request.cookies.get(cookie), self._secret)
@@ -82,13 +82,13 @@ class ClusterPage:
         if method == "GET" and path in FILES:
             if self._secret and _is_same(request.args.get("secret"), self._secret):
                 # The redirect takes the secret out of the address bar, which a class may see.
-                baked = f"{cookie}={self._secret}; Path=/; HttpOnly; SameSite=Lax"
-                return HTTPStatus.SEE_OTHER, b"", {"Location": path, "Set-Cookie": baked}
-            file, kind = FILES[path]
+                set_cookie = f"{cookie}={self._secret}; Path=/; HttpOnly; SameSite=Lax"
+                return HTTPStatus.SEE_OTHER, b"", {"Location": path, "Set-Cookie": set_cookie}
+            file, content_type = FILES[path]
             return (
                 HTTPStatus.OK,
                 file.read_bytes(),
-                {"Content-Type": kind, "May-Act": f"{may_act:d}"},
+                {"Content-Type": content_type, "May-Act": f"{may_act:d}"},
             )
         key = request.headers.get("Authorization")
         if path == live.STEER_PATH and _is_same(key, os.environ[live.KEY_VARIABLE]):
@@ -100,18 +100,18 @@ class ClusterPage:
         return HTTPStatus.ACCEPTED, b"", {}
 
 
-def _refusal(why: str) -> Answer:
-    body = msgspec.json.encode({"success": False, "message": why})
+def _refusal(reason: str) -> Answer:
+    body = msgspec.json.encode({"success": False, "message": reason})
     return HTTPStatus.FORBIDDEN, body, {"Content-Type": "application/json"}
 
 
-def _is_same(given: str | None, secret: str) -> bool:
-    return hmac.compare_digest((given or "").encode(), secret.encode())
+def _is_same(candidate: str | None, secret: str) -> bool:
+    return hmac.compare_digest((candidate or "").encode(), secret.encode())
 
 
 def send(message: live.Message) -> None:
     """Passes a message on to ``quorumeter web``."""
-    with suppress(OSError):  # it has ended
+    with suppress(OSError):  # it has exited
         sys.stdout.buffer.write(json_lines.encode(message))
         sys.stdout.buffer.flush()
 

@@ -68,7 +68,7 @@ if TYPE_CHECKING:
 USAGE_EXIT_CODE = 2
 FAILED_EXIT_CODE = 1
 FORBIDDEN = 403
-# Messages from a load process: the counts of one second; its result; why it cannot start or go on.
+# Messages from a load process: the counts of one second; its result; why it failed.
 _SECOND_MESSAGE = "load_second"
 _FINISHED_MESSAGE = "load_finished"
 _REFUSED_MESSAGE = "load_refused"
@@ -76,8 +76,8 @@ _REFUSED_MESSAGE = "load_refused"
 _STOP_MESSAGE = "load_stop"
 # ``trials/locust.py`` kills Locust 3 s after it has asked it to stop.
 STOP_TIMEOUT_S = 1.5
-# How long a node may take to say whether it leads.
-LOOK_TIMEOUT_S = 1.0
+# How long a node may take to report whether it is the leader.
+PROBE_TIMEOUT_S = 1.0
 # Errors that keep a run from starting; their text is shown to the user.
 _REFUSALS = (ValueError, OSError, DriverError)
 
@@ -94,7 +94,7 @@ class _State:
         has_all: set once all of them have.
         is_stopping: whether Locust is already ending the run.
         nodes: the addresses of the leader and, if the engine reports them, of its followers.
-        is_looking: whether `_follow_leader` is running.
+        is_finding_leader: whether `_follow_leader` is running.
         has_listeners: whether a user's program listens to Locust's `request` event.
         listener_calls: greenlets that fire this event.
         origin: scheme, host and port of the store that was named at the start. Only this store and
@@ -107,7 +107,7 @@ class _State:
     has_all: Event = field(default_factory=Event)
     is_stopping: bool = False
     nodes: tuple[str, ...] = ()
-    is_looking: bool = False
+    is_finding_leader: bool = False
     has_listeners: bool = False
     listener_calls: Group = field(default_factory=Group)
     origin: str | None = None
@@ -182,7 +182,7 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
 
 
 def _fill_form(environment: Environment, web_ui: WebUI) -> dict[str, Any]:
-    """Has the form show the values in force; Locust would show those of its command line."""
+    """Makes the form show the current values; Locust would show those of its command line."""
     shown = web_ui.template_args.get("extra_options", {})
     for name in FORM_FIELDS & shown.keys():
         shown[name]["default_value"] = getattr(environment.parsed_options, name)
@@ -212,10 +212,10 @@ def _refuse_foreign(web_ui: WebUI) -> Response | None:
     if _is_before_login(web_ui):
         return None
     names = None if web_ui.web_login else own_names(web_ui.host)
-    why = why_foreign(request.method, request.path, dict(request.headers), own_names=names)
-    if why is None:
+    reason = why_foreign(request.method, request.path, dict(request.headers), own_names=names)
+    if reason is None:
         return None
-    response: Response = jsonify({"success": False, "message": why})
+    response: Response = jsonify({"success": False, "message": reason})
     response.status_code = FORBIDDEN
     return response
 
@@ -265,7 +265,7 @@ def _on_test_start(environment: Environment, **_: object) -> None:
     if is_worker:
         state.origin = getattr(options, "store_origin", None)
     else:
-        # The workers get these options with the order to start. Without a share they do not start.
+        # The workers get these options with the start message. Without a share they do not start.
         options.load_shares = {}
         options.store_origin = state.origin
     try:
@@ -321,12 +321,12 @@ def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
 
     def find_listener() -> OnRequests | None:
         state.has_listeners = _has_listeners(environment)
-        tell = partial(state.listener_calls.spawn, _tell_each, environment)
-        return (lambda ended: tell([*ended])) if state.has_listeners else None
+        notify = partial(state.listener_calls.spawn, _fire_request_events, environment)
+        return (lambda ended: notify([*ended])) if state.has_listeners else None
 
     def on_second(row: TimelineRow, ended: Mapping[str, Ended]) -> None:
         if not state.has_listeners:
-            tell_locust(environment, ended)
+            update_locust_stats(environment, ended)
         runner.send_message(_SECOND_MESSAGE, {"process": share.index, "row": list(row)})
         if cluster_page.IS_WANTED:
             _send_offered(environment)
@@ -335,8 +335,8 @@ def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
             return
         # If the web form is sent during a run, Locust changes its options but fires no event.
         state.run.change_rate(plan_from(vars(environment.parsed_options)).rate_per_s)
-        if row.errors and not row.ok and not state.is_looking:
-            state.is_looking = True
+        if row.errors and not row.ok and not state.is_finding_leader:
+            state.is_finding_leader = True
             gevent.spawn(_follow_leader, environment, state.run)
 
     return Run(
@@ -391,18 +391,18 @@ def _follow_leader(environment: Environment, run: Run) -> None:
         for target in sorted(state.nodes, key=lambda node: node == run.target):
             with (
                 suppress(*_REFUSALS),
-                closing(open_client(engine, target, token, LOOK_TIMEOUT_S)) as client,
+                closing(open_client(engine, target, token, PROBE_TIMEOUT_S)) as client,
             ):
                 client.prepare(None)  # raises an error if this node is a follower
                 run.lead(target)
                 return
     finally:
-        state.is_looking = False
+        state.is_finding_leader = False
 
 
 def _on_done(environment: Environment, error: Exception | None) -> None:
     if error is None:
-        gevent.spawn(_hand_in, environment)
+        gevent.spawn(_submit_result, environment)
         return
     _abort(environment, f"The locustfile raised an exception: {error!r}", FAILED_EXIT_CODE, error)
 
@@ -447,7 +447,7 @@ def _token_for(environment: Environment, url: str) -> str | None:
     return os.environ.get("CLUSTER_TOKEN") or None
 
 
-def _hand_in(environment: Environment) -> None:
+def _submit_result(environment: Environment) -> None:
     """Ends the run of this process, if there is one, and sends its result."""
     state, runner = _state(environment), environment.runner
     run, state.run = state.run, None
@@ -487,15 +487,15 @@ def _on_finished(environment: Environment, msg: Any, **_: object) -> None:
 
 def _on_stop(environment: Environment, **_: object) -> None:
     """Ends this worker's run, since the master ends the test early."""
-    _hand_in(environment)
+    _submit_result(environment)
 
 
 def _on_refused(environment: Environment, msg: Any, **_: object) -> None:
-    """Ends the test if a worker cannot start or go on: its share of the load would be missing."""
+    """Ends the test if a worker cannot start or continue: its part of the load would be missing."""
     machine = msg.node_id.rpartition("_")[0]
     message, exit_code = msg.data
-    what = "did not start" if exit_code == USAGE_EXIT_CODE else "failed"
-    _abort(environment, f"The worker on {machine} {what}: {message}", exit_code)
+    failure = "did not start" if exit_code == USAGE_EXIT_CODE else "failed"
+    _abort(environment, f"The worker on {machine} {failure}: {message}", exit_code)
 
 
 def _end(environment: Environment) -> None:
@@ -514,7 +514,7 @@ def _abort(
     exit_code: int = USAGE_EXIT_CODE,
     error: Exception | None = None,
 ) -> None:
-    """Logs why the run cannot start or go on, and ends the test; a worker asks its master to."""
+    """Logs why the run cannot start or continue, and ends the test; a worker asks its master to."""
     logger.error("%s", message, exc_info=error)
     runner = environment.runner
     if isinstance(runner, WorkerRunner):
@@ -534,7 +534,7 @@ def _on_test_stop(environment: Environment, **_: object) -> None:
     state, runner = _state(environment), environment.runner
     state.is_stopping = True
     if not isinstance(runner, MasterRunner):
-        _hand_in(environment)
+        _submit_result(environment)
     elif getattr(environment.parsed_options, "load_shares", None) and not state.has_all.is_set():
         runner.send_message(_STOP_MESSAGE)
         state.has_all.wait(STOP_TIMEOUT_S)
@@ -542,7 +542,7 @@ def _on_test_stop(environment: Environment, **_: object) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
-# Feeds Locust's own statistics, once a second instead of once a request.
+# Feeds Locust's own statistics, once per second instead of once per request.
 #
 # They are only a live display, which rounds 1,234 ms to 1,200. All results come from `recorder.py`.
 #
@@ -557,7 +557,7 @@ def _has_listeners(environment: Environment) -> bool:
     return any(handler.__module__ != Runner.__module__ for handler in handlers)
 
 
-def _tell_each(environment: Environment, exchanges: Iterable[Exchange]) -> None:
+def _fire_request_events(environment: Environment, exchanges: Iterable[Exchange]) -> None:
     """Fires an event for each request; its `context` is for listeners of earlier versions."""
     for exchange in exchanges:
         environment.events.request.fire(
@@ -570,7 +570,7 @@ def _tell_each(environment: Environment, exchanges: Iterable[Exchange]) -> None:
         )
 
 
-def tell_locust(environment: Environment, ended: Mapping[str, Ended]) -> None:
+def update_locust_stats(environment: Environment, ended: Mapping[str, Ended]) -> None:
     """Adds one second's requests to Locust's statistics."""
     stats = environment.stats
     for operation, part in ended.items():

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 # From the first user's start to the first arrival: time to prepare.
 START_LEAD_NS = 20 * NS_PER_MS
 TIMELINE_INTERVAL_NS = NS_PER_S
-# Up to this share of answers may lack the arrival time, such as the first ones.
+# Up to this fraction of responses may lack the arrival time, such as the first ones.
 MOST_WITHOUT_TIME = 0.001
 
 logger = logging.getLogger(__name__)
@@ -95,7 +95,7 @@ class Run:
         self._streams = 0
         self._has_idle_users = False
         self._measurement: _Measurement | None = None
-        # Locust's modules stay for good: unfrozen, each full garbage collection would go through
+        # Locust's modules are never freed. Unless frozen, each full garbage collection would scan
         # all of them, and delay requests by tens of milliseconds.
         gc.collect()
         gc.freeze()
@@ -324,7 +324,7 @@ def _log_summary(result: TrialResult) -> None:
 
 # This long after the schedule's end every request has been answered, or timed out.
 DRAIN_LIMIT_NS = round((CLIENT_TIMEOUT_S + 1) * NS_PER_S)
-# Requests are made, and recorded, 16 at a time: so the processor has this code in its caches for 15
+# Requests are created and recorded 16 at a time, so that this code is in the CPU's caches for 15
 # of them. Larger batches would delay the requests that are due meanwhile.
 BATCH = 16
 # A batch ends early once it is 20 ms ahead: its requests could not choose keys inserted meanwhile.
@@ -381,7 +381,7 @@ class OpenLoop:
         self._judged = 0
 
     def _judge(self, read: int) -> None:
-        """Has `WaitingClients` judge the earlier requests, by the first `read` answers."""
+        """Has `WaitingClients` classify the earlier requests, using the first `read` responses."""
         if read > self._judged:
             self._clients.judge(self._client.finished[self._judged : read])
             self._judged = read
@@ -390,15 +390,15 @@ class OpenLoop:
         self, start_ns: int, offsets_ns: Iterator[int], next_request: Callable[[], Request]
     ) -> Iterator[Exchange]:
         """Makes requests shortly before they are due, so that response times do not include it."""
-        made: list[Exchange] = []
+        batch: list[Exchange] = []
         for offset_ns in offsets_ns:
             exchange = Exchange(next_request(), start_ns + offset_ns)
             self._client.make_ready(exchange)
-            made.append(exchange)
-            if len(made) >= BATCH or made[-1].intended_ns > now_ns() + AHEAD_NS:
-                yield from made
-                made.clear()
-        yield from made
+            batch.append(exchange)
+            if len(batch) >= BATCH or batch[-1].intended_ns > now_ns() + AHEAD_NS:
+                yield from batch
+                batch.clear()
+        yield from batch
 
 
 class User:

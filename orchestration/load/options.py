@@ -31,7 +31,9 @@ def _name_of(setting: Field[Any]) -> str:
 _IN_GROUPS = sorted(fields(LoadPlan), key=lambda setting: setting.metadata["group"])
 SETTINGS = {_name_of(setting): setting for setting in _IN_GROUPS}
 # What a request may set, even if the scenario's form does not show it.
-FORM_FIELDS = {name for name, one in SETTINGS.items() if one.metadata.get("is_in_form", True)}
+FORM_FIELDS = {
+    name for name, setting in SETTINGS.items() if setting.metadata.get("is_in_form", True)
+}
 
 OLD_WORDS: dict[str, str] = {}
 """Old names and values on this process's command line, each with the new one."""
@@ -47,17 +49,17 @@ def add_options(
         defaults: a scenario's defaults of these and of Locust's options, as text.
         left_out: options that the form does not show.
     """
-    plain = LoadPlan().options
+    plan_defaults = LoadPlan().options
     # Not in an argument group: Locust's form leaves out groups.
     for name, setting in SETTINGS.items():
-        about = setting.metadata
+        metadata = setting.metadata
         more: dict[str, Any] = {"type": _checked(name, setting)}
-        if "choices" in about:
-            more["choices"] = list(about["choices"])
+        if "choices" in metadata:
+            more["choices"] = list(metadata["choices"])
         parser.add_argument(
-            about["option"],
-            default=plain[about["option"]],
-            help=about["help"],
+            metadata["option"],
+            default=plan_defaults[metadata["option"]],
+            help=metadata["help"],
             include_in_web_ui=name in FORM_FIELDS - {*left_out},
             **more,
         )
@@ -101,8 +103,10 @@ class _OldName(argparse.Action):
 def plan_from(values: Mapping[str, Any]) -> LoadPlan:
     """The plan with the values of options or form fields; a ValueError names an invalid one."""
     values = renamed.settings(values, renamed.LOAD_SETTINGS)
-    given = {name: setting for name, setting in SETTINGS.items() if name in values}
-    fields: dict[str, Any] = {one.name: _parsed(one, values[name]) for name, one in given.items()}
+    present = {name: setting for name, setting in SETTINGS.items() if name in values}
+    fields: dict[str, Any] = {
+        setting.name: _parsed(setting, values[name]) for name, setting in present.items()
+    }
     return LoadPlan(**fields)
 
 
@@ -163,21 +167,21 @@ def why_foreign(
         headers: by their names, in any case.
         own_names: the host names of the UI, which may also be called by IP address. So a site whose
             name was made to point here (DNS rebinding) is refused. None if users have to log in:
-            then any name will do.
+            then any name is accepted.
     """
-    sent = {name.lower(): value for name, value in headers.items()}
-    host = sent.get("host", "")
+    lowercase_headers = {name.lower(): value for name, value in headers.items()}
+    host = lowercase_headers.get("host", "")
     if own_names is not None and not _is_own(host, own_names):
         return (
             f"The web UI does not accept the host name {host!r}. Open it by IP address or as "
             "localhost, or restart it and pass that name to --web-host."
         )
-    origin = sent.get("origin")
+    origin = lowercase_headers.get("origin")
     if origin is not None and urlsplit(origin).netloc.lower() != host.lower():
         return f"Cross-origin requests from {origin!r} are not allowed. Open the web UI directly."
     is_page = method == "GET" and path in {"/", PAGE_PATH, PAGE_PATH.rstrip("/")}
-    is_link = is_page and sent.get("sec-fetch-mode") == "navigate"
-    if sent.get("sec-fetch-site", "none") not in OWN_SITES and not is_link:
+    is_link = is_page and lowercase_headers.get("sec-fetch-mode") == "navigate"
+    if lowercase_headers.get("sec-fetch-site", "none") not in OWN_SITES and not is_link:
         return "Requests from other sites are not allowed. Open the web UI directly."
     return None
 

@@ -1,6 +1,6 @@
 """Records the requests of one process, and writes a trial's files.
 
-To record a request takes a few microseconds and no memory: latencies are counts per bucket of an
+Recording a request takes a few microseconds and no memory: latencies are counts per bucket of an
 HdrHistogram.
 """
 
@@ -150,8 +150,8 @@ class Recorder:
         ok = response.total
         errors = sum(failed.total for part in ended.values() for failed in part.errors.values())
         # Without a success there is no latency; 0 would look like the best one.
-        found_ns = response.percentiles_ns((50, 95, 99, 100)) if ok else [math.nan] * 4
-        p50_ns, p95_ns, p99_ns, max_ns = found_ns
+        percentiles_ns = response.percentiles_ns((50, 95, 99, 100)) if ok else [math.nan] * 4
+        p50_ns, p95_ns, p99_ns, max_ns = percentiles_ns
         row = TimelineRow(
             t_s=(at_ns - self._start_ns) / NS_PER_S,
             offered=ok + errors + dropped + in_flight - before,
@@ -170,7 +170,7 @@ class Recorder:
     def result(
         self, unfinished: Iterable[Exchange] = (), stopped_ns: int | None = None
     ) -> TrialResult:
-        """The process's result, without the figures of the load generator itself.
+        """The process's result, without the metrics of the load generator itself.
 
         Args:
             unfinished: requests that are still in flight.

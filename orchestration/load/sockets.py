@@ -192,9 +192,9 @@ class SocketClient(Client):
         """Begins to connect to the first of these addresses."""
         try:
             if not addresses:
-                found = _find_addresses(*node.protocol.address, type=socket.SOCK_STREAM)
+                resolved = _find_addresses(*node.protocol.address, type=socket.SOCK_STREAM)
                 addresses = node.addresses = [
-                    (family, address) for family, _, _, _, address in found
+                    (family, address) for family, _, _, _, address in resolved
                 ]
             (family, address), *others = addresses
             opened = _Socket(family, socket.SOCK_STREAM)
@@ -469,13 +469,13 @@ class EpollWatch:
         self._epoll.modify(fd, _WRITE)
 
     def remove(self, fd: int) -> None:
-        """Has to be called before the socket is closed."""
+        """Must be called before the socket is closed."""
         self._epoll.unregister(fd)
 
     def ready(self) -> list[tuple[int, int]]:
         """The sockets that can be read or written now; the second number is epoll's."""
-        found: list[tuple[int, int]] = self._poll(0)
-        return found
+        events: list[tuple[int, int]] = self._poll(0)
+        return events
 
     def close(self) -> None:
         self._epoll.close()
@@ -512,7 +512,7 @@ class SelectWatch:
 
 
 # --------------------------------------------------------------------------------------------------
-# Carries the operations of a `Driver`, which blocks, in greenlets.
+# Executes the operations of a `Driver`, which blocks, in greenlets.
 
 # How often the drivers' greenlets have their turn: the resolution of their timers.
 TURN_NS = NS_PER_MS
@@ -590,7 +590,7 @@ def open_client(
     engine: str, target: str, token: str | None = None, timeout_s: float = CLIENT_TIMEOUT_S
 ) -> Client:
     """The client of an engine, not connected yet; a `Driver` ignores `timeout_s`."""
-    kind = client_of(engine)
-    if issubclass(kind, WireProtocol):
-        return SocketClient(kind, target, token, timeout_s=timeout_s)
-    return GreenletClient(kind(target, token), token)
+    client_class = client_of(engine)
+    if issubclass(client_class, WireProtocol):
+        return SocketClient(client_class, target, token, timeout_s=timeout_s)
+    return GreenletClient(client_class(target, token), token)

@@ -16,13 +16,13 @@ from orchestration.runs.records import MachineUse, Stamp, TrialLatency
 
 # At most this share of a reported latency may be due to the load generator or to a busy machine.
 FOREIGN_SHARE: Final = 0.2
-# If a smaller share of the planned requests has ended, the schedule was not kept.
+# If a smaller fraction of the planned requests has completed, the load fell behind schedule.
 ACCOUNTED_SHARE: Final = 0.95
 BUSY_CPU_SHARE: Final = 0.95
 # By Little's law, rate x response time requests are open on average. If this many times more are
 # open at the end of a trial, the backlog was growing.
 BACKLOG_RATIO: Final = 1.2
-# A few more open requests are chance: at low rates the average is below one.
+# A few more open requests are noise: at low rates the average is below one.
 LEAST_BACKLOG: Final = 10
 # Percentiles cover only the requests that succeeded. With more than 1% of errors, the requests that
 # failed are the ones that a p99 is about.
@@ -148,7 +148,7 @@ def core_wait_share(evidence: Evidence) -> float | None:
     - For a write, a node has to get a core only once or twice, and waits as long as on average. A
       leader gets one most often for acknowledgments beyond the k-th: writes do not wait for these.
 
-    In 95% of 300 simulated loads on two cores, the estimate is on the right side of 20%.
+    In 95% of 300 simulated loads on two cores, the estimate is on the correct side of 20%.
     """
     machine, service_ms = evidence.machine, evidence.service_ms.mean
     # How often the leader has to get a core for a write: to append it, and with k > 0 to commit it.
@@ -188,13 +188,13 @@ def usually_open(rate_per_s: float, response_s: float, window_s: float) -> float
     """How many requests are in flight on average, by Little's law.
 
     The law holds for a steady load. If response times are longer than the window, a queue has grown
-    in it, and the law would call any queue usual: so they count as long as the window.
+    in it, and the law would explain any queue. So they are capped at the window's length.
     """
     return rate_per_s * min(response_s, window_s)
 
 
 def has_many_errors(failed: int, samples: int) -> bool:
-    """Whether more than `ERROR_SHARE` fail, and that is not just chance."""
+    """Whether the error rate exceeds `ERROR_SHARE` with statistical significance."""
     return least_share(failed, failed + samples) > ERROR_SHARE
 
 

@@ -280,8 +280,8 @@ def locustfile_path(scenario: str) -> Path:
     folder = Path(__file__).resolve().parents[2] / "locustfiles"
     path = folder / f"{scenario}.py"
     if not path.is_file():
-        known = ", ".join(sorted(file.stem for file in folder.glob("*.py")))
-        msg = f"There is no scenario {scenario!r}. The scenarios are: {known}"
+        available = ", ".join(sorted(file.stem for file in folder.glob("*.py")))
+        msg = f"There is no scenario {scenario!r}. The scenarios are: {available}"
         raise LoadgenError(msg)
     return path
 

@@ -1,4 +1,4 @@
-"""Watches trials from outside: processor time, waits for cores, and what the store counted."""
+"""Monitors trials from outside: CPU time, CPU contention, and the store's write counts."""
 
 import functools
 import math
@@ -38,7 +38,7 @@ class Observations(NamedTuple):
         stored: how many writes the leader counted during the trial; None if it does not report it.
         is_alone: whether no other client can have written.
         late: how many writes of the last trial the leader had not counted by its end. An overloaded
-            leader reads them from its sockets later, when their clients have ended.
+            leader reads them from its sockets later, when their clients have exited.
         unconfirmed: how many writes succeeded with fewer acknowledgments than the write quorum.
         chunks: how many messages a relay held back on each link; None without a relay.
     """
@@ -82,7 +82,7 @@ class TrialWatch:
         self._machine.sample(pids)
 
     def observations(self, result: TrialResult) -> Observations:
-        """Compares the replicas, so that writes must have stopped."""
+        """Compares the replicas, so writes must have stopped."""
         chunks = _chunks(self._cluster)  # first, since a comparison sends messages, too
         parity, after = self._cluster.compare(), _written(self._cluster)
         stored = after.since(self._before) if after and self._before else None
@@ -95,13 +95,13 @@ class TrialWatch:
             # A cluster that was not started here may have other clients.
             is_alone=bool(self._cluster.nodes),
             late=late,
-            chunks=_grown(self._chunks, chunks),
-            # Not below 0, such as if another leader has begun to count anew.
+            chunks=_increases(self._chunks, chunks),
+            # Never negative, even if a new leader has restarted the count.
             unconfirmed=max(_unconfirmed(self._cluster) - self._unconfirmed, 0),
         )
 
 
-def _known_by(ask: Callable[[], T]) -> T | None:
+def _result_or_none(ask: Callable[[], T]) -> T | None:
     """A cluster's answer; None if it fails, which the comparison of the replicas will report."""
     with suppress(ClusterError):
         return ask()
@@ -109,11 +109,11 @@ def _known_by(ask: Callable[[], T]) -> T | None:
 
 
 def _written(cluster: Cluster) -> Written | None:
-    return _known_by(cluster.written) if isinstance(cluster, CountsWrites) else None
+    return _result_or_none(cluster.written) if isinstance(cluster, CountsWrites) else None
 
 
 def _chunks(cluster: Cluster) -> Sequence[int] | None:
-    return _known_by(cluster.chunks) if isinstance(cluster, CountsRelayedChunks) else None
+    return _result_or_none(cluster.chunks) if isinstance(cluster, CountsRelayedChunks) else None
 
 
 def _unconfirmed(cluster: Cluster) -> int:
@@ -125,7 +125,7 @@ def _unconfirmed(cluster: Cluster) -> int:
     return 0
 
 
-def _grown(before: Sequence[int] | None, after: Sequence[int] | None) -> tuple[int, ...] | None:
+def _increases(before: Sequence[int] | None, after: Sequence[int] | None) -> tuple[int, ...] | None:
     if before is None or after is None:
         return None
     return tuple(now - then for then, now in zip(before, after, strict=True))
@@ -137,7 +137,7 @@ def _grown(before: Sequence[int] | None, after: Sequence[int] | None) -> tuple[i
 # Linux counts how long a process ran, and how long it was ready to run but waited for a core
 # (``/proc/PID/schedstat``, see Documentation/scheduler/sched-stats.rst of the kernel). The wait is
 # that of the first thread, in which nodes and Locust do their work. Other systems report only
-# processor time.
+# CPU time.
 
 NS_PER_S: Final = 1e9
 # A counter that cannot be read is unknown, and does not end the trial.
@@ -180,7 +180,7 @@ class MachineWatch:
     def __init__(
         self, leader: int | None, followers: Iterable[int], *, has_one_thread: bool = True
     ) -> None:
-        of_node = _of_process if has_one_thread else _of_tree
+        of_node = _process_counters if has_one_thread else _tree_counters
         self._leader = [] if leader is None else [of_node(leader)]
         self._followers = [of_node(pid) for pid in followers]
         self._load: dict[int, Counters] = {}
@@ -213,7 +213,7 @@ class MachineWatch:
         """Take a sample, in a fraction of a millisecond."""
         for pid in load_processes:
             if pid not in self._load:
-                self._load[pid] = _of_process(pid)
+                self._load[pid] = _process_counters(pid)
         processes = (*self._leader, *self._followers, *self._load.values())
         for counters in (*processes, self._cores, self._throttled):
             counters.sample()
@@ -230,12 +230,12 @@ class MachineWatch:
             [_Share(*process.speeds(*window)) for process in processes]
             for processes in (self._leader, self._followers, self._load.values())
         )
-        # Locust starts helper processes, which have ended when the window begins.
+        # Locust starts helper processes, which have exited when the window begins.
         load = [process for process in load if not math.isnan(process.ran)]
         # If the hypervisor takes a core, the running process stops, and Linux counts no wait.
-        stolen_per_ran = _part(stolen, in_use) or 0.0
+        stolen_per_ran = _ratio(stolen, in_use) or 0.0
         waits = [
-            [process.kept_waiting(stolen_per_ran, throttled, woken_ns) for process in processes]
+            [process.contention_share(stolen_per_ran, throttled, woken_ns) for process in processes]
             for processes, woken_ns in (
                 (leader, self._wake_up_ns),
                 (followers, self._wake_up_ns),
@@ -245,16 +245,20 @@ class MachineWatch:
         ]
         per_request_us = length_ns / 1_000 / max(result.completed, 1)
         return MachineUse(
-            busy=_part(in_use, total),
-            leader_wait=_known(max(waits[0], default=math.nan)),
-            followers_wait=_part(sum(waits[1]), len(followers)),
-            leader_run=_known(max((process.ran for process in leader), default=math.nan)),
-            followers_run=_part(sum(process.ran for process in followers), len(followers)),
-            leader_turns=_known(NS_PER_S * max((one.turns for one in leader), default=math.nan)),
-            followers_turns=_part(NS_PER_S * sum(one.turns for one in followers), len(followers)),
-            generator_wait=_known(max(waits[2], default=math.nan)),
-            stolen=_part(stolen, total),
-            throttled=_known(min(throttled, 1.0)),
+            busy=_ratio(in_use, total),
+            leader_wait=_nan_to_none(max(waits[0], default=math.nan)),
+            followers_wait=_ratio(sum(waits[1]), len(followers)),
+            leader_run=_nan_to_none(max((process.ran for process in leader), default=math.nan)),
+            followers_run=_ratio(sum(process.ran for process in followers), len(followers)),
+            leader_turns=_nan_to_none(
+                NS_PER_S * max((process.turns for process in leader), default=math.nan)
+            ),
+            followers_turns=_ratio(
+                NS_PER_S * sum(process.turns for process in followers), len(followers)
+            ),
+            generator_wait=_nan_to_none(max(waits[2], default=math.nan)),
+            stolen=_ratio(stolen, total),
+            throttled=_nan_to_none(min(throttled, 1.0)),
             store_cpu_us=_cpu_us([*leader, *followers] if leader else [], per_request_us),
             generator_cpu_us=_cpu_us(load, per_request_us),
         )
@@ -267,7 +271,7 @@ class _Share(NamedTuple):
     waited: float
     turns: float
 
-    def kept_waiting(self, stolen: float, throttled: float, wake_up_ns: float) -> float:
+    def contention_share(self, stolen: float, throttled: float, wake_up_ns: float) -> float:
         """The share of the time in which the process had work but no core.
 
         Args:
@@ -280,29 +284,33 @@ class _Share(NamedTuple):
 
 
 def _cpu_us(processes: Sequence[_Share], per_request_us: float) -> float | None:
-    return _known(sum(process.ran for process in processes) * per_request_us) if processes else None
+    return (
+        _nan_to_none(sum(process.ran for process in processes) * per_request_us)
+        if processes
+        else None
+    )
 
 
-def _part(some: float, total: float) -> float | None:
-    return _known(some / total) if total else None
+def _ratio(amount: float, total: float) -> float | None:
+    return _nan_to_none(amount / total) if total else None
 
 
-def _known(value: float) -> float | None:
+def _nan_to_none(value: float) -> float | None:
     return None if math.isnan(value) else value
 
 
-def _of_process(pid: int) -> Counters:
+def _process_counters(pid: int) -> Counters:
     schedstat = Path(f"/proc/{pid}/schedstat")
     return Counters(lambda: (_ran_ns(pid), *_turns(schedstat)), 3)
 
 
-def _of_tree(pid: int) -> Counters:
+def _tree_counters(pid: int) -> Counters:
     """Counters of all threads of a process and its children: no request can have waited longer."""
     return Counters(ProcessTree(pid).sample, 3)
 
 
 def _ran_ns(pid: int) -> float:
-    """Processor time of all threads of a process."""
+    """CPU time of all threads of a process."""
     if sys.platform != "linux":
         times = psutil.Process(pid).cpu_times()
         return float(times.user + times.system) * NS_PER_S
@@ -358,19 +366,19 @@ class ProcessTree:
         seen = self._seen.values()
         return (
             sum(ran for ran, _, _ in seen),
-            sum(w for _, w, _ in seen),
-            sum(n for _, _, n in seen),
+            sum(waited for _, waited, _ in seen),
+            sum(turns for _, _, turns in seen),
         )
 
 
 def _threads(pid: int) -> Iterator[Path]:
     """The folders of all threads of a process and its descendants, see proc(5)."""
     pids = [pid]
-    for each in pids:  # children are appended meanwhile
+    for member_pid in pids:  # children are appended meanwhile
         try:
-            threads = [*Path(f"/proc/{each}/task").iterdir()]
+            threads = [*Path(f"/proc/{member_pid}/task").iterdir()]
         except OSError:
-            if each == pid:
+            if member_pid == pid:
                 raise
             continue
         for thread in threads:
@@ -403,7 +411,7 @@ class Turns(NamedTuple):
 
 def read_turns(schedstat: Path) -> Turns:
     """Read the counters of a thread; those of a process are its first thread's."""
-    # Three numbers of up to 20 digits. To read them without a buffer takes a tenth of the time.
+    # Three numbers of up to 20 digits. Reading them without a buffer takes a tenth of the time.
     with schedstat.open("rb", buffering=0) as file:
         _, waited_ns, turns = file.read(64).split()
     return Turns(int(waited_ns), int(turns))

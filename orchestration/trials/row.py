@@ -58,15 +58,15 @@ def trial_row(
     ``receive_delay_ms`` are of one operation, the headline; counts and rates are of all operations.
     """
     headline, followers = scenario.headline, scenario.cluster_of(trial).followers
-    shown = result.operations.get(headline)
-    latencies = _latencies(shown) | {"receive_delay_ms": _receive_delay(result, observed.machine)}
+    main = result.operations.get(headline)
+    latencies = _latencies(main) | {"receive_delay_ms": _receive_delay(result, observed.machine)}
     if scenario.workload in YCSB:
         # The store also counts the records that were written before the load.
         observed = observed._replace(is_alone=False)
     links = facts.links or same_links(followers, facts.delay_ms or (0.0, 0.0))
     k = 0 if headline == "read" else trial.k
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
-    stamp, reason = audit(_evidence(result, observed, latencies, wait, shown.ok if shown else 0))
+    status, reason = audit(_evidence(result, observed, latencies, wait, main.ok if main else 0))
     return {
         "scenario": scenario.name,
         "workload": scenario.workload,
@@ -86,7 +86,7 @@ def trial_row(
         "followers": followers,
         "started_at": started_at,
         **{name: getattr(result, name) for name in _COPIED},
-        "uncorrected_samples": shown.histograms["uncorrected"].get_total_count() if shown else 0,
+        "uncorrected_samples": main.histograms["uncorrected"].get_total_count() if main else 0,
         "samples": _samples(result),
         "errors": _merged_errors(result.operations),
         "offered_rate": result.offered_rate_per_s,
@@ -96,7 +96,7 @@ def trial_row(
         "chunks_per_write": _chunks_per_write(result, observed),
         "machine": msgspec.to_builtins(observed.machine),
         "parity": msgspec.to_builtins(observed.parity),
-        "stamp": stamp,
+        "stamp": status,
         **reason_fields(
             reason, renamed.engine_field(scenario.cluster.engine, scenario.cluster.place)
         ),
@@ -114,12 +114,15 @@ def reason_fields(reason: Reason | None, engine: str) -> dict[str, Any]:
     }
 
 
-def _in_zones(found: Sequence[Link], given: Sequence[Link]) -> Sequence[Link]:
+def _in_zones(cluster_links: Sequence[Link], scenario_links: Sequence[Link]) -> Sequence[Link]:
     """Return the links of a cluster, which does not know its zones, with those of the scenario."""
-    if not any(link.zone or link.leader_zone for link in given):
-        return found
-    pairs = zip(found or given, given, strict=True)
-    return [replace(wanted, delay_ms=link.delay_ms, ack_ms=link.ack_ms) for link, wanted in pairs]
+    if not any(link.zone or link.leader_zone for link in scenario_links):
+        return cluster_links
+    pairs = zip(cluster_links or scenario_links, scenario_links, strict=True)
+    return [
+        replace(configured, delay_ms=link.delay_ms, ack_ms=link.ack_ms)
+        for link, configured in pairs
+    ]
 
 
 def _load(scenario: Scenario, trial: PlannedTrial) -> dict[str, Any]:
@@ -191,11 +194,11 @@ def _samples(result: TrialResult) -> int:
     return sum(operation.ok for operation in result.operations.values())
 
 
-def _latencies(shown: OperationResult | None) -> dict[str, TrialLatency]:
-    if shown is None:
+def _latencies(operation: OperationResult | None) -> dict[str, TrialLatency]:
+    if operation is None:
         return {f"{name}_ms": TrialLatency() for name in QUANTITIES}
     return {
-        f"{name}_ms": TrialLatency(**describe_ms(shown.histograms[name])) for name in QUANTITIES
+        f"{name}_ms": TrialLatency(**describe_ms(operation.histograms[name])) for name in QUANTITIES
     }
 
 

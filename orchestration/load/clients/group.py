@@ -60,7 +60,7 @@ class Group:
         self._interval_ns = round(plan.clients / plan.rate_per_s * NS_PER_S)
         self._client: Client | None = None
         self._node = self._url = ""
-        # Actions by time; the number decides between equal times, since functions have no order.
+        # Actions by time. The number breaks ties, since functions cannot be compared.
         self._due: list[tuple[int, int, Callable[[], None]]] = []
         self._action_numbers = itertools.count()
         self._acknowledged: dict[str, str] = {}

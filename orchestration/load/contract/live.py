@@ -9,7 +9,7 @@ import msgspec
 PAGE_PATH = "/cluster/"
 STEER_PATH = "/cluster/steer"
 PAGE_FILE, STATE_FILE = "cluster.html", "state.json"
-# Only `quorumeter web` may steer, since Locust sends the cluster's token to `leader_url`.
+# Only `quorumeter web` may change the load, since Locust sends the cluster's token to `leader_url`.
 KEY_VARIABLE = "QUORUMETER_WEB_KEY"
 # If there is a secret, browsers without it may only watch.
 SECRET_VARIABLE = "QUORUMETER_WEB_SECRET"  # noqa: S105 - the name of the variable
@@ -40,8 +40,8 @@ class Second(msgspec.Struct, frozen=True, tag=True):
 
     Attributes:
         acknowledged: the number of writes by their response time in ns.
-        waiting: how many were open at its end.
-        longest_ns: of all that ended, failed ones too.
+        waiting: how many were in flight at its end.
+        longest_ns: the longest response time, including that of failed writes.
     """
 
     acknowledged: dict[int, int]
@@ -52,7 +52,7 @@ class Second(msgspec.Struct, frozen=True, tag=True):
 
 
 class Offered(msgspec.Struct, frozen=True, tag=True):
-    """The load that runs, which Locust's own form can change, too; all 0 if none does."""
+    """The current load, which Locust's own form can also change; all 0 if there is none."""
 
     rate_per_s: float = 0
     users: int = 0  # of a closed loop

@@ -57,10 +57,10 @@ def _setting(default: Any, option: str, help_text: str, group: int = _KEYS, **mo
         help_text: for both, and for the option of `quorumeter sweep`.
         group: where the web form shows it.
         more: the valid values, as `low` and `high` or as `choices`. In texts `noun` describes valid
-            values, `unit` numbers, and `usual` a sweep's default if that is another.
+            values, `unit` numbers, and `usual` a sweep's default if that differs.
     """
-    about = {"option": option, "help": help_text, "group": group, **more}
-    return field(default=default, metadata=about)
+    metadata = {"option": option, "help": help_text, "group": group, **more}
+    return field(default=default, metadata=metadata)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,12 +180,12 @@ class LoadPlan(LoadSettings):
 
     def __post_init__(self) -> None:
         for setting in fields(self):
-            value, about = getattr(self, setting.name), setting.metadata
-            if "low" in about and value is not None:
-                _check_range(about["option"], value, about["low"], about["high"])
-            if value not in about.get("choices", (value,)):
-                allowed = series(about["choices"], "or")
-                msg = f"{about['option']} must be {allowed}, not {value!r}"
+            value, metadata = getattr(self, setting.name), setting.metadata
+            if "low" in metadata and value is not None:
+                _check_range(metadata["option"], value, metadata["low"], metadata["high"])
+            if value not in metadata.get("choices", (value,)):
+                allowed = series(metadata["choices"], "or")
+                msg = f"{metadata['option']} must be {allowed}, not {value!r}"
                 raise ValueError(msg)
         smallest, largest = self.value_bytes
         _check_range("--value-bytes", smallest, MIN_VALUE_BYTES, MAX_VALUE_BYTES)
@@ -194,7 +194,9 @@ class LoadPlan(LoadSettings):
     @property
     def options(self) -> dict[str, object]:
         """The plan as options of Locust's command line."""
-        values = {each.metadata["option"]: getattr(self, each.name) for each in fields(self)}
+        values = {
+            setting.metadata["option"]: getattr(self, setting.name) for setting in fields(self)
+        }
         quorum = "" if self.write_quorum is None else self.write_quorum
         return values | {
             "--value-bytes": sizes_text(self.value_bytes),

@@ -1,6 +1,6 @@
 """The results of load processes: their files, merged results, and counts of latencies.
 
-Each process appends a row a second to its `timeline-<index>.csv`, and at the end writes a
+Each process appends a row per second to its `timeline-<index>.csv`, and at the end writes a
 `process-<index>.json` (a `TrialResult`). Merging adds histograms, so that a trial's percentiles do
 not depend on the number of processes.
 """
@@ -71,7 +71,7 @@ class TrialResult:
 
     operations: dict[str, OperationResult]  # by operation: "write", "read", "delete"
     offered: int  # requests that were due
-    dropped: int  # those that were not sent, because too many others were in flight
+    dropped: int  # requests that were not sent, because too many others were in flight
     unfinished: int  # requests still open when the run was stopped
     measured_s: float  # length of the measured window
     generator_cpu_share: float = 0.0  # of one core, 0 to 1, used by the busiest process
@@ -170,9 +170,9 @@ def write_process(folder: Path, process: int, result: Mapping[str, Any]) -> Path
 
 def _mean_pause_ms(parts: Sequence[TrialResult]) -> float | None:
     """The mean over the requests of all processes with closed loops."""
-    known = [(part.pause_ms, part.completed) for part in parts if part.pause_ms is not None]
-    requests = sum(count for _, count in known)
-    return sum(pause * count for pause, count in known) / requests if requests else None
+    pauses = [(part.pause_ms, part.completed) for part in parts if part.pause_ms is not None]
+    requests = sum(count for _, count in pauses)
+    return sum(pause * count for pause, count in pauses) / requests if requests else None
 
 
 def decode_histogram(text: str) -> HdrHistogram:

@@ -92,7 +92,7 @@ class InsertedKeys:
 
     With 1000 existing keys the first of two processes inserts 1000, 1002 ..., the second 1001 ... A
     key may be read once its insert and all earlier ones of this process have ended. Each trial
-    begins anew, and overwrites what earlier trials have inserted.
+    starts over, and overwrites what earlier trials have inserted.
     """
 
     def __init__(self, plan: LoadPlan, share: Share) -> None:
@@ -253,18 +253,18 @@ def sent_arrivals(
         due: how many of its arrivals have been due.
         dropped: which of these it did not send, by their number from 0, ascending.
     """
-    found = []
+    ranges = []
     first = 0
     for number in (*dropped, due):
         if first < number:
             start, stop = (share.index + own * share.count for own in (first, number))
-            found.append((start, stop, share.count))
+            ranges.append((start, stop, share.count))
         first = number + 1
-    return tuple(found)
+    return tuple(ranges)
 
 
 def _constant_ns(rate_per_s: float) -> Iterator[int]:
-    # From the index, not by adding intervals: so rounding errors do not add up.
+    # Computed from the index, so that rounding errors do not accumulate.
     return (round(index * NS_PER_S / rate_per_s) for index in itertools.count())
 
 

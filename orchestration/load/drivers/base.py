@@ -2,7 +2,7 @@
 
 Each engine's module in this folder has a class `CLIENT`, of one of two kinds. A `WireProtocol` only
 turns operations into bytes and bytes into outcomes; the load generator sends and receives them, for
-all connections in one loop. A `Driver` wraps a client library and blocks until an answer is there,
+all connections in one loop. A `Driver` wraps a client library and blocks until it has a response,
 which costs the load generator more CPU time.
 """
 
@@ -42,7 +42,7 @@ class Read(NamedTuple):
 
     Attributes:
         linearizable: if false, the value may be stale: it is the one that the node has.
-        node: the target to ask, one of `followers`; None is the leader.
+        node: the target to read from, one of `followers`; None is the leader.
     """
 
     key: str
@@ -91,12 +91,12 @@ class DriverError(Exception):
 class UnderAcknowledgedError(DriverError):
     """The leader has the write, but fewer followers acknowledged it than the write quorum.
 
-    Clients may read the write, yet it may be lost with the leader: its outcome is not definite.
+    Clients may read the write, but a failover may lose it, so its outcome is not definite.
     """
 
     def __init__(self, acks: int | None = None, asked: int | None = None) -> None:
-        known = acks is not None and asked is not None
-        received = f"{acks} of {asked}" if known else "too few"
+        has_counts = acks is not None and asked is not None
+        received = f"{acks} of {asked}" if has_counts else "too few"
         detail = f"{received} acknowledgments arrived before the timeout"
         super().__init__(UNDER_ACKNOWLEDGED, definite=False, detail=detail)
 
@@ -118,7 +118,7 @@ class Driver(ABC):
 
     @abstractmethod
     def ask(self, operation: Any) -> Any:
-        """Carries out an operation; returns its outcome, or raises its DriverError."""
+        """Executes an operation; returns its outcome, or raises its DriverError."""
 
     @abstractmethod
     def followers(self) -> list[str]:
@@ -165,7 +165,7 @@ class WireProtocol(ABC):
     def ready(self, operation: Any) -> Any:
         """Encodes an operation ahead of time; `Connection.send` takes the result, too.
 
-        To encode several requests in a row, before they are due, takes a fraction of the time that
+        Encoding several requests in a row, before they are due, takes a fraction of the time that
         it takes to encode each just before it is sent.
         """
         return operation
@@ -175,7 +175,7 @@ class WireProtocol(ABC):
         """Called before the first operation, in every load process.
 
         Args:
-            ask: carries out an operation on this node.
+            ask: executes an operation on this node.
             write_quorum: how many followers each write waits for. Depending on the engine, the
                 leader gets this setting, or each write has it. None changes nothing.
 
@@ -213,12 +213,12 @@ def client_of(engine: str) -> type[Driver | WireProtocol]:
     """The `CLIENT` of a module: "etcd" is one of this folder, "my.engine" one from elsewhere."""
     try:
         module = import_module(engine if "." in engine else f"{__package__}.{engine}")
-        found: type[Driver | WireProtocol] = module.CLIENT
+        client_class: type[Driver | WireProtocol] = module.CLIENT
     except (ImportError, AttributeError) as error:
         raise ValueError(
             f"--engine {engine}: cannot load a client with this name ({error})"
         ) from error
-    return found
+    return client_class
 
 
 # --------------------------------------------------------------------------------------------------
@@ -363,7 +363,7 @@ class HttpProtocol(WireProtocol):
 # Opened before the load begins, since a login takes longer than a write.
 CONNECTIONS = 16
 # How often a request that waits for a connection checks whether the pool may open another one.
-LOOK_S = 0.1
+POLL_S = 0.1
 
 C = TypeVar("C")
 
@@ -438,7 +438,7 @@ class PooledDriver(Driver, Generic[C]):
         """An idle connection, or a new one; waits for one if the pool is full."""
         while True:
             with suppress(Empty):
-                return self._idle.get(timeout=LOOK_S if self._is_full() else 0)
+                return self._idle.get(timeout=POLL_S if self._is_full() else 0)
             if not self._is_full():
                 connection = self._connect()
                 self._open.add(connection)

@@ -61,7 +61,7 @@ class EtcdProtocol(HttpProtocol):
     default_port = 2379
 
     def prepare(self, ask: Callable[[Any], Any], write_quorum: int | None) -> None:
-        """Refuses a member that does not lead: it would forward writes, which takes longer."""
+        """Rejects a follower, because it would forward writes, which takes longer."""
         del write_quorum  # always a majority
         status = ask(Call("/v3/maintenance/status", {}))
         if status.get("leader") != status["header"]["member_id"]:
@@ -70,9 +70,9 @@ class EtcdProtocol(HttpProtocol):
             )
 
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
-        found = ask(Call("/v3/cluster/member/list", {}))
-        own = found["header"]["member_id"]
-        others = [member for member in found["members"] if member["ID"] != own]
+        reply = ask(Call("/v3/cluster/member/list", {}))
+        own_id = reply["header"]["member_id"]
+        others = [member for member in reply["members"] if member["ID"] != own_id]
         return [member["clientURLs"][0] for member in others if member.get("clientURLs")]
 
     def request(self, operation: Any) -> bytes:

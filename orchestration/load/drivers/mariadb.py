@@ -1,6 +1,6 @@
 """The client of MariaDB and MySQL, with PyMySQL: a connection for each request in flight.
 
-A commit that has stopped waiting for a replica succeeds, and its client is not told. So the cluster
+A commit that has stopped waiting for a replica succeeds without a warning. So the cluster
 counts such commits (`orchestration.engines.mysql.queries`).
 """
 
@@ -37,7 +37,7 @@ UPSERT = (
 )
 REMOVE = f"DELETE FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
 SELECT = f"SELECT value FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
-# Longer than a commit waits for its replica, and over before the load generator stops to wait.
+# Longer than a commit waits for its replica, but no longer than the load generator waits.
 READ_TIMEOUT_S = CLIENT_TIMEOUT_S
 THREAD_COLUMNS = slice(10, 12)  # Replica_IO_Running and Replica_SQL_Running
 
@@ -109,14 +109,16 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
             connection.close()
 
 
-def _show(connection: Connection[Any], what: str, older: str) -> Sequence[tuple[Any, ...]]:
-    """The rows of a SHOW statement, in the older words if the server does not know the new ones."""
+def _show(
+    connection: Connection[Any], subject: str, legacy_subject: str
+) -> Sequence[tuple[Any, ...]]:
+    """The rows of a SHOW statement, using the legacy syntax if the server rejects the new one."""
     try:
         with connection.cursor() as cursor:
             try:
-                cursor.execute(f"SHOW {what}")
+                cursor.execute(f"SHOW {subject}")
             except pymysql.ProgrammingError:
-                cursor.execute(f"SHOW {older}")
+                cursor.execute(f"SHOW {legacy_subject}")
             return list(cursor.fetchall())
     except pymysql.MySQLError as error:
         raise DriverError("refused", definite=True, detail=str(error)) from error

@@ -36,11 +36,11 @@ if TYPE_CHECKING:
     from pymongo.collection import Collection
 
 DATABASE = "quorumeter"
-# After this long the primary says that too few members have a write. The write stands.
+# After this long the primary reports that too few members have a write. The write is not undone.
 WAIT_TIMEOUT_MS = 5_000
 CONNECT_TIMEOUT_MS = 5_000
 CLOSE_TIMEOUT_S = 0.05
-# The member was no primary when the write began. With other codes it may have been one.
+# The member was not the primary when the write began. With other codes it may have been one.
 NOT_WRITABLE_PRIMARY = 10_107
 
 
@@ -58,17 +58,19 @@ class MongoDriver(Driver):
 
     @cached_property
     def _client(self) -> pymongo.MongoClient[Any]:
-        """Made at its first use: it needs the password, and a target is checked without one."""
+        """Created on first use: it needs the password, and a target is validated without one."""
         query = urlsplit(self._target).query.replace(";", "&")  # MongoDB accepts both separators
-        given = {name.lower(): value for name, value in parse_qsl(query)}
+        url_options = {name.lower(): value for name, value in parse_qsl(query)}
         return pymongo.MongoClient(
             self._target,
             password=self._password,
             directConnection=True,
             retryWrites=False,
             retryReads=False,
-            minPoolSize=min(CONNECTIONS, int(given.get("maxpoolsize", 0)) or CONNECTIONS),
-            serverSelectionTimeoutMS=given.get("serverselectiontimeoutms", CONNECT_TIMEOUT_MS),
+            minPoolSize=min(CONNECTIONS, int(url_options.get("maxpoolsize", 0)) or CONNECTIONS),
+            serverSelectionTimeoutMS=url_options.get(
+                "serverselectiontimeoutms", CONNECT_TIMEOUT_MS
+            ),
             socketTimeoutMS=CLIENT_TIMEOUT_S * 1_000,
         )
 
@@ -77,7 +79,7 @@ class MongoDriver(Driver):
         return self._client[DATABASE].kv
 
     def prepare(self, write_quorum: int | None) -> None:
-        """Has each write from now on wait for so many secondaries; refuses a secondary."""
+        """Makes each later write wait for this many secondaries; rejects a secondary."""
         if not self._command("hello")["isWritablePrimary"]:
             raise ValueError(
                 f"{self._target} is a secondary. Pass the URL of the primary with --host"
@@ -91,11 +93,11 @@ class MongoDriver(Driver):
         with _outcomes():
             match operation:
                 case Read():
-                    found = self._keys.find_one({"_id": operation.key})
-                    return found and found["value"]
+                    document = self._keys.find_one({"_id": operation.key})
+                    return document and document["value"]
                 case Write():
-                    new = {"$set": {"value": operation.value}}
-                    self._keys.update_one({"_id": operation.key}, new, upsert=True)
+                    update = {"$set": {"value": operation.value}}
+                    self._keys.update_one({"_id": operation.key}, update, upsert=True)
                 case Delete():
                     self._keys.delete_one({"_id": operation.key})
         return Committed(None, None)
@@ -105,13 +107,13 @@ class MongoDriver(Driver):
         me, parts = self._command("hello")["me"], urlsplit(self._target)
         login = f"{parts.username}@" if parts.username else ""
         return [
-            parts._replace(netloc=login + one["tags"].get(DATABASE, one["host"])).geturl()
-            for one in self._command("replSetGetConfig")["config"]["members"]
-            if one["host"] != me and not one["arbiterOnly"] and not one["hidden"]
+            parts._replace(netloc=login + member["tags"].get(DATABASE, member["host"])).geturl()
+            for member in self._command("replSetGetConfig")["config"]["members"]
+            if member["host"] != me and not member["arbiterOnly"] and not member["hidden"]
         ]
 
     def close(self) -> None:
-        """Does not wait for a member that is gone: the library would, to end its sessions there."""
+        """Does not wait for an unreachable member, as the library would to end its sessions."""
         if "_client" not in vars(self):
             return
         closing = threading.Thread(target=self._client.close, daemon=True)

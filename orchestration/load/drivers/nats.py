@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 STREAM = "quorumeter"
 # JetStream's error code when a stream has no message with this subject.
 NO_MESSAGE = 10_037
-# JetStream's errors also have a code of HTTP: from 500 on the server itself has failed.
+# JetStream's errors also have an HTTP status code; 500 and above mean a server failure.
 FIRST_SERVER_ERROR = 500
 _connections = itertools.count()
 
@@ -73,8 +73,8 @@ class NatsProtocol(WireProtocol):
     def prepare(self, ask: Callable[[Any], Any], write_quorum: int | None) -> None:
         """Refuses a server without the stream, which ``quorumeter`` creates."""
         del write_quorum  # always a majority
-        found = ask(Call(f"$JS.API.STREAM.INFO.{STREAM}"))
-        if error := found.get("error"):
+        stream_info = ask(Call(f"$JS.API.STREAM.INFO.{STREAM}"))
+        if error := stream_info.get("error"):
             raise ValueError(
                 f"The stream {STREAM} is not available on this server: {error.get('description')}"
             )
@@ -140,7 +140,7 @@ class NatsConnection:
         return outcomes
 
     def _take(self) -> bool:
-        """Takes the server's next message; false if it is incomplete."""
+        """Consumes the server's next message; false if it is incomplete."""
         end = self._unread.find(b"\r\n")
         if end < 0:
             return False

@@ -50,7 +50,7 @@ FROM pg_stat_database
 """
 # A write that waits longer is cancelled: before the client's timeout, so that the warning arrives.
 WAIT_TIMEOUT_MS = 5_000
-LOOK_EVERY_S = 0.1
+CANCEL_POLL_S = 0.1
 CONNECT_TIMEOUT_S = 5
 WARNING = "01000"
 # SQLSTATEs of a server that shuts down, and of lost connections: the write may have taken effect.
@@ -61,15 +61,15 @@ class _Connection:
     def __init__(self, target: str, password: str | None) -> None:
         self.has_warned = False  # since the last operation began
         self.busy_since_s = math.inf
-        # By this name the clean-up tells our connections from those of others.
+        # By this name the cleanup distinguishes our connections from others.
         defaults: dict[str, Any] = {
             "fallback_application_name": "quorumeter",
             "connect_timeout": CONNECT_TIMEOUT_S,
         }
-        given = conninfo_to_dict(target)
-        if "," in f"{given.get('host')}{given.get('hostaddr')}":
+        parameters = conninfo_to_dict(target)
+        if "," in f"{parameters.get('host')}{parameters.get('hostaddr')}":
             defaults["target_session_attrs"] = "primary"
-        for name in given:
+        for name in parameters:
             defaults.pop(name, None)
         self.client = psycopg.connect(
             target, password=password, autocommit=True, prepare_threshold=0, **defaults
@@ -133,9 +133,11 @@ class PostgresDriver(PooledDriver[_Connection]):
 
     def _cancel_late(self) -> None:
         """Cancels writes that have waited for standbys for longer than `WAIT_TIMEOUT_MS`."""
-        while not self._is_closed.wait(LOOK_EVERY_S):
+        while not self._is_closed.wait(CANCEL_POLL_S):
             late_s = time.monotonic() - WAIT_TIMEOUT_MS / 1_000
-            for connection in [one for one in self._open if one.busy_since_s < late_s]:
+            for connection in [
+                candidate for candidate in self._open if candidate.busy_since_s < late_s
+            ]:
                 with suppress(psycopg.Error):
                     connection.client.cancel_safe(timeout=CONNECT_TIMEOUT_S)
 
@@ -161,8 +163,8 @@ class PostgresDriver(PooledDriver[_Connection]):
         try:
             match operation:
                 case Read():
-                    found = execute(SELECT, (operation.key,)).fetchone()
-                    return found[0] if found else None
+                    row = execute(SELECT, (operation.key,)).fetchone()
+                    return row[0] if row else None
                 case Write():
                     execute(UPSERT, (operation.key, operation.value))
                 case Delete():

@@ -1,6 +1,6 @@
 """The client of Valkey and Redis: writes commands and reads replies in their protocol, RESP.
 
-A write is a SET and then, on the same connection, a WAIT for k replicas. They are no transaction
+A write is a SET and then, on the same connection, a WAIT for k replicas. They are not a transaction
 (MULTI), in which WAIT would not wait. With ``?wait=aof`` in the URL, WAITAOF takes the place of
 WAIT: it waits until the primary and k replicas have synced their append-only files.
 
@@ -66,7 +66,7 @@ class ValkeyProtocol(WireProtocol):
     def prepare(self, ask: Callable[[Any], Any], write_quorum: int | None) -> None:
         """Refuses a replica; `write_quorum` is how many replicas each write waits for."""
         if self._database:
-            # In lower case it is none of the opening commands, whose replies do not count. If it
+            # Lowercase distinguishes it from the opening commands, whose replies are ignored. If it
             # fails, nothing is written: a connection whose SELECT failed uses database 0.
             ask(Command(("select", self._database)))
         role, _, replicas, *_ = ask(_ROLE)
@@ -153,11 +153,11 @@ class ValkeyConnection:
         return self._protocol.wait
 
     def _replies(self) -> Iterator[Any]:
-        at = 0
-        while (found := _parse(self._unread, at)) is not None:
-            reply, at = found
+        offset = 0
+        while (parsed := _parse(self._unread, offset)) is not None:
+            reply, offset = parsed
             yield reply
-        del self._unread[:at]
+        del self._unread[:offset]
 
     def _take(self, reply: Any, outcomes: list[Any]) -> None:
         match self._sent.popleft():
@@ -229,10 +229,10 @@ def _parse_text(data: bytearray, start: int, length: int) -> tuple[bytes | None,
 def _parse_list(data: bytearray, start: int, length: int) -> tuple[list[Any], int] | None:
     items, end = [], start
     for _ in range(length):
-        found = _parse(data, end)
-        if found is None:
+        parsed = _parse(data, end)
+        if parsed is None:
             return None
-        item, end = found
+        item, end = parsed
         items.append(item)
     return items, end
 

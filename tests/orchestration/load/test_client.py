@@ -38,7 +38,7 @@ def test_write_returns_acks_and_position(cases):
     assert cases["by_name"]["outcome"] == [3, [2, 7]]
 
 
-def test_write_is_sent_as_the_api_has_it(cases):
+def test_write_request_follows_the_api(cases):
     """Key quoted, value as JSON, token and idempotency key in their headers."""
     (request,) = cases["write"]["requests"]
     head, body = request.split("\r\n\r\n")
@@ -69,7 +69,7 @@ def test_read_returns_the_value_or_none(cases):
     ],
 )
 def test_failures_have_a_code_and_are_definite_only_if_certain(cases, case, code, *, definite):
-    """The store's code where it gave one; a timeout or reset never says that nothing happened."""
+    """The store's code is used if it sent one. A timeout or reset is never definite."""
     outcome = cases[case]["outcome"]
     assert (outcome["code"], outcome["definite"]) == (code, definite)
 
@@ -89,32 +89,32 @@ def test_connections_are_kept_and_dead_ones_noticed(cases):
         assert cases[case]["connections"] == 3
 
 
-def test_a_server_that_wants_a_sign_of_life_gets_one(cases):
-    found = cases["asked_for_life"]
-    assert found["connections"] == 1
-    assert "PONG\r\nPUB " in "".join(found["requests"])
+def test_a_ping_is_answered(cases):
+    case = cases["asked_for_life"]
+    assert case["connections"] == 1
+    assert "PONG\r\nPUB " in "".join(case["requests"])
 
 
 def test_a_busy_node_is_not_flooded_with_new_connections(cases):
-    """Its system would throw some away, and to try again after a second is no latency of a store.
+    """Its kernel would drop some, and the retry after a second is not the store's latency.
 
     Further requests wait for a connection, and go on counting.
     """
-    found = cases["at_once"]
-    assert found["unfinished"] == 6
-    assert found["errors"] == [None] * 6
-    assert found["connections"] < 6
+    case = cases["at_once"]
+    assert case["unfinished"] == 6
+    assert case["errors"] == [None] * 6
+    assert case["connections"] < 6
 
 
-def test_requests_share_the_connections_that_there_may_be(cases):
-    """On Windows one can wait for 512 at most: further requests wait, and none fails."""
-    found = cases["at_once_on_two_connections"]
-    assert found["errors"] == [None] * 6
-    assert found["connections"] == 2
+def test_requests_share_the_allowed_connections(cases):
+    """Windows can wait on at most 512 sockets. Further requests wait, and none fails."""
+    case = cases["at_once_on_two_connections"]
+    assert case["errors"] == [None] * 6
+    assert case["connections"] == 2
 
 
 def test_a_request_that_got_no_connection_in_time_did_not_happen(cases):
-    """It was never sent, which is certain; the others may have been carried out."""
+    """It was certainly never sent; the others may have been executed."""
     errors = cases["at_once_without_answers"]["errors"]
     assert sorted(errors) == ["connect_timeout"] * 4 + ["timeout"] * 2
 

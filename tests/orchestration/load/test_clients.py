@@ -1,4 +1,4 @@
-"""The clients of runs with faults, against a real node: what they write down is a history."""
+"""The clients of chaos runs record a valid history against a real node."""
 
 from __future__ import annotations
 
@@ -91,8 +91,8 @@ def test_what_clients_do_is_a_valid_history(clients, leader_url, tmp_path):
     assert {operation.node for operation in history} == {"leader"}
 
 
-def test_clients_tell_at_once_of_the_next_acknowledged_write(clients, leader_url, tmp_path):
-    """So that a fault can be aimed at it."""
+def test_clients_report_the_next_acknowledgment_immediately(clients, leader_url, tmp_path):
+    """This lets a fault be injected right after an acknowledgment."""
     assert clients.request("await", 0.1) is None  # without a node, no write is acknowledged
     clients.request("move", leader_url, "leader")
     began_ns = time.perf_counter_ns()
@@ -108,8 +108,8 @@ def test_clients_tell_at_once_of_the_next_acknowledged_write(clients, leader_url
     assert set(told_ns) <= acknowledged
 
 
-def test_clients_of_a_leader_that_is_gone_go_on_at_the_next_one(clients, leader_url, tmp_path):
-    """Refused writes are recorded as failed; a check waits for a node that answers."""
+def test_clients_continue_after_a_failover(clients, leader_url, tmp_path):
+    """Refused writes are recorded as failed; a check waits for a reachable node."""
     clients.request("move", NOBODY, "nobody")
     clients.request("move", leader_url, "leader")
     read = 0
@@ -121,7 +121,7 @@ def test_clients_of_a_leader_that_is_gone_go_on_at_the_next_one(clients, leader_
     assert sum(operation.is_ok and operation.is_write for operation in history) >= read
 
 
-def test_clients_end_with_their_parent(clients):
+def test_clients_exit_with_their_parent(clients):
     """Otherwise they would run for ever."""
     assert clients.process.stdin is not None
     clients.process.stdin.close()

@@ -22,8 +22,8 @@ print(told.get("se.slice", SLICE_NS) == str(SLICE_NS) or "se.slice" not in told)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="no other system lets a process ask for it")
-def test_load_process_asks_for_short_turns_and_no_more_time():
-    """Other threads leave a core sooner; the user's choice of a priority stands."""
+def test_load_process_requests_short_time_slices_but_no_more_cpu():
+    """Other threads yield a core sooner, and the user's priority is preserved."""
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=30, check=False
     )

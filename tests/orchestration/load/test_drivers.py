@@ -38,7 +38,7 @@ def test_a_client_is_found_by_the_name_of_its_module(monkeypatch):
 
 @pytest.mark.parametrize("engine", ["nosuch", "base", "no.such"])
 def test_an_engine_without_a_client_is_refused_by_name(engine):
-    """As a value that will not do, not as a fault."""
+    """It is reported as an invalid value, not as a bug."""
     with pytest.raises(ValueError, match=f"--engine {engine}: cannot load a client"):
         client_of(engine)
 
@@ -102,7 +102,7 @@ def test_outcomes_come_in_order_however_bytes_are_split(asked, data):
     ],
 )
 def test_an_answer_may_end_with_its_connection_but_not_be_cut_off(received, code):
-    """Only one that has no length is whole when the store closes."""
+    """Only a response without a length is complete when the store closes the connection."""
     connection = connected(Write("k", "v"))
     assert connection.receive(received) == []
     assert codes(connection.receive(b"")) == [code]
@@ -110,7 +110,7 @@ def test_an_answer_may_end_with_its_connection_but_not_be_cut_off(received, code
 
 
 def test_a_close_before_any_answer_says_nothing():
-    """The owner of the socket knows how it ended."""
+    """The owner of the socket knows how the connection was closed."""
     assert connected(Write("k", "v")).receive(b"") == []
 
 
@@ -131,7 +131,7 @@ def test_more_than_was_asked_for_leaves_all_unknown(surplus):
         (Call("/health"), b"GET /store/health HTTP/1.1"),
     ],
 )
-def test_requests_ask_as_the_api_has_it(operation, line):
+def test_requests_follow_the_api(operation, line):
     """Below the path of the target."""
     assert KvProtocol(URL).connection().send(operation).partition(b"\r\n")[0] == line
 
@@ -143,7 +143,7 @@ def test_request_may_be_made_before_it_is_due():
 
 
 def test_many_values_are_one_write():
-    """The store takes them as a batch, whole or not at all."""
+    """The store applies them as one atomic batch."""
     (operation,) = KvProtocol(URL).write_many({"a": "1", "b": "2"})
     head, _, body = KvProtocol(URL).connection().send(operation).partition(b"\r\n\r\n")
     assert head.startswith(b"POST /store/kv HTTP/1.1\r\n")
@@ -169,7 +169,7 @@ def store(role):
     return asked, ask
 
 
-def test_the_leader_is_told_its_write_quorum_and_a_follower_is_refused():
+def test_prepare_sets_the_write_quorum_and_rejects_a_follower():
     """None leaves it as it is."""
     asked, ask = store("leader")
     KvProtocol(URL).prepare(ask, None)
@@ -183,7 +183,7 @@ def test_the_leader_is_told_its_write_quorum_and_a_follower_is_refused():
 
 
 @pytest.mark.parametrize(("code", "kind"), [("malformed", ValueError), ("timeout", DriverError)])
-def test_a_quorum_out_of_range_is_refused_in_the_words_of_the_store(code, kind):
+def test_a_quorum_out_of_range_is_rejected_with_the_stores_message(code, kind):
     def ask(call):
         if call.path == "/health":
             return {"role": "leader"}

@@ -20,8 +20,8 @@ LOCAL = "127.0.0.1:8089"
         {"Host": "lab-7:8089"},
     ],
 )
-def test_own_pages_and_programs_may(headers):
-    """The UI by its address or the machine's name, and whatever is no browser."""
+def test_own_pages_and_programs_are_allowed(headers):
+    """This covers the UI, by address or host name, and any client that is not a browser."""
     assert why_foreign("POST", "/swarm", headers, own_names=NAMES) is None
 
 
@@ -43,13 +43,13 @@ def test_own_pages_and_programs_may(headers):
     ],
 )
 @pytest.mark.parametrize(("method", "path"), [("POST", "/swarm"), ("GET", "/stats/reset")])
-def test_other_pages_may_not(method, path, headers):
-    """Neither start nor reset a test: not by their origin, nor by a name made to point here."""
+def test_other_sites_are_rejected(method, path, headers):
+    """Neither a cross-origin request nor DNS rebinding can start or reset a test."""
     assert why_foreign(method, path, headers, own_names=NAMES)
 
 
 def test_advice_for_an_unknown_name_works():
-    """The page is refused by a name that the UI was not started with, and shown once it is."""
+    """An unknown host name is rejected, and accepted once the UI is started with it."""
     headers = {"Host": "lab.example:8089"}
     refused = why_foreign("GET", "/", headers, own_names=own_names("127.0.0.1"))
     assert refused is not None
@@ -65,7 +65,7 @@ def test_link_of_another_page_shows_the_ui_and_nothing_else():
     assert why_foreign("POST", "/", link, own_names=NAMES)
 
 
-def test_who_has_logged_in_may_come_by_any_name():
+def test_logged_in_users_may_use_any_host_name():
     """As behind a proxy; not from another origin, though."""
     headers = {"Host": "load.example"}
     assert why_foreign("POST", "/swarm", headers, own_names=None) is None
@@ -73,13 +73,13 @@ def test_who_has_logged_in_may_come_by_any_name():
 
 
 def test_own_names_are_the_machines():
-    """And the one that it was told to listen at."""
+    """They include the host name that the UI listens on."""
     assert {"localhost", "ui.example"} <= own_names("UI.example")
     assert "" not in own_names("")
 
 
 def test_form_sets_what_it_shows():
-    """Files, processes and the like are the command line's; unknown ones are ignored."""
+    """Only the command line sets files, processes and the like; unknown fields are ignored."""
     options = {"rate", "results_dir", "html_file", "host", "load_shares"}
     fields = {"rate", "results_dir", "html_file", "load_shares", "host", "user_count", "other"}
     assert hidden_fields(fields, options, {"rate"}) == [
@@ -91,7 +91,7 @@ def test_form_sets_what_it_shows():
 
 
 @pytest.mark.parametrize(
-    ("one", "other", "is_same"),
+    ("url", "other", "is_same"),
     [
         ("http://127.0.0.1:8000", "http://127.0.0.1:8000/", True),
         ("http://Leader:80/", "http://leader", True),
@@ -103,9 +103,9 @@ def test_form_sets_what_it_shows():
     ],
 )
 def test_two_addresses_are_one_server_if_host_and_port_are(
-    one,
+    url,
     other,
     is_same,
 ):
-    """Whatever stands around them."""
-    assert (origin_of(one) == origin_of(other)) is is_same
+    """The other parts of the URL do not matter."""
+    assert (origin_of(url) == origin_of(other)) is is_same

@@ -35,7 +35,7 @@ def test_client_closes_though_its_library_swallows_the_kill():
 
 
 def test_a_stall_of_the_generator_shows_in_response_but_not_in_service():
-    """Requests that were due while the generator stood still are late, not slow."""
+    """Requests that were due while the generator was stalled are late, not slow."""
     samples = outcome_of("generator_stall")["samples"]
     assert len(samples) == 60
     held_up = [sample for sample in samples if 10 <= sample["intended_ms"] < 400]
@@ -47,7 +47,7 @@ def test_a_stall_of_the_generator_shows_in_response_but_not_in_service():
 
 
 def test_a_stall_of_the_store_shows_in_every_request_that_was_due():
-    """Arrivals do not wait for replies: each request of the stall feels the rest of it."""
+    """Arrivals do not wait for responses, so each request includes the rest of the stall."""
     samples = outcome_of("store_stall")["samples"]
     assert len(samples) == 60
     stalled = [sample for sample in samples if sample["intended_ms"] < 400]
@@ -65,14 +65,14 @@ def test_arrivals_beyond_the_bound_are_dropped_and_counted():
 
 
 def test_workers_are_reused_last_first():
-    """A quick store is asked by few, as many as are open at a time, though more are there."""
+    """A fast store is served by only as many workers as there are concurrent requests."""
     outcome = outcome_of("reuse")
     assert len(outcome["samples"]) == 60
     assert 1 <= outcome["workers"] <= outcome["most_open"] + 1
 
 
 def test_failures_are_recorded_by_code_and_end_nothing():
-    """The driver's code counts; a fault of the generator is named so, and the run goes on."""
+    """Driver errors keep their code, generator errors are labeled, and the run continues."""
     samples = outcome_of("failures")["samples"]
     errors = [sample["error"] for sample in samples]
     expected = ["outcome_unknown", "under_acknowledged", "generator_error", None, None]
@@ -99,7 +99,7 @@ def test_closed_loop_ends_when_time_is_up():
 
 
 def test_sleeping_is_never_short_and_lets_others_run():
-    """Whatever is due, past or to come."""
+    """This holds whether the due time is in the past or the future."""
     outcome = outcome_of("sleeps")
     assert outcome["earliest_ns"] >= 0
     assert outcome["turns"] > 3

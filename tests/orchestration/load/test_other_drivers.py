@@ -90,8 +90,8 @@ def test_outcomes_of_etcd_come_in_order_however_bytes_are_split(asked, cuts):
     st.sets(st.integers(1, 900)),
     st.randoms(use_true_random=False),
 )
-def test_outcomes_of_nats_come_in_the_order_of_the_questions(asked, cuts, random):
-    """Replies may overtake each other, and the server says other things in between."""
+def test_nats_outcomes_come_in_request_order(asked, cuts, random):
+    """Replies may arrive out of order, with other server messages in between."""
     connection = nats.NatsConnection()
     sent = [connection.send(operation) for operation, _, _ in asked]
     inboxes = [data.split(b"PUB ")[1].split()[1].decode() for data in sent]
@@ -112,7 +112,7 @@ def test_every_key_has_a_subject_of_its_own(key):
     assert not set(subject.removeprefix("quorumeter.")) & set(" .*>")
 
 
-def test_what_is_no_reply_of_nats_leaves_all_unknown():
+def test_an_invalid_nats_reply_makes_all_outcomes_unknown():
     """Neither success nor definite failure, and nothing more is sent there."""
     for answer in (b"-ERR 'Authorization Violation'\r\n", b"HTTP/1.1 400\r\n", b"MSG x 1 y\r\n"):
         connection = nats.NatsConnection("secret")
@@ -128,7 +128,7 @@ def answering(*answers):
     return lambda _: next(left)
 
 
-def test_only_a_leader_of_etcd_will_do():
+def test_an_etcd_follower_is_rejected():
     """Another member would pass each write on, which takes time."""
     protocol = etcd.EtcdProtocol("http://127.0.0.1:2379", "token")
     assert b"Authorization: token\r\n" in protocol.request(Read("k"))
@@ -136,12 +136,12 @@ def test_only_a_leader_of_etcd_will_do():
     with pytest.raises(ValueError, match="is not the leader"):
         protocol.prepare(answering({"header": {"member_id": "1"}, "leader": "2"}), 1)
     members = [{"ID": "1"}, {"ID": "2", "clientURLs": ["http://b:1"]}, {"ID": "3"}]
-    found = protocol.followers(answering({"header": {"member_id": "1"}, "members": members}))
-    assert found == ["http://b:1"]
+    followers = protocol.followers(answering({"header": {"member_id": "1"}, "members": members}))
+    assert followers == ["http://b:1"]
 
 
 def test_nats_needs_its_stream():
-    """The sentence has the server's reason."""
+    """The message includes the server's reason."""
     protocol = nats.NatsProtocol("nats://127.0.0.1")
     assert protocol.address == ("127.0.0.1", 4222)
     protocol.prepare(answering({"config": {}}), 1)

@@ -10,7 +10,7 @@ from orchestration.load.contract.plan import MIN_IN_FLIGHT_LIMIT, NS_PER_S, Load
 @settings(deadline=None)
 @given(st.integers(min_value=0, max_value=10_000), st.integers(min_value=1, max_value=20))
 def test_shares_of_a_total_add_up_to_it(total, processes):
-    """Requests are divided without rest, and evenly to one."""
+    """Requests are divided with no remainder, and the parts differ by at most one."""
     parts = [Share(index, processes).of_total(total) for index in range(processes)]
     assert sum(parts) == total
     assert max(parts) - min(parts) <= 1
@@ -58,7 +58,7 @@ def test_a_plan_with_a_bad_value_is_refused_by_the_options_name(field, value, op
     ],
 )
 def test_the_limits_of_a_number_are_allowed_and_nothing_beyond(field, option, low, high, step):
-    """A user who takes the sentence at its word gets a plan."""
+    """The limits that the error message states are valid values."""
     for allowed in (low, high):
         assert getattr(LoadPlan(**{field: allowed}), field) == allowed
     for beyond in (low - step, high + step):
@@ -68,7 +68,7 @@ def test_the_limits_of_a_number_are_allowed_and_nothing_beyond(field, option, lo
 
 
 def test_sizes_of_values_have_limits_of_their_own():
-    """From the shortest that never repeats to what the store takes by default."""
+    """They range from the shortest unique value to the store's default limit."""
     for sizes in ((27, 27), (27, 1_048_576), (1_048_576, 1_048_576)):
         assert LoadPlan(value_bytes=sizes).value_bytes == sizes
     for sizes in ((26, 64), (64, 1_048_577)):
@@ -77,7 +77,7 @@ def test_sizes_of_values_have_limits_of_their_own():
 
 
 def test_a_plan_without_options_is_the_documented_one():
-    """Figures of runs without options are compared over versions."""
+    """Results of runs without options are compared across versions."""
     plan = LoadPlan()
     assert (plan.rate_per_s, plan.warmup_s, plan.duration_s) == (100, 1, 0)
     assert (plan.record_count, plan.value_bytes, plan.read_share) == (1000, (64, 64), 0.5)

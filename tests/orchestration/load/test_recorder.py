@@ -183,18 +183,18 @@ def test_percentiles_of_a_million_latencies_are_exact_however_many_workers(tmp_p
                 recorder.take([done])
             result = recorder.result()
             write_process(tmp_path / folder, index, result.to_json())
-    one, four = (
+    single, merged = (
         read_trial(tmp_path / folder, workers).operations["write"].histograms["response"]
         for folder, workers in (("one", 1), ("four", 4))
     )
-    assert list(one.counts) == list(four.counts)
+    assert list(single.counts) == list(merged.counts)
     levels = (1, 50, 90, 99, 99.9, 99.99)
     exact = np.percentile(latencies_ns, levels, method="inverted_cdf")
-    assert percentiles_ns(one, levels) == pytest.approx(exact.tolist(), rel=1e-3)
+    assert percentiles_ns(single, levels) == pytest.approx(exact.tolist(), rel=1e-3)
 
 
 def test_waiting_clients_miss_what_came_during_a_stall():
-    """A second in which the store stood still delays each of them once: the others never asked."""
+    """A one-second stall delays each client once; the other requests are never sent."""
     rate_per_s, count = 200, 2_000
     recorder = Recorder(LoadPlan(rate_per_s=rate_per_s, warmup_s=0, duration_s=10), START_NS)
     # The store answers in 2 ms, but for the fifth second, in which it answers nothing.
@@ -211,7 +211,7 @@ def test_waiting_clients_miss_what_came_during_a_stall():
 
 
 def test_uncorrected_latency_has_requests_for_which_a_waiting_client_was_free():
-    """An answer that lay unread when the request was sent has freed its client."""
+    """A response that was still unread when the request was sent has freed its client."""
     clients = WaitingClients(rate_per_s=1_000)
     clients.learn([sample(0, service_ms=1)] * LEARNED_FROM)
     assert clients.number == 2
@@ -219,7 +219,9 @@ def test_uncorrected_latency_has_requests_for_which_a_waiting_client_was_free():
     for in_flight, request in enumerate((first, second, third, fourth)):
         clients.sent(request, in_flight)
     clients.judge([first, second])
-    assert [one for one in (first, second, third, fourth) if not one.is_uncorrected] == [third]
+    assert [
+        exchange for exchange in (first, second, third, fourth) if not exchange.is_uncorrected
+    ] == [third]
 
 
 def test_a_store_that_falls_behind_does_not_seem_to_keep_up():

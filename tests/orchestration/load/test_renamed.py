@@ -1,4 +1,4 @@
-"""Old words become today's, and what is none stays as it is."""
+"""Old names are translated to current ones, and everything else is unchanged."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ class Parser(argparse.ArgumentParser):
 
 
 @pytest.mark.parametrize("old", renamed.LOAD_SETTINGS)
-def test_no_old_name_is_one_of_today(old):
+def test_no_old_name_is_also_a_current_name(old):
     """The new meaning would be lost; and each new name exists."""
     assert old not in LoadPlan.__dataclass_fields__
     assert renamed.LOAD_SETTINGS[old] in LoadPlan.__dataclass_fields__
 
 
-def test_settings_have_todays_names_and_values():
-    """All of them, in their order; what was found is noted."""
+def test_settings_get_current_names_and_values():
+    """The order is preserved, and the old names are noted."""
     noted: dict[str, str] = {}
     old = {"rate": 5, "keys": 10, "key_choice": "hotset", "total_writes": None}
     assert list(renamed.settings(old, noted=noted).items()) == [
@@ -66,17 +66,17 @@ def test_a_setting_under_both_names_is_left_to_its_reader():
         (["--threshold", "p99 <= 5ms"], ["--threshold", "p99 <= 5ms"]),
     ],
 )
-def test_a_command_line_is_read_in_todays_words(typed, today):
+def test_old_names_on_a_command_line_are_translated(typed, today):
     """As far as the command has the option; the rest is as it was typed."""
     noted: dict[str, str] = {}
-    known = {"--record-count", "--request-distribution", "--out", "--threshold"}
-    assert renamed.arguments(typed, known, noted) == today
+    options = {"--record-count", "--request-distribution", "--out", "--threshold"}
+    assert renamed.arguments(typed, options, noted) == today
     assert bool(noted) == (typed != today)
 
 
 def test_the_warning_names_the_new_words():
-    found = renamed.warning({"--keys": "--record-count", "hotset": "hotspot"})
-    assert found == (
+    warning = renamed.warning({"--keys": "--record-count", "hotset": "hotspot"})
+    assert warning == (
         "--keys is now --record-count, hotset is now hotspot. The old names still work."
     )
 
@@ -94,21 +94,21 @@ def test_the_warning_names_the_new_words():
         ({}, None),
     ],
 )
-def test_a_manifest_says_what_used_to_be_understood(scenario, today):
+def test_an_old_manifest_gets_its_implied_settings(scenario, today):
     """Where the nodes ran, and from where they acknowledged."""
-    found = renamed.manifest({"run": "x", "scenario": scenario})
-    assert found == {"run": "x", "scenario": scenario if today is None else today}
+    manifest = renamed.manifest({"run": "x", "scenario": scenario})
+    assert manifest == {"run": "x", "scenario": scenario if today is None else today}
 
 
 @pytest.mark.parametrize("value", [5, None, [], {"scenario": 5}])
-def test_what_is_no_manifest_is_left_to_its_reader(value):
+def test_an_invalid_manifest_is_left_to_its_reader(value):
     """The reader can say what is wrong with it."""
     assert renamed.manifest(value) == value
     assert renamed.row(value) == value
 
 
 def test_rows_stay_in_the_file_that_a_run_has(tmp_path):
-    """A run that was begun before goes on in its own."""
+    """A run that an earlier version started continues in its existing file."""
     assert renamed.rows_path(tmp_path).name == "trials.jsonl"
     (tmp_path / "cells.jsonl").touch()
     assert renamed.rows_path(tmp_path).name == "cells.jsonl"
@@ -127,7 +127,7 @@ def test_rows_stay_in_the_file_that_a_run_has(tmp_path):
     ],
 )
 def test_locust_takes_old_options(monkeypatch, typed, field, value):
-    """Each is the same option as the new one, in a plan and in what is told."""
+    """Each maps to the new option, in the plan and in the warning."""
     monkeypatch.setattr(options, "OLD_WORDS", {})
     parser = Parser()
     options.add_options(parser, {"keys": "3"})

@@ -68,14 +68,14 @@ def test_histogram_decoded_from_its_text_is_the_same(values_ns):
 @settings(max_examples=50)
 @given(st.lists(latencies_ns, min_size=1, max_size=4))
 def test_merged_parts_equal_the_whole(parts):
-    """No figure depends on how many processes recorded the values."""
+    """No result depends on how many processes recorded the values."""
     merged = TrialResult.merged(trial_of({"write": operation_of(part, {})}) for part in parts)
     whole = histogram_of([value_ns for part in parts for value_ns in part])
     for name in QUANTITIES:
         assert shape(merged.operations["write"].histograms[name]) == shape(whole)
 
 
-def test_merged_counts_add_up_and_extremes_stand():
+def test_merged_counts_add_up_and_extremes_are_kept():
     """Counts add up; the window is one, the CPU share the busiest process's."""
     first = trial_of({"write": operation_of([1, 2], {"timeout": 1})}, offered=10)
     second = trial_of(
@@ -118,8 +118,8 @@ def test_written_results_of_two_processes_are_read_as_one(tmp_path):
         )
 
 
-def test_every_figure_of_a_process_is_read_as_it_was_written(tmp_path):
-    """And of several processes counts add up, while the worst stands for generator and window."""
+def test_every_field_of_a_process_result_round_trips(tmp_path):
+    """Across processes, counts add up; generator and window metrics take the worst value."""
     first = TrialResult(
         operations={"write": operation_of([5_000], {})},
         offered=11,
@@ -182,7 +182,7 @@ def test_a_result_of_another_version_is_refused_with_both_numbers(tmp_path):
 
 
 def test_histograms_hold_a_nanosecond_to_an_hour_in_three_digits():
-    """What one version wrote is merged with what another one does."""
+    """Histograms written by different versions must be mergeable."""
     histogram = new_histogram()
     assert histogram.lowest_trackable_value == 1
     assert histogram.highest_trackable_value == 3_600_000_000_000
@@ -260,7 +260,7 @@ def test_merged_row_adds_counts_and_shows_the_worst_tail():
 
 
 def test_merged_row_of_seconds_without_a_success_has_no_latency():
-    """A store without an answer is not the quickest of all."""
+    """A store that never responds must not look like the fastest."""
     quiet = row(1.0, ok=0, response_p50_ms=0.0)
     assert math.isnan(merged_row([quiet, quiet]).response_p50_ms)
     assert merged_row([quiet, row(1.0, ok=3, response_p50_ms=7.0)]).response_p50_ms == 7.0

@@ -113,7 +113,7 @@ def test_seed_workload_refuses_a_bad_number_in_the_environment(tmp_path):
     assert "Traceback" not in done.stderr
 
 
-def test_old_options_work_and_are_told_once(leader_url, tmp_path):
+def test_old_options_work_and_warn_once(leader_url, tmp_path):
     """One line on stderr names the new words of all of them."""
     done = locust(
         *("-f", str(LOCUSTFILES / "writes.py"), "--headless", "--host", leader_url),
@@ -128,8 +128,8 @@ def test_old_options_work_and_are_told_once(leader_url, tmp_path):
     assert read_trial(tmp_path / "out", 1).offered == 20
 
 
-def test_users_beyond_the_first_add_no_load_and_are_told(leader_url, tmp_path):
-    """In an open loop the rate is the rate."""
+def test_additional_users_add_no_load_and_cause_a_warning(leader_url, tmp_path):
+    """In an open loop, only the rate determines the load."""
     done = locust(
         *("-f", str(LOCUSTFILES / "writes.py"), "--headless", "--host", leader_url),
         *("--users", "3", "--spawn-rate", "3", "--rate", "100", "--warmup", "0"),
@@ -150,7 +150,7 @@ def test_users_beyond_the_first_add_no_load_and_are_told(leader_url, tmp_path):
     ],
 )
 @pytest.mark.extended  # it starts Locust
-def test_a_bad_option_is_refused_in_a_sentence(tmp_path, arguments, message):
+def test_a_bad_option_is_rejected_with_a_message(tmp_path, arguments, message):
     """Nothing starts, no traceback, and the message names the option."""
     done = locust("-f", str(LOCUSTFILES / "writes.py"), "--headless", *arguments, folder=tmp_path)
     assert done.returncode == 2
@@ -229,7 +229,7 @@ def test_web_form_of_a_folder_offers_its_scenarios(web_url):
         ({"host": "http://127.0.0.1:1"}, "Check that the leader is running"),
     ],
 )
-def test_web_form_refuses_a_bad_value_in_a_sentence(web_url, fields, message):
+def test_web_form_rejects_a_bad_value_with_a_message(web_url, fields, message):
     """The form gets the message, and nothing starts."""
     answer = start(web_url, **fields)
     assert answer["success"] is False

@@ -87,7 +87,7 @@ def test_mixed_reads_and_writes_at_the_share(leader_url, tmp_path):
     assert read.ok + write.ok == 400
 
 
-def test_an_absent_store_is_an_error_with_locusts_own_words(tmp_path):
+def test_an_unreachable_store_is_an_error_with_locusts_message(tmp_path):
     """The message says what happened, and where the log is."""
     with pytest.raises(LoadgenError, match="connection_refused") as caught:
         run_locust(trial_of("http://127.0.0.1:1", tmp_path))
@@ -96,7 +96,7 @@ def test_an_absent_store_is_an_error_with_locusts_own_words(tmp_path):
 
 
 def test_a_quorum_out_of_range_starts_nothing(leader_url, tmp_path):
-    """The store's own words reach the user."""
+    """The store's own message reaches the user."""
     plan = LoadPlan(duration_s=1, write_quorum=4)
     with pytest.raises(LoadgenError) as caught:
         run_locust(trial_of(leader_url, tmp_path, plan=plan))
@@ -105,7 +105,7 @@ def test_a_quorum_out_of_range_starts_nothing(leader_url, tmp_path):
 
 
 def test_results_of_an_earlier_run_are_not_taken_for_new(tmp_path):
-    """A Locust that failed has no result, whatever lies in its folder."""
+    """A failed Locust has no result, whatever files its folder contains."""
     (tmp_path / "process-0.json").write_text("{}", encoding="utf-8")
     with pytest.raises(LoadgenError):
         run_locust(trial_of("http://127.0.0.1:1", tmp_path))
@@ -116,8 +116,8 @@ LONG = LoadPlan(rate_per_s=500, warmup_s=0, duration_s=600)
 
 
 def last_seq(client):
-    found: int = client.get("/admin/links").json()["last_seq"]
-    return found
+    seq: int = client.get("/admin/links").json()["last_seq"]
+    return seq
 
 
 class Underway:
@@ -148,12 +148,12 @@ class Underway:
             self.outcome = error
 
     def _locust(self, folder):
-        found = []
+        locusts = []
         for child in psutil.Process().children():
             with contextlib.suppress(psutil.NoSuchProcess):  # of others some have just ended
                 if any(str(folder) in part for part in child.cmdline()):
-                    found.append(child)
-        (locust,) = found
+                    locusts.append(child)
+        (locust,) = locusts
         return locust
 
 

@@ -26,8 +26,8 @@ def cases():
     return outcome
 
 
-def test_records_are_written_unless_first_and_last_are_there_in_their_size(cases):
-    """What another workload left behind does not pass for the records."""
+def test_records_are_loaded_unless_first_and_last_exist_with_the_right_size(cases):
+    """Data left by another workload is not mistaken for the records."""
     others = dict.fromkeys(("none", "last", "first", "short", "long"), True)
     assert cases["loads"] == {"both": False} | others
 
@@ -38,11 +38,11 @@ def test_a_read_that_finds_no_record_is_an_error(cases):
 
 
 def test_a_read_that_finds_nothing_is_an_answer_without_records(cases):
-    """Where keys come to be there as the load goes on, most are absent at first."""
+    """If the load itself creates the keys, most are absent at first."""
     assert cases["plain"] == dict.fromkeys(READS, "ok")
 
 
-def test_scans_read_records_only_and_go_round(cases):
+def test_scans_read_only_records_and_wrap_around(cases):
     """After the last record comes the first, not an unwritten key."""
     numbers = cases["scans"]
     assert set(numbers) == set(range(30))
@@ -59,11 +59,11 @@ def test_followers_are_found_without_their_data(cases):
     assert cases["asked_for_followers"] == ["GET /admin/links", "GET /kv/key-0"]
 
 
-def test_a_mistake_of_a_scenario_ends_the_load(cases):
+def test_an_exception_in_a_scenario_stops_the_load(cases):
     """It would wait for ever for the next request."""
-    assert [told.partition("(")[0] for told in cases["mistakes"]] == ["ZeroDivisionError"] * 2
+    assert [error.partition("(")[0] for error in cases["mistakes"]] == ["ZeroDivisionError"] * 2
 
 
 def test_a_function_may_wait_for_each_answer(cases):
-    """As version 0.1 had it."""
+    """This is the behavior of version 0.1."""
     assert cases["copied_by_calls"] == ["ok", "ok", "value"]

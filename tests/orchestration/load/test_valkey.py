@@ -113,7 +113,7 @@ def test_outcomes_come_in_order_however_bytes_are_split(asked, data):
 @pytest.mark.parametrize(
     "answer", [b"HTTP/1.1 400\r\n", b"$x\r\n", b"+OK\r\n+OK\r\n", b"+OK\r\n:2\r\n" * 3]
 )
-def test_what_is_no_answer_leaves_all_unknown(answer):
+def test_an_invalid_reply_makes_all_outcomes_unknown(answer):
     """Neither success nor definite failure, and nothing more is sent there."""
     connection = connected()
     connection.send(Write("a", "1"))
@@ -140,13 +140,13 @@ def test_synced_files_are_waited_for_where_the_url_says_so():
     assert sent.startswith(b"*2\r\n$6\r\nSELECT\r\n$2\r\n15\r\n")
     assert sent.endswith(b"*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n2\r\n$4\r\n5000\r\n")
     connection.send(Write("a", "2"))
-    found = connection.receive(b"+OK\r\n+OK\r\n*2\r\n:1\r\n:2\r\n+OK\r\n*2\r\n:0\r\n:3\r\n")
-    assert found[0] == Committed(2, None)
-    assert isinstance(found[1], UnderAcknowledgedError)
+    outcomes = connection.receive(b"+OK\r\n+OK\r\n*2\r\n:1\r\n:2\r\n+OK\r\n*2\r\n:0\r\n:3\r\n")
+    assert outcomes[0] == Committed(2, None)
+    assert isinstance(outcomes[1], UnderAcknowledgedError)
 
 
-def test_only_a_primary_with_enough_replicas_will_do():
-    """The sentence says what is wrong; None leaves the write quorum alone."""
+def test_the_target_must_be_a_primary_with_enough_replicas():
+    """The message says what is wrong; None leaves the write quorum unchanged."""
     protocol = ValkeyProtocol(URL)
     with pytest.raises(ValueError, match=r"is a replica\. Pass the URL of the primary"):
         protocol.prepare(answering(REPLICA, protocol), 1)
@@ -177,12 +177,15 @@ def raising(ask):
     return carried_out
 
 
-def test_replicas_are_named_as_they_can_be_asked():
+def test_replicas_are_listed_as_valid_target_urls():
     """Each by a URL that is a target itself."""
     protocol = ValkeyProtocol(URL)
-    found = protocol.followers(answering(PRIMARY, protocol))
-    assert found == ["valkey://127.0.0.1:7001", "valkey://[::1]:7002"]
-    assert [ValkeyProtocol(url).address for url in found] == [("127.0.0.1", 7001), ("::1", 7002)]
+    followers = protocol.followers(answering(PRIMARY, protocol))
+    assert followers == ["valkey://127.0.0.1:7001", "valkey://[::1]:7002"]
+    assert [ValkeyProtocol(url).address for url in followers] == [
+        ("127.0.0.1", 7001),
+        ("::1", 7002),
+    ]
 
 
 @pytest.mark.parametrize("target", ["http://127.0.0.1:1", "valkey://", "redis://:secret@host"])
@@ -193,8 +196,8 @@ def test_a_target_is_an_address_without_a_password(target):
     assert "secret" not in str(caught.value)
 
 
-def test_no_read_passes_for_linearizable():
-    """The engine has none, and says so before anything is sent."""
+def test_linearizable_reads_are_rejected():
+    """The engine does not support them, and the client fails before sending anything."""
     with pytest.raises(DriverError, match="not_linearizable") as caught:
         connected().send(Read("k", linearizable=True))
     assert caught.value.definite
@@ -223,7 +226,7 @@ def server(program, folder, *options):
         process.wait()
 
 
-def test_real_servers_take_it_as_meant(tmp_path, require_server):
+def test_the_client_works_with_real_servers(tmp_path, require_server):
     """Writes with one replica, reads from it, and a write once it is gone."""
     program = require_server("valkey")
     with ExitStack() as stack:

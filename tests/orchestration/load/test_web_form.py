@@ -167,7 +167,7 @@ def test_token_goes_only_to_the_store_of_the_start(tmp_path, store, stranger):
     ],
 )
 def test_other_pages_start_nothing(untouched, headers):
-    """They get 403 and a sentence; the store hears nothing."""
+    """They get 403 and a message, and the store receives no request."""
     url, store = untouched
     answer = start(url, headers)
     assert answer.status_code == 403
@@ -200,8 +200,8 @@ def test_failures_say_whether_a_write_may_be_there(tmp_path, store):
     """In Locust's own table, beside the store's code."""
 
     def failures(url):
-        found = httpx.get(f"{url}/stats/requests", timeout=10).json()["errors"]
-        return {one["error"] for one in found}
+        failures = httpx.get(f"{url}/stats/requests", timeout=10).json()["errors"]
+        return {failure["error"] for failure in failures}
 
     with web_ui(tmp_path, store) as url:
         store.error = {"code": "outcome_unknown", "definite": False}
@@ -212,8 +212,8 @@ def test_failures_say_whether_a_write_may_be_there(tmp_path, store):
         wait_for(lambda: failures(url) == {unknown, "not_leader: had no effect"})
 
 
-def test_form_begins_with_what_decides(untouched):
-    """Options that this scenario does nothing with are not shown, and may be sent all the same."""
+def test_form_begins_with_the_main_options(untouched):
+    """Options that this scenario does not use are hidden, but still accepted."""
     url, store = untouched
     page = httpx.get(url, timeout=10).text
     order = ["write_quorum", "rate", "warmup", "record_count", "arrivals"]
@@ -225,10 +225,8 @@ def test_form_begins_with_what_decides(untouched):
     assert not store.heard
 
 
-def test_k_and_rate_stand_above_all_other_fields_and_none_is_folded(
-    tmp_path, store, require_program
-):
-    """In a browser: the page's looks rest on names that are Locust's own."""
+def test_k_and_rate_come_first_and_no_field_is_collapsed(tmp_path, store, require_program):
+    """This runs in a browser, because the layout depends on Locust's internal names."""
     chromium = require_program("chromium", "chromium-browser")
     command = [chromium, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     command += [f"--user-data-dir={tmp_path / 'profile'}", "--virtual-time-budget=20000"]
@@ -243,7 +241,7 @@ def test_k_and_rate_stand_above_all_other_fields_and_none_is_folded(
 
 
 def test_form_sets_no_option_that_it_does_not_show(untouched, tmp_path):
-    """Where files go, and which module is the client, is the command line's to say."""
+    """Only the command line can set output paths and the client module."""
     url, store = untouched
     folder = tmp_path / "made" / "by" / "a" / "form"
     hidden = {"results_dir": str(folder), "html_file": str(tmp_path / "x.html"), "engine": "a.b"}

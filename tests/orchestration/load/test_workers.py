@@ -43,12 +43,12 @@ def sent_by(folder, process):
 
 
 def started_workers():
-    found = []
+    workers = []
     for child in psutil.Process().children():
         with contextlib.suppress(psutil.NoSuchProcess):  # of others some have just ended
             if "worker" in child.cmdline():
-                found.append(child)
-    return found
+                workers.append(child)
+    return workers
 
 
 @pytest.fixture(scope="module")
@@ -107,9 +107,9 @@ class Elsewhere:
         self._process.send_signal(signal.SIGINT)
 
     def end(self):
-        _, told = self._process.communicate(timeout=30)
+        _, stderr = self._process.communicate(timeout=30)
         assert not list(self._folder.iterdir())
-        return self._process.returncode, told
+        return self._process.returncode, stderr
 
 
 @pytest.fixture
@@ -122,17 +122,15 @@ def address():
             return Address(HOST, port)
 
 
-def test_workers_from_elsewhere_carry_the_load_until_the_sweep_is_over(
-    leader_url, tmp_path, address
-):
-    """They may come before the sweep, and end with it."""
+def test_remote_workers_send_the_load_until_the_sweep_ends(leader_url, tmp_path, address):
+    """They may start before the sweep, and they exit with it."""
     others = [Elsewhere(tmp_path / name, address) for name in ("one", "two")]
     assert "Waiting for a sweep to start" in others[0].first_line()
-    told: list[str] = []
-    with Workers(WorkerOptions(2, address), tmp_path, say=told.append) as workers:
+    messages: list[str] = []
+    with Workers(WorkerOptions(2, address), tmp_path, say=messages.append) as workers:
         result = run_locust(trial_of(leader_url, tmp_path / "trial", workers, 2))
     assert result.operations["write"].ok == 800
-    assert f"`quorumeter worker {address}`" in told[0]
+    assert f"`quorumeter worker {address}`" in messages[0]
     for other in others:
         code, words = other.end()
         assert (code, "has ended" in words) == (0, True), words
@@ -152,9 +150,9 @@ def test_a_worker_waits_for_the_name_of_the_sweep_too(address, monkeypatch, caps
     monkeypatch.setattr(worker, "RETRY_S", 0.0)
     with socket.create_server(address):
         worker._connect(address._replace(host="sweep.example")).close()
-    told = capsys.readouterr().err
-    assert told.count("Waiting for a sweep to start at sweep.example") == 1
-    assert "Name or service not known" in told
+    stderr = capsys.readouterr().err
+    assert stderr.count("Waiting for a sweep to start at sweep.example") == 1
+    assert "Name or service not known" in stderr
 
 
 def test_a_worker_that_cannot_start_says_why(leader_url, tmp_path, three):
@@ -173,20 +171,24 @@ def test_a_worker_that_cannot_start_says_why(leader_url, tmp_path, three):
 
 def test_a_worker_of_another_version_is_refused(tmp_path, address):
     """One sentence names both versions, on either side."""
-    told: list[str] = []
+    messages: list[str] = []
     other = Elsewhere(tmp_path / "other", address)
     other.first_line()
-    with Workers(WorkerOptions(1, address), tmp_path, say=told.append, version="9.9") as workers:
+    with Workers(
+        WorkerOptions(1, address), tmp_path, say=messages.append, version="9.9"
+    ) as workers:
         server = workers._server_socket()
-        while not told:
+        while not messages:
             workers._admit(server)
         assert not workers._joined
         code, words = other.end()
-    assert re.search(r"runs quorumeter \S+, but the sweep runs 9\.9\. Install the same", told[0])
-    assert (code, told[0] in words) == (64, True), words
+    assert re.search(
+        r"runs quorumeter \S+, but the sweep runs 9\.9\. Install the same", messages[0]
+    )
+    assert (code, messages[0] in words) == (64, True), words
 
 
-def test_a_waiting_worker_ends_by_ctrl_c(tmp_path, address):
+def test_a_waiting_worker_exits_on_ctrl_c(tmp_path, address):
     """With a signal's exit code, and without a traceback."""
     other = Elsewhere(tmp_path / "other", address)
     other.first_line()
@@ -208,8 +210,8 @@ def test_a_port_that_is_taken_is_reported_before_any_wait(tmp_path, address, tak
         workers.gather()
 
 
-def test_strangers_at_the_port_are_no_workers(tmp_path, address):
-    """What is no worker is sent away, and the sweep goes on waiting."""
+def test_other_clients_are_not_accepted_as_workers(tmp_path, address):
+    """Other clients are disconnected, and the sweep keeps waiting."""
     with Workers(WorkerOptions(1, address), tmp_path, say=print) as workers:
         server = workers._server_socket()
         with socket.create_connection(address) as stranger:

@@ -44,10 +44,10 @@ def p_value(drawn, shares):
     rare = wanted < 5
     counts = np.append(counts[~rare], counts[rare].sum())
     wanted = np.append(wanted[~rare], wanted[rare].sum())
-    kept = wanted > 0
-    if kept.sum() == 1:
-        return float(counts[kept].sum() == len(drawn))
-    return float(stats.chisquare(counts[kept], wanted[kept]).pvalue)
+    is_possible = wanted > 0
+    if is_possible.sum() == 1:
+        return float(counts[is_possible].sum() == len(drawn))
+    return float(stats.chisquare(counts[is_possible], wanted[is_possible]).pvalue)
 
 
 def zipfian_shares(ranks, exponent=0.99):
@@ -125,7 +125,7 @@ def test_processes_read_from_nodes_in_orders_of_their_own():
         [choose() for _ in range(50)]
         for choose in (node_chooser(LoadPlan(seed=3), stream, 3) for stream in range(3))
     ]
-    assert all(one != other for one, other in itertools.combinations(orders, 2))
+    assert all(order != other for order, other in itertools.combinations(orders, 2))
 
 
 @pytest.mark.parametrize("ranks", [1, 2, 3, 10, 1_000])
@@ -137,7 +137,7 @@ def test_zipfian_ranks_follow_their_definition(ranks, exponent):
     assert p_value(drawn, zipfian_shares(ranks, exponent)) > LEVEL
 
 
-def test_a_zipfian_that_grew_is_one_made_so():
+def test_a_grown_zipfian_equals_a_new_one_of_that_size():
     """Inserts change how many ranks there are, and nothing else."""
     grown = Zipfian(3)
     grown.grow(50)
@@ -161,14 +161,14 @@ def test_keys_of_different_numbers_differ(numbers):
     assert len({key_name(number) for number in numbers}) == len(numbers)
 
 
-def test_zipfian_keys_start_with_the_most_asked_for():
-    """Key 0 is asked for most, and each further one less."""
+def test_zipfian_keys_start_with_the_most_popular():
+    """Key 0 is requested most often, and each later key less often."""
     choose = numbers(LoadPlan(record_count=200, request_distribution="zipfian", seed=2))
     assert p_value([choose() for _ in range(DRAWS)], zipfian_shares(200)) > LEVEL
 
 
 def test_latest_asks_for_the_newest_keys_first():
-    """The newest insert that came to its end is asked for most, then the one before it."""
+    """The newest completed insert is requested most often, then the one before it."""
     plan = LoadPlan(record_count=20, request_distribution="latest", seed=4)
     inserted = InsertedKeys(plan, Share())
     choose = key_chooser(plan, 0, inserted)
@@ -202,7 +202,7 @@ def test_a_choice_of_the_plan_wins_over_the_scenarios():
 
 
 @given(st.integers(1, 4), st.lists(st.integers(0, 200), max_size=60))
-def test_inserts_of_several_processes_never_meet(processes, turns):
+def test_inserts_of_several_processes_never_collide(processes, turns):
     """Each new key is inserted once, in any order of processes."""
     plan = LoadPlan(record_count=7)
     parts = [InsertedKeys(plan, Share(index, processes)) for index in range(processes)]
@@ -236,7 +236,7 @@ def test_operations_come_in_the_shares_of_their_mix(mix):
     assert len(names) == 1 or p_value(drawn, list(shares.values())) > LEVEL
 
 
-def test_scans_are_of_all_lengths_alike():
+def test_scan_lengths_are_uniform():
     """A scan has 1 to 100 keys, each as often as another."""
     choose = scan_length_chooser(LoadPlan(seed=9), 0)
     shares = [0.0] + [1 / MAX_SCAN_KEYS] * MAX_SCAN_KEYS

@@ -1,4 +1,4 @@
-"""URLs of nodes: which are taken, and what is said of the others."""
+"""Validation of node URLs, and its error messages."""
 
 import pytest
 
@@ -48,8 +48,8 @@ def test_a_url_of_a_node_is_taken_without_a_slash_at_its_end(url, end):
         "http://h:1/#top",
     ],
 )
-def test_what_is_no_url_of_a_node_is_refused(text):
-    """Nobody could be asked there: each of these would fail within a library, in its words."""
+def test_an_invalid_node_url_is_rejected(text):
+    """Each of these would otherwise fail inside a library, with that library's message."""
     with pytest.raises(UsageError, match=r"^--node must be the URL of a node, such as http://"):
         network.parse_url(text, "--node")
 
@@ -65,7 +65,7 @@ def test_what_is_no_url_of_a_node_is_refused(text):
     ],
 )
 def test_a_password_in_a_url_is_refused_and_not_repeated(text):
-    """What is taken goes into manifest and report, and what is refused to the terminal."""
+    """An accepted URL goes into the manifest and report, and a rejected one to the terminal."""
     with pytest.raises(UsageError, match="CLUSTER_TOKEN") as refused:
         network.parse_url(text, "--attach")
     assert "hunt" not in str(refused.value)

@@ -13,7 +13,7 @@ from orchestration.system.files import replace_file
 
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no such permissions")
 @pytest.mark.parametrize(("mask", "mode"), [(0o077, 0o600), (0o022, 0o644), (0o002, 0o664)])
-def test_files_are_as_public_as_the_user_wants_files_to_be(tmp_path, mask, mode):
+def test_file_permissions_follow_the_umask(tmp_path, mask, mode):
     """The umask decides who may read a report, as of every other file."""
     before = os.umask(mask)
     try:
@@ -24,7 +24,7 @@ def test_files_are_as_public_as_the_user_wants_files_to_be(tmp_path, mask, mode)
 
 
 def test_failed_write_leaves_the_old_file(tmp_path, monkeypatch):
-    """What cannot be replaced stays whole, and no temporary file is left."""
+    """A file that cannot be replaced stays intact, and no temporary file is left."""
     path = tmp_path / "summary.json"
     replace_file(path, b"old")
 

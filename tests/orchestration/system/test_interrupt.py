@@ -19,7 +19,7 @@ def test_a_stop_signal_raises_once_and_decides_the_exit_code():
     assert stopped.value.exit_code == 130
 
 
-def test_sigterm_ends_with_its_own_exit_code():
+def test_sigterm_has_its_own_exit_code():
     """143 is what a parent expects of a child that it terminated."""
     with SignalGuard(), pytest.raises(Interrupted) as stopped:
         signal.raise_signal(signal.SIGTERM)
@@ -46,7 +46,7 @@ def test_a_held_signal_waits_for_the_end_of_the_step():
     assert done == ["inner", "outer", "clean-up"]
 
 
-def test_second_ctrl_c_ends_what_may_be_left_out():
+def test_second_ctrl_c_aborts_optional_steps():
     """Whether the first one came before it or within; a parent's SIGTERM does not count."""
     done: list[str] = []
 
@@ -97,7 +97,7 @@ def test_no_exception_handler_swallows_a_stop():
 
 
 def test_a_parent_that_has_ended_is_noticed_where_it_keeps_its_pid(monkeypatch):
-    """On Windows a process names the same parent for ever; elsewhere it gets another one."""
+    """On Windows the parent pid never changes; elsewhere an orphan gets a new parent."""
     monkeypatch.setattr(psutil, "pid_exists", lambda _: False)
     with SignalGuard(watch_parent=True), pytest.raises(Interrupted):
         time.sleep(30)

@@ -25,20 +25,20 @@ def write(folder, files):
 
 
 def test_machines_of_one_type_are_told_apart_without_their_ids(system):
-    """Two virtual machines of one type are two; the id itself, a secret to some, stays here."""
-    found = []
+    """Two virtual machines of one type differ, and the confidential id is not exposed."""
+    machine_ids = []
     for text in ("1f2e3d4c\n", "5a6b7c8d\n"):
         (system / "machine-id").write_text(text)
-        found.append(machine.machine()["machine_id"])
-    assert found[0] != found[1]
-    assert all(len(name) == 12 and "1f2e" not in name for name in found)
+        machine_ids.append(machine.machine()["machine_id"])
+    assert machine_ids[0] != machine_ids[1]
+    assert all(len(name) == 12 and "1f2e" not in name for name in machine_ids)
     (system / "machine-id").write_text("1f2e3d4c")
-    assert machine.machine()["machine_id"] == found[0]
+    assert machine.machine()["machine_id"] == machine_ids[0]
 
 
 @pytest.mark.parametrize("text", [None, "", "uninitialized\n"])
 def test_machine_without_an_id_has_none(system, text):
-    """Images of containers have no id, or an empty one: that makes no two machines the same."""
+    """Container images have no id or an empty one, which must not make machines look equal."""
     if text is not None:
         (system / "machine-id").write_text(text)
     assert machine.machine()["machine_id"] is None
@@ -97,5 +97,5 @@ def test_a_container_has_the_cores_and_the_memory_that_it_may_use(system, monkey
 
 def test_cores_are_those_that_may_be_used():
     """Cores that taskset or a cpuset keeps from the tool measured nothing."""
-    found = machine.machine()
-    assert found["cores"] == len(usable_cores()) >= found["physical_cores"] > 0
+    description = machine.machine()
+    assert description["cores"] == len(usable_cores()) >= description["physical_cores"] > 0

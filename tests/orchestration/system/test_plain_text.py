@@ -1,4 +1,4 @@
-"""Text that is not ours is shown as it is, and never obeyed."""
+"""Untrusted text is printed literally, and never interpreted."""
 
 import io
 
@@ -59,8 +59,8 @@ def test_no_text_is_markup_or_emoji(name):
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_no_text_gives_orders_to_a_terminal(order):
-    """It is shown by its escapes, also where it came as styled text."""
+def test_no_text_can_control_the_terminal(order):
+    """Control characters are escaped, even in styled text."""
     for text in (
         shown(order),
         shown(Text(order)),

@@ -13,9 +13,9 @@ OUTGOING = Path("/proc/sys/net/ipv4/ip_local_port_range")
 
 def test_ports_are_free_and_differ():
     """So that each server of a cluster can listen at once."""
-    found = network.free_ports(50)
-    assert len({*found}) == 50
-    for port in found:
+    ports = network.free_ports(50)
+    assert len({*ports}) == 50
+    for port in ports:
         socket.create_server((network.HOST, port)).close()
 
 
@@ -25,8 +25,8 @@ def test_no_outgoing_connection_takes_the_port_of_a_server_that_is_down():
     assert max(network.PORTS) < int(OUTGOING.read_text().split()[0])
 
 
-def test_ports_that_are_all_taken_are_told(monkeypatch):
-    """Nobody waits for ever."""
+def test_port_exhaustion_is_reported(monkeypatch):
+    """The search does not continue forever."""
     [port] = network.free_ports(1)
     monkeypatch.setattr(network, "PORTS", range(port, port + 1))
     with (

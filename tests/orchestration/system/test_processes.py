@@ -1,4 +1,4 @@
-"""Processes are told apart and ended exactly."""
+"""Processes are identified and stopped reliably."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ has_sigterm = pytest.mark.skipif(
 SLEEP = [sys.executable, "-c", "print('here', flush=True); import time; time.sleep(60)"]
 
 
-def test_a_process_is_ended_once_and_then_gone(tmp_path):
+def test_stopping_a_process_is_idempotent(tmp_path):
     """Stopping leaves nothing that runs, and stopping again is no error."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
     mark = processes.mark(child.pid)
@@ -29,7 +29,7 @@ def test_a_process_is_ended_once_and_then_gone(tmp_path):
 
 
 def test_the_pid_is_that_of_the_program_itself(tmp_path):
-    """A virtual environment on Windows has a launcher, whose processor time says nothing."""
+    """A virtual environment on Windows has a launcher, whose CPU time is meaningless."""
     tell = "import os, sys; print(os.getpid(), sys.executable)"
     child = processes.spawn([sys.executable, "-c", tell], os.environ, tmp_path / "log")
     assert child.wait(timeout=60) == 0
@@ -39,7 +39,7 @@ def test_the_pid_is_that_of_the_program_itself(tmp_path):
     ]
 
 
-def test_a_stranger_with_a_known_pid_is_left_alone():
+def test_a_process_with_a_reused_pid_is_left_alone():
     """A pid that was given to another process since is not ours."""
     own = processes.mark(os.getpid())
     assert processes.find(own) is not None
@@ -52,13 +52,13 @@ def test_a_pid_file_names_only_a_server_that_works_in_its_folder(tmp_path):
     """After a crash another process may have that pid."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
     try:
-        for text, found in (
+        for text, expected_pid in (
             (f"{child.pid}\nmore", child.pid),
             (str(os.getpid()), None),
             ("", None),
         ):
             (tmp_path / "pid").write_text(text)
-            assert getattr(processes.server_of(tmp_path / "pid"), "pid", None) == found
+            assert getattr(processes.server_of(tmp_path / "pid"), "pid", None) == expected_pid
     finally:
         child.kill()
         child.wait()
@@ -66,7 +66,7 @@ def test_a_pid_file_names_only_a_server_that_works_in_its_folder(tmp_path):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the kernel notes the time once")
 def test_a_process_is_known_after_the_clock_was_set(tmp_path, monkeypatch):
-    """Psutil reckons creation times from the clock: a step of it must not orphan anything."""
+    """Psutil derives creation times from the clock; a clock step must not orphan a process."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
     mark = processes.mark(child.pid)
     boot_s = psutil.boot_time()
@@ -76,8 +76,8 @@ def test_a_process_is_known_after_the_clock_was_set(tmp_path, monkeypatch):
     assert child.wait(timeout=5) is not None
 
 
-def test_a_process_that_may_not_be_ended_is_told_of(tmp_path, monkeypatch):
-    """As one of another user, it is left, and named instead of a traceback."""
+def test_a_process_that_cannot_be_stopped_is_reported(tmp_path, monkeypatch):
+    """Another user's process is left running, and is reported without a traceback."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
     mark = processes.mark(child.pid)
 
@@ -95,8 +95,8 @@ def test_a_process_that_may_not_be_ended_is_told_of(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("outlives", [False, True])
-def test_a_process_ends_with_a_parent_that_is_killed(tmp_path, require_program, *, outlives):
-    """No clean-up runs in a killed tool; only what `up` keeps is to go on."""
+def test_a_process_exits_when_its_parent_is_killed(tmp_path, require_program, *, outlives):
+    """A killed tool cannot clean up. Only a background cluster may keep running."""
     require_program("setpriv")
     program = (
         "import os, sys, time; from pathlib import Path\n"
@@ -166,7 +166,7 @@ def test_a_log_of_one_long_line_is_read_from_its_end(tmp_path):
 
 
 def test_all_that_a_process_prints_is_added_to_its_log(tmp_path):
-    """What it was told of by the start before is still there, and nothing waits for a terminal."""
+    """Output of the previous start is preserved, and nothing waits for a terminal."""
     log = tmp_path / "log"
     log.write_text("before\n")
     program = "import sys; print('out', flush=True); print(repr(sys.stdin.read()), file=sys.stderr)"
@@ -177,7 +177,7 @@ def test_all_that_a_process_prints_is_added_to_its_log(tmp_path):
 
 @pytest.mark.skipif(sys.platform == "win32", reason="sessions are POSIX")
 def test_a_process_has_a_session_of_its_own(tmp_path):
-    """A terminal's Ctrl-C is for the tool, which then ends its processes in order."""
+    """A terminal's Ctrl-C goes to the tool, which then stops its processes cleanly."""
     child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
     try:
         assert os.getsid(child.pid) == child.pid
@@ -187,7 +187,7 @@ def test_a_process_has_a_session_of_its_own(tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="cores are told to Linux only")
-def test_a_process_runs_where_it_is_told_to(tmp_path):
+def test_a_process_runs_on_its_assigned_cores(tmp_path):
     """Cores that are kept for the nodes are not shared with the load generator."""
     own = sorted(os.sched_getaffinity(0))
     for cores, expected in (((), own), ((own[-1],), [own[-1]])):
@@ -203,21 +203,21 @@ def test_a_process_is_known_by_a_variable_of_its_own(tmp_path):
     """One that was started with another value is somebody else's."""
     child = processes.spawn(SLEEP, {**os.environ, "NONCE": "a"}, tmp_path / "log")
     mark = processes.mark(child.pid)
-    found = processes.find(mark)
-    assert found is not None
+    process = processes.find(mark)
+    assert process is not None
     while not (tmp_path / "log").read_text():
         time.sleep(0.01)  # it runs by then
-    assert processes.has_variable(found, "NONCE", "a")
-    assert not processes.has_variable(found, "NONCE", "b")
-    assert not processes.has_variable(found, "OTHER", "a")
+    assert processes.has_variable(process, "NONCE", "a")
+    assert not processes.has_variable(process, "NONCE", "b")
+    assert not processes.has_variable(process, "OTHER", "a")
     assert processes.stop([mark]) == ()
     child.wait()
-    assert not processes.has_variable(found, "NONCE", "a")
+    assert not processes.has_variable(process, "NONCE", "a")
 
 
 @has_sigterm
-def test_a_process_that_does_not_comply_is_killed_after_its_grace(tmp_path):
-    """It gets a second to end in order, and no more."""
+def test_a_process_that_ignores_the_stop_request_is_killed(tmp_path):
+    """It gets a second to exit cleanly, and no more."""
     stubborn = (
         "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); "
         "print('here', flush=True); time.sleep(60)"
@@ -232,7 +232,7 @@ def test_a_process_that_does_not_comply_is_killed_after_its_grace(tmp_path):
 
 
 @has_sigterm
-def test_a_process_that_complies_is_asked_politely(tmp_path):
+def test_a_process_can_exit_gracefully(tmp_path):
     """A node closes its files, Locust writes its results."""
     polite = (
         "import signal, sys, time; signal.signal(signal.SIGTERM, lambda *_: sys.exit(7)); "
@@ -246,7 +246,7 @@ def test_a_process_that_complies_is_asked_politely(tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not tell")
-def test_the_place_tells_the_machine_its_start_and_its_numbering():
+def test_place_identifies_the_host_boot_and_pid_namespace():
     """A pid of another container or another boot is no process of ours."""
     place = processes.here()
     assert all((place.host, place.boot, place.pids))

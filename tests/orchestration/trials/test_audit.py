@@ -1,4 +1,4 @@
-"""Stamps: which trials may be quoted."""
+"""The status of a trial, which says whether its results are valid."""
 
 from dataclasses import replace
 
@@ -68,14 +68,14 @@ STALLED = dict.fromkeys(("response_ms", "service_ms"), TrialLatency(900, 90, 5_0
 
 
 def test_writes_that_no_follower_had_make_a_trial_invalid():
-    """They were answered as done, and would pass for quick ones."""
+    """They were acknowledged, and would look like fast writes."""
     stamp, reason = audit(replace(GOOD, unconfirmed=1_234))
     assert stamp == "invalid"
     assert reason == Reason(Code.QUORUM_BYPASSED, {"writes": 1_234})
 
 
 def test_a_trial_that_went_well_is_ok():
-    """No stamp, no reason."""
+    """The status is ok, and there is no reason."""
     assert audit(GOOD) == ("ok", None)
 
 
@@ -104,10 +104,10 @@ def test_a_trial_that_went_well_is_ok():
         ({"dropped": 50, "link_wait_ms": 0.0, "machine": machine(0.4, 0.4)}, "saturated"),
     ],
 )
-def test_a_trial_that_cannot_be_quoted_gets_its_stamp_and_a_reason(changes, stamp):
+def test_an_invalid_trial_gets_a_status_and_a_reason(changes, stamp):
     """The generator's faults come before the rate's, and both before the machine's."""
-    found, reason = audit(replace(GOOD, **changes))
-    assert found == stamp
+    status, reason = audit(replace(GOOD, **changes))
+    assert status == stamp
     assert reason is not None
     assert reason.describe()
 
@@ -176,13 +176,13 @@ def test_a_stall_or_an_error_of_the_store_stays_ok(changes):
         ),
     ],
 )
-def test_limit_itself_is_allowed_and_what_is_beyond_it_is_told(at_the_limit, beyond, reason):
+def test_a_limit_is_allowed_and_exceeding_it_is_reported(at_the_limit, beyond, reason):
     """The limits of docs/reference/measurement.md, each from both sides."""
     assert audit(replace(GOOD, **at_the_limit)) == ("ok", None)
-    stamp, found = audit(replace(GOOD, **beyond))
+    stamp, actual_reason = audit(replace(GOOD, **beyond))
     assert stamp != "ok"
-    assert found is not None
-    assert reason in found.describe()
+    assert actual_reason is not None
+    assert reason in actual_reason.describe()
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_percentiles_with_too_few_samples_do_not_save_a_late_generator():
     assert audit(replace(few, headline_ok=1_000))[0] == "ok"
 
 
-def test_answers_that_were_read_late_count_as_the_generators_lateness():
+def test_responses_read_late_count_as_generator_lag():
     """Where the system does not say when an answer came, both latencies are too long."""
     read_late = TrialLatency(15, 15, 25, 30)
     assert audit(replace(GOOD, receive_delay_ms=read_late))[0] == "generator-bound"
@@ -218,7 +218,7 @@ def test_answers_that_were_read_late_count_as_the_generators_lateness():
 
 
 def test_generators_share_is_that_of_the_mean_which_is_reported():
-    """One late trial among many does not spoil a figure that it hardly moves."""
+    """One lagging trial among many does not invalidate a mean that it barely changes."""
     trials = [replace(GOOD, **late(share, 0, 0, 0)) for share in (0.5, 0.0, 0.0, 0.0, 0.0)]
     assert generator_share(trials, "mean") == pytest.approx(0.1)
     assert generator_share([replace(GOOD, service_ms=TrialLatency())], "mean") == 0.0
@@ -232,7 +232,7 @@ def test_generators_share_is_that_of_the_mean_which_is_reported():
         ({"stolen": 0.3}, "Use a machine with dedicated cores"),
     ],
 )
-def test_a_busy_machine_is_told_with_what_to_do(others, remedy):
+def test_cpu_contention_is_reported_with_a_remedy(others, remedy):
     """By who had the cores: the trial itself, nobody, or another guest of the host."""
     crowded = replace(CROWDED, machine=machine(0.4, 0.4, **others))
     stamp, reason = audit(crowded)
@@ -252,7 +252,7 @@ def test_followers_do_not_matter_where_no_write_waits_for_them():
 
 
 def test_a_queue_that_grew_does_not_explain_itself():
-    """Of 20,000 writes/s for half a second the store made 7,700; the last took two seconds."""
+    """At 20,000 writes/s for half a second, the store completed 7,700; the last took 2 s."""
     open_before, open_after = 1_699, 7_833
     rushed = replace(
         GOOD,
@@ -278,7 +278,7 @@ def test_a_write_waits_no_longer_than_in_its_own_turns():
     assert core_wait_share(with_quorum) == pytest.approx(0.25)  # nothing known of the followers'
 
 
-def test_a_stall_of_a_node_is_no_wait_for_a_core():
+def test_a_node_stall_is_not_cpu_contention():
     """Writes were open for long, but the nodes had little to do meanwhile."""
     use = machine(0.02, 0.07)
     stalled = replace(GOOD, link_wait_ms=0.5, usually_open=37.0, machine=use)
@@ -311,14 +311,14 @@ def test_a_write_that_was_only_on_links_waited_for_no_core():
         {"service_ms": TrialLatency()},
     ],
 )
-def test_what_is_not_known_of_a_machine_is_no_stamp(changes):
+def test_missing_machine_metrics_do_not_change_the_status(changes):
     """Nor is it taken for a good sign: reports say that the machine was not audited."""
     assert core_wait_share(replace(CROWDED, **changes)) is None
     assert audit(replace(CROWDED, **changes)) == ("ok", None)
 
 
 def test_errors_that_tell_nothing_about_the_store_are_known_by_their_reason():
-    """A search for the highest rate must not take them for the store's own."""
+    """A search for the highest rate must not mistake them for errors of the store."""
     assert audit(replace(GOOD, has_ended_early=True)) == ("invalid", Reason(Code.ENDED_EARLY))
     assert audit(replace(GOOD, stored=7)) == (
         "invalid",
@@ -327,7 +327,7 @@ def test_errors_that_tell_nothing_about_the_store_are_known_by_their_reason():
 
 
 @given(st.integers(0, 40), st.integers(1, 5_000))
-def test_errors_are_many_only_if_chance_does_not_explain_them(failed, samples):
+def test_errors_are_many_only_if_statistically_significant(failed, samples):
     """More errors never make it better, and a share below the limit is never too much."""
     if has_many_errors(failed, samples):
         assert failed > 0.01 * (failed + samples)

@@ -1,4 +1,4 @@
-"""How well the audit tells from outside what waiting for a core did to response times."""
+"""How well the audit estimates the effect of CPU contention on response times."""
 
 import random
 from dataclasses import replace
@@ -14,7 +14,7 @@ from tests.orchestration.trials.crowded_cores import Load, simulate
 from tests.orchestration.trials.test_audit import GOOD
 
 
-def evidence(load, found):
+def evidence(load, truth):
     """What the audit would know of a trial with this load."""
     wait_us = (
         QuorumWait(same_links(load.followers, load.delay_us), load.k).mean_ms if load.k else 0.0
@@ -22,16 +22,16 @@ def evidence(load, found):
     return replace(
         GOOD,
         k=load.k,
-        usually_open=found.usually_open,
+        usually_open=truth.usually_open,
         link_wait_ms=wait_us / 1_000,
-        service_ms=replace_struct(GOOD.service_ms, mean=found.service_us / 1_000),
+        service_ms=replace_struct(GOOD.service_ms, mean=truth.service_us / 1_000),
         machine=MachineUse(
-            leader_wait=found.leader_wait,
-            followers_wait=found.followers_wait,
-            leader_run=found.leader_run,
-            followers_run=found.followers_run,
-            leader_turns=found.leader_turns,
-            followers_turns=found.followers_turns,
+            leader_wait=truth.leader_wait,
+            followers_wait=truth.followers_wait,
+            leader_run=truth.leader_run,
+            followers_run=truth.followers_run,
+            leader_turns=truth.leader_turns,
+            followers_turns=truth.followers_turns,
         ),
     )
 
@@ -53,7 +53,7 @@ def test_six_nodes_on_two_cores_are_judged_by_their_load(load, stamp):
     assert audit(evidence(load, simulate(load, seed=1)))[0] == stamp
 
 
-def test_waiting_for_a_core_is_told_from_outside_nearly_always():
+def test_cpu_contention_is_nearly_always_estimated_correctly():
     """Whether it is more than a fifth of the service time, for loads of all kinds.
 
     Where the audit is wrong, the truth is near that limit.
@@ -72,10 +72,10 @@ def test_waiting_for_a_core_is_told_from_outside_nearly_always():
             hogs=rng.choice([0, 0, 1, 2, 4]),
             requests=300,
         )
-        found = simulate(load, seed)
-        share = core_wait_share(evidence(load, found))
+        truth = simulate(load, seed)
+        share = core_wait_share(evidence(load, truth))
         assert share is not None
-        if (share > FOREIGN_SHARE) != (found.waiting > FOREIGN_SHARE):
-            wrong.append(found.waiting)
+        if (share > FOREIGN_SHARE) != (truth.waiting > FOREIGN_SHARE):
+            wrong.append(truth.waiting)
     assert len(wrong) <= 5, wrong
     assert all(0.1 < waiting < 0.3 for waiting in wrong)

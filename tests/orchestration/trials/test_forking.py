@@ -1,4 +1,4 @@
-"""Locust processes that are forked are like those that are started anew, but quicker there."""
+"""Forked Locust processes behave like newly started ones, but start faster."""
 
 import os
 import signal
@@ -80,7 +80,7 @@ def test_it_does_not_outlive_what_it_was_forked_from(tmp_path):
 
 
 def test_one_that_cannot_be_forked_says_why_in_its_own_log(tmp_path):
-    """A broken installation is told where the message of a failed trial looks for the reason."""
+    """A broken installation is reported in the log that a failed trial's message quotes."""
     (tmp_path / "locust.py").write_text("raise ImportError('broken here')")
     with locust_spawner() as start, processes.no_child_left():
         locust = started(start, tmp_path / "trial", PYTHONPATH=str(tmp_path))

@@ -1,4 +1,4 @@
-"""The load generator's command line, and trials that cannot be."""
+"""The load generator's command line, environment and deadline."""
 
 from __future__ import annotations
 
@@ -59,8 +59,8 @@ def trial_of(**changes):
 
 
 def option(trial, name):
-    (found,) = [part for part in command_line(trial) if part.startswith(f"--{name}=")]
-    return found.partition("=")[2]
+    (argument,) = [part for part in command_line(trial) if part.startswith(f"--{name}=")]
+    return argument.partition("=")[2]
 
 
 def test_command_line_says_every_field_of_the_plan():
@@ -81,7 +81,7 @@ def test_command_line_names_the_engine():
 
 
 def test_pages_of_locust_are_written_only_where_they_are_asked_for():
-    """One is 950 KB a trial: most of a run's folder, for what the report says better."""
+    """A page is 950 KB per trial, which would be most of a run's folder."""
     assert not any("locust.html" in part for part in command_line(trial_of()))
     assert option(trial_of(has_html=True), "html").endswith("locust.html")
 
@@ -126,14 +126,14 @@ def test_results_folder_is_absolute(tmp_path, monkeypatch):
     assert option(trial_of(), "results-dir") == str(tmp_path / "trial")
 
 
-def test_nothing_of_the_surroundings_decides_what_locust_does(tmp_path, monkeypatch):
+def test_the_users_locust_settings_are_ignored(tmp_path, monkeypatch):
     """Neither its variables nor its files of settings; all else is inherited."""
     for name in ("LOCUST_RUN_TIME", "LOCUST_TAGS", "LOCUST_HEADLESS", "locust_users"):
         monkeypatch.setenv(name, "1")
     monkeypatch.setenv("CLUSTER_TOKEN", "secret")
-    found = locust_environment(tmp_path)
-    assert not [name for name in found if name.upper().startswith("LOCUST")]
-    assert (found["HOME"], found["CLUSTER_TOKEN"]) == (str(tmp_path), "secret")
+    environment = locust_environment(tmp_path)
+    assert not [name for name in environment if name.upper().startswith("LOCUST")]
+    assert (environment["HOME"], environment["CLUSTER_TOKEN"]) == (str(tmp_path), "secret")
 
 
 def test_locust_reads_no_settings_of_the_users_folders(tmp_path, monkeypatch):
@@ -170,7 +170,7 @@ def test_locust_reads_no_settings_of_the_users_folders(tmp_path, monkeypatch):
     ],
 )
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no such signals")
-def test_how_locust_ended_is_told_with_the_signal(code, words):
+def test_the_exit_description_names_the_signal(code, words):
     """Not a negative exit code, for which one would have to know the convention."""
     assert re.search(words, describe_exit(7, code))
 
@@ -214,8 +214,8 @@ def test_deadline_leaves_time_to_write_the_records(value_bytes, loading_s):
 def test_scenarios_with_records_are_those_that_say_so():
     """The deadline knows every locustfile that writes its records first."""
     files = locustfile_path("ycsb").parent.glob("*.py")
-    found = {path.stem for path in files if "needs_records = True" in path.read_text("utf-8")}
-    assert found == set(SCENARIOS_WITH_RECORDS)
+    scenarios = {path.stem for path in files if "needs_records = True" in path.read_text("utf-8")}
+    assert scenarios == set(SCENARIOS_WITH_RECORDS)
 
 
 def test_orchestrator_never_imports_gevent_or_locust():

@@ -1,4 +1,4 @@
-"""What the watch of a machine makes of the system's counters."""
+"""How `MachineWatch` interprets the system's counters."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def trial(start_s, measured_s):
 
 
 def test_use_is_that_of_the_measured_window(monkeypatch):
-    """Shares of its time, and processor time per request."""
+    """Fractions of the window's time, and CPU time per request."""
     use = System(monkeypatch).watched()
     assert msgspec.structs.asdict(use) == pytest.approx(
         {
@@ -128,8 +128,8 @@ def test_time_before_and_after_the_window_does_not_count(monkeypatch):
     st.floats(0, 1),
     st.floats(0, 3),
 )
-def test_steady_growth_is_found_whenever_it_was_looked_at(gaps_ns, start, end, speed):
-    """However uneven the looks are, and wherever the window lies between them."""
+def test_steady_growth_is_measured_regardless_of_sample_times(gaps_ns, start, end, speed):
+    """This holds for uneven samples, and wherever the window lies between them."""
     moments_ns = np.cumsum(gaps_ns).tolist()
     counters = Counters(lambda: [speed * now_ns], 1)
     for now_ns in moments_ns:
@@ -139,13 +139,13 @@ def test_steady_growth_is_found_whenever_it_was_looked_at(gaps_ns, start, end, s
     first, last = sorted(
         round(moments_ns[0] + part * (moments_ns[-1] - moments_ns[0])) for part in (start, end)
     )
-    (found,) = counters.speeds(first, last)
+    (measured,) = counters.speeds(first, last)
     # Of a window of a few ns a float of billions of them is not exact.
-    assert math.isnan(found) if first == last else abs(found - speed) * (last - first) < 1e-3
+    assert math.isnan(measured) if first == last else abs(measured - speed) * (last - first) < 1e-3
 
 
-def test_a_window_that_was_hardly_seen_is_not_known(monkeypatch):
-    """Half of it stands for all of it, less does not."""
+def test_a_window_with_too_few_samples_is_unknown(monkeypatch):
+    """Samples must cover more than half of the window."""
     system = System(monkeypatch)
     watch = MachineWatch(LEADER, FOLLOWERS)
     assert watch.use(trial(100, 1)) == MachineUse()
@@ -157,8 +157,8 @@ def test_a_window_that_was_hardly_seen_is_not_known(monkeypatch):
     assert watch.use(trial(0, 1.0)) == MachineUse()
 
 
-def test_nodes_elsewhere_are_not_known(monkeypatch):
-    """The generator and the machine are, which says nothing about the store."""
+def test_remote_nodes_have_no_metrics(monkeypatch):
+    """The generator and the machine have metrics, which say nothing about the store."""
     use = System(monkeypatch).watched_by(MachineWatch(None, ()))
     assert (use.leader_wait, use.followers_wait, use.store_cpu_us) == (None, None, None)
     assert (use.generator_wait, use.busy) == (pytest.approx(0.05), pytest.approx(0.8))
@@ -174,8 +174,8 @@ def test_a_helper_that_has_ended_is_left_out(monkeypatch):
     assert system.watched_by(watch).generator_wait == pytest.approx(0.05)
 
 
-def test_cores_that_others_took_away_count_as_waiting(monkeypatch):
-    """The hypervisor stops a process that runs, a limit stops whoever would."""
+def test_stolen_and_throttled_time_count_as_contention(monkeypatch):
+    """The hypervisor stops a running process; a CPU limit stops any runnable one."""
     stolen = System(monkeypatch, stolen=0.2).watched()
     assert (stolen.stolen, stolen.leader_wait) == pytest.approx((0.2, 0.1 + 0.3 * 0.2 / 0.8))
     limited = System(monkeypatch, throttled=0.35).watched()
@@ -183,7 +183,7 @@ def test_cores_that_others_took_away_count_as_waiting(monkeypatch):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not tell")
-def test_system_tells_of_a_process_what_it_knows_itself():
+def test_counters_match_what_the_process_measures():
     """The counters are read from where Linux has them."""
     before_ns = time.process_time_ns()
     ran_ns = machine._ran_ns(os.getpid())

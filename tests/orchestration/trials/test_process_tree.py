@@ -33,7 +33,7 @@ EACH_NS = 0.1e9
 
 
 def test_work_of_threads_and_children_counts_also_after_their_end():
-    """What has ended is not taken back: speeds would be negative."""
+    """The counts of exited threads are kept, or speeds would be negative."""
     with subprocess.Popen(
         [sys.executable, "-c", BUSY], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as process:

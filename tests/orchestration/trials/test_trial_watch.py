@@ -36,7 +36,7 @@ class RelayedCluster(FakeCluster):
 
 
 def test_a_trial_has_what_was_counted_while_it_ran():
-    """Not what was before it; a leader that begins to count anew has counted nothing."""
+    """Earlier counts are excluded; a leader that restarts its count contributes nothing."""
     cluster = RelayedCluster()
     watch = TrialWatch(cluster)
     cluster.answered_alone, cluster.carried = 5, (10, 20)
@@ -49,12 +49,12 @@ def test_a_trial_has_what_was_counted_while_it_ran():
 
 
 def test_writes_of_an_overloaded_trial_may_count_in_the_next_one_and_no_later():
-    """Their client is gone, but the store finds them in its sockets; nobody else has written."""
+    """Their client has exited, but the store reads them from its sockets later."""
     cluster = CountingCluster()
-    watch, found = TrialWatch(cluster), []
+    watch, counts = TrialWatch(cluster), []
     for sent, counted in ((100, 80), (100, 115), (100, 100)):
         watch.begin()
         cluster.counted += counted
         observed = watch.observations(replace(empty_result(), recorded=sent - 3, unfinished=3))
-        found.append((observed.stored, observed.late))
-    assert found == [(80, 0), (115, 20), (100, 0)]
+        counts.append((observed.stored, observed.late))
+    assert counts == [(80, 0), (115, 20), (100, 0)]

@@ -33,8 +33,8 @@ def test_some_of_the_waits_may_have_been_for_others(monkeypatch):
     assert now[0].turns == machine.WAKE_UP_MESSAGES + 1
 
 
-def test_no_idle_core_takes_forever(monkeypatch):
-    """Where all messages had to wait for others, some of their waiting still counts as that."""
+def test_wake_up_time_is_capped(monkeypatch):
+    """If all messages waited for other processes, part of that still counts as contention."""
     now = [0]
 
     def read(_):
@@ -61,7 +61,7 @@ def test_without_counters_nothing_is_left_out(monkeypatch):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not tell")
-def test_this_machine_tells():
+def test_wake_up_time_is_measured_on_this_machine():
     """The counters are there, and are read as they are meant."""
     before = machine.read_turns(Path("/proc/thread-self/schedstat"))
     assert 0 <= wake_up_ns() <= LONGEST_WAKE_UP_NS

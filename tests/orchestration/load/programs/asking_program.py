@@ -23,10 +23,12 @@ OPERATIONS = {"write": Write, "read": Read, "delete": Delete}
 
 def outcome_of(client: Any, name: str, *words: str) -> object:
     try:
-        found = client.followers() if name == "followers" else client.ask(OPERATIONS[name](*words))
+        outcome = (
+            client.followers() if name == "followers" else client.ask(OPERATIONS[name](*words))
+        )
     except DriverError as error:
         return {"error": error.code, "definite": error.definite, "detail": error.detail}
-    return {"committed": found.acks} if isinstance(found, Committed) else {"value": found}
+    return {"committed": outcome.acks} if isinstance(outcome, Committed) else {"value": outcome}
 
 
 def main(engine: str, url: str, write_quorum: str, wait_ms: str) -> None:

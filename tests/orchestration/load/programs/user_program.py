@@ -163,16 +163,16 @@ def copied_by_calls() -> list[str]:
 
 def told_of_a_mistake(*, closed: bool) -> str:
     """What a run tells when its scenario raises an exception."""
-    told: AsyncResult = AsyncResult()
+    reported: AsyncResult = AsyncResult()
     run = Run(
         plan=LoadPlan(),
         share=Share(),
         client=open_client("kv", FakeStore().url),
         on_second=lambda *_: None,
-        on_done=told.set,
+        on_done=reported.set,
     )
     gevent.spawn(run.take_part, lambda: 1 // 0, closed=closed)
-    return repr(told.get(timeout=10))
+    return repr(reported.get(timeout=10))
 
 
 def main() -> None:
