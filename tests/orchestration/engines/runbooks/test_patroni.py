@@ -41,7 +41,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, require_server, 
     servers.write(0, *acknowledged)
 
     servers.crash(0)
-    new = [node.url for node in servers.nodes].index(servers.promote("own"))
+    new = [node.url for node in servers.nodes].index(servers.promote("own").leader_url)
     servers.write(new, "one standby")
     assert servers.contents(servers.url(new)).keys() == {*acknowledged, "one standby"}
 
