@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from types import FrameType
 
 ROOT = Path(__file__).parent
-# After Ctrl-C nox waits 1 s for the session's process, sends SIGTERM, waits 60 s, and kills it. So
-# a sweep has time to end its nodes, and to write a report on the trials so far.
+# After Ctrl-C, nox waits 1 s for the session's process, sends SIGTERM, waits 60 s, and kills it.
+# This gives a sweep time to stop its nodes and report on the completed trials.
 INTERRUPT_TIMEOUT_S = 1.0
 TERMINATE_TIMEOUT_S = 60.0
 
-# Tests of real processes wait and compute in turns, so three at a time keep two cores busy. With
-# more, nodes would wait for a core longer than some tests allow.
+# Tests of real processes alternate between waiting and computing, so three at a time keep two cores
+# busy. More would cause more CPU contention than some tests tolerate.
 IN_PARALLEL = ("--numprocesses=3", "--dist=worksteal")
 NO_TESTS_COLLECTED = 5  # an exit code of pytest
 

@@ -1,7 +1,7 @@
-"""A follower gets a snapshot while its leader writes as fast as it can.
+"""Sends a follower a snapshot while its leader writes as fast as it can.
 
-What that costs both in memory and in turns of their loops, and up to which rate, and with how short
-a log, the follower counts again in time.
+Measures the memory use and event loop latency of both nodes. Also finds the highest write rate and
+the shortest log with which the follower becomes a voter again in time.
 """
 
 from __future__ import annotations
@@ -30,25 +30,25 @@ RATE_PER_S = 20_000
 SPARE_MIB = 100
 TURN_LIMIT_MS = 50.0
 COUNTS_AGAIN_LIMIT_S = 120.0
-# A disk may hang for a moment, and 20,000 writes/s fill the log behind it; a client's call waits so
-# long for its answer.
+# A disk may stall briefly while 20,000 writes/s fill the log. A client waits this long for a
+# response.
 HELD_UP_LIMIT_S = 5.0
 STEADY_S = 2.0
 SAMPLE_S = 0.05
 TIMED = (str(Path(timed_node.__file__)),)
-# Tried one after the other until a follower does not count again in time: first rates, of which the
-# last ones are more than a leader can write, with the log of the default; then shorter logs.
+# Tried in order until a follower fails to catch up in time: first increasing rates with the default
+# log (the last ones exceed what a leader can write), then shorter logs.
 RATES_PER_S = (5_000, 10_000, 15_000, 30_000)
 LOG_RATE_PER_S, LOGS = 5_000, (50_000, 25_000, 12_500, 6_000, 3_000, 1_500, 750)
 
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How much.
+    """The size of the test.
 
     Attributes:
-        keys: Of the store.
-        log_mib: What the log may take.
+        keys: The number of keys in the store.
+        log_mib: The log's size limit.
     """
 
     keys: int
@@ -57,11 +57,11 @@ class Form:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What a node paid.
+    """A node's resource use.
 
     Attributes:
-        peak_mib: Resident memory at most.
-        turns: Of its loop, as ``timed_node`` reports them.
+        peak_mib: Peak resident memory.
+        turns: Its event loop iterations, as ``timed_node`` reports them.
     """
 
     peak_mib: float
@@ -77,7 +77,7 @@ class Cost:
 
 
 class Watch:
-    """Looks what a node pays from now on, until it is asked."""
+    """Measures a node's resource use from now until ``cost`` is called."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -93,12 +93,12 @@ class Watch:
         return Cost(self._sampler.peak_bytes(self._node, self._start_s) / MIB, turns)
 
     def _turns(self) -> dict[str, Any]:
-        """Returns what the node reports of its turns since it was asked last."""
+        """Returns the node's report on its loop iterations since the previous report."""
         return _ask(self._node, signal.SIGURG, "TURNS_FILE")
 
 
 def _ask(node: Node, number: signal.Signals, variable: str) -> dict[str, Any]:
-    """Returns the line that a signal has a timed node add to a file."""
+    """Signals a timed node, and returns the line that it appends to a file."""
     path = Path(node.environment[variable])
 
     def lines() -> list[str]:
@@ -111,10 +111,10 @@ def _ask(node: Node, number: signal.Signals, variable: str) -> dict[str, Any]:
 
 
 class OwnWrites:
-    """A timed leader's writes into its own log: no client writes so many.
+    """Writes that a timed leader generates itself, faster than any client could.
 
     Attributes:
-        rate_per_s: How many there were, once they are stopped; fewer than wanted if it is busy.
+        rate_per_s: The achieved rate, set once stopped. A busy leader may miss the target.
     """
 
     def __init__(self, leader: Node) -> None:
@@ -123,10 +123,10 @@ class OwnWrites:
         leader.process.send_signal(signal.SIGUSR2)
 
     def stop(self) -> str:
-        """Ends them, and returns in words how many there were.
+        """Stops the writes and returns a summary.
 
         Raises:
-            Violation: The leader took none for too long.
+            Violation: The leader accepted no writes for too long.
         """
         report = _ask(self._leader, signal.SIGUSR2, "WRITES_FILE")
         held_up_s = report["held_up_s"]
@@ -149,7 +149,7 @@ def timed_pair(
     is_durable: bool = True,
     **settings: str,
 ) -> Iterator[Cluster]:
-    """A leader and a follower that time their turns, and hold all keys."""
+    """A leader and a follower that hold all keys and time their loop iterations."""
     with Cluster(stage, name, 1, 0, program=TIMED, is_durable=is_durable, **settings) as cluster:
         for node in cluster.nodes:
             node.environment["TURNS_FILE"] = str(node.folder / "turns.jsonl")
@@ -176,10 +176,10 @@ def lose_data(cluster: Cluster) -> None:
 
 
 def counts_again(cluster: Cluster) -> tuple[float, bool]:
-    """Waits for the follower, which must be alive.
+    """Waits for the follower, which must be running, to become a voter again.
 
     Returns:
-        After how many seconds it was a voter once more, and whether that was in time.
+        The seconds that this took, and whether that was within the limit.
     """
     (follower,) = cluster.followers
     began_s = time.monotonic()
@@ -195,7 +195,7 @@ def counts_again(cluster: Cluster) -> tuple[float, bool]:
 def costs_beside_writes(
     stage: Stage, form: Form, load: Callable[[str], None], *, is_durable: bool
 ) -> list[str]:
-    """Lets a follower lose its data, first alone, then beside writes; returns what was too much."""
+    """Wipes a follower, first while idle and then under load, and returns exceeded limits."""
     kind = "on disk" if is_durable else "in memory"
     stage.say(f"[bold]A leader and a follower {kind}[/], {form.keys:,} keys")
     log = {"LOG_BYTES": str(form.log_mib * MIB)}
@@ -229,10 +229,10 @@ def costs_beside_writes(
 
 
 def find_limits(stage: Stage, form: Form, load: Callable[[str], None]) -> str:
-    """Finds up to which rate a wiped follower counts again in time, and with how short a log."""
+    """Finds the highest rate and shortest log with which a wiped follower catches up in time."""
 
     def try_one(rate_per_s: int, log: dict[str, str]) -> tuple[float, bool]:
-        """Returns the entries per second that were written, and whether it counted in time."""
+        """Returns the entries written per second, and whether the follower caught up in time."""
         name = f"{rate_per_s} {log.get('LOG_ENTRIES', '')}"
         with timed_pair(stage, name, form, load, rate_per_s, **log) as cluster:
             writes = OwnWrites(cluster.leader)

@@ -1,4 +1,4 @@
-"""What all campaigns share: options, a folder, stop signals, and a verdict with its exit code."""
+"""Shared campaign code: options, a working folder, stop signals, and the verdict's exit code."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ KEPT = Path("reports")
 
 
 class Violation(Exception):  # noqa: N818  it is what a campaign looks for, not a failure of its own
-    """The store broke a promise.
+    """The store violated a guarantee.
 
     Args:
-        sentence: Which one.
-        evidence: What shows it, one line each.
+        sentence: The guarantee that was violated.
+        evidence: Lines of evidence.
     """
 
     def __init__(self, sentence: str, evidence: list[str] | None = None) -> None:
@@ -43,14 +43,14 @@ class Violation(Exception):  # noqa: N818  it is what a campaign looks for, not 
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """Where a campaign runs.
+    """The environment in which a campaign runs.
 
     Attributes:
-        options: What the command line said; ``short`` and ``seed`` are always there.
-        random: All random choices, from the seed.
-        folder: Empty at first; removed at the end unless a promise was broken.
-        held: Holds back a stop signal while a process is started and noted.
-        console: Where it tells what it does.
+        options: The command-line options, which always include ``short`` and ``seed``.
+        random: The seeded source of all random choices.
+        folder: Initially empty. It is removed at the end unless there was a violation.
+        held: Defers a stop signal while a process is being started and registered.
+        console: Where progress is printed.
     """
 
     options: argparse.Namespace
@@ -60,7 +60,7 @@ class Stage:
     console: Console
 
     def say(self, text: str) -> None:
-        """Prints a line, unless the user reads none."""
+        """Prints a line of progress."""
         self.console.print(text, highlight=False)
 
     def room(self, name: str) -> Path:
@@ -72,7 +72,7 @@ class Stage:
 
 @contextmanager
 def removed(folder: Path) -> Iterator[None]:
-    """Removes a folder at the end of a block that went well, for disks are small."""
+    """Removes a folder after a block that succeeded, to save disk space."""
     yield
     shutil.rmtree(folder)
 
@@ -92,13 +92,13 @@ def parser_of(name: str, description: str) -> argparse.ArgumentParser:
 def conduct(
     parser: argparse.ArgumentParser, campaign: Callable[[Stage], str], *, is_kept: bool = False
 ) -> None:
-    """Runs a campaign and ends the process: with 0, or with 1 if it found a violation.
+    """Runs a campaign, and exits with code 0, or with code 1 if it found a violation.
 
     Args:
         parser: From ``parser_of``.
-        campaign: Returns the sentence of its verdict, or raises ``Violation``.
-        is_kept: Whether its folder is one below `KEPT`, the same again with the same seed, and
-            stays however the campaign ends.
+        campaign: Returns its verdict as a sentence, or raises ``Violation``.
+        is_kept: Whether to use a persistent folder under `KEPT`. The same seed selects the same
+            folder, which is never removed.
     """
     options = parser.parse_args()
     if options.seed is None:
@@ -117,7 +117,7 @@ def conduct(
         stage = Stage(options, random.Random(options.seed), folder, guard.held, console)
         code = _judge(stage, campaign)
         if not (is_kept or code == VIOLATED):
-            shutil.rmtree(folder, ignore_errors=True)  # a thread may still be at work there
+            shutil.rmtree(folder, ignore_errors=True)  # a thread may still be using it
         sys.exit(code)
 
 
@@ -126,13 +126,13 @@ def _judge(stage: Stage, campaign: Callable[[Stage], str]) -> int:
     try:
         with processes.no_child_left():
             sentence = campaign(stage)
-    except Violation as found:
+    except Violation as violation:
         stage.say(f"[bold red]VIOLATED[/] after {time.monotonic() - started_s:.0f} s")
-        stage.console.print(found.sentence, markup=False)
-        for line in found.evidence[:MAX_SHOWN_EVIDENCE]:
+        stage.console.print(violation.sentence, markup=False)
+        for line in violation.evidence[:MAX_SHOWN_EVIDENCE]:
             stage.console.print(f"  {line}", markup=False)
-        if len(found.evidence) > MAX_SHOWN_EVIDENCE:
-            stage.say(f"  and {len(found.evidence) - MAX_SHOWN_EVIDENCE} more")
+        if len(violation.evidence) > MAX_SHOWN_EVIDENCE:
+            stage.say(f"  and {len(violation.evidence) - MAX_SHOWN_EVIDENCE} more")
         stage.say(f"Data and logs of the nodes are in {stage.folder}.")
         return VIOLATED
     except Interrupted as stop:

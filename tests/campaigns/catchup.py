@@ -1,17 +1,17 @@
-"""Takes a follower's data away under load, and watches what that costs the leader.
+"""Wipes or stops a follower under load, and measures the cost to the leader.
 
-Wiped: a follower of a large store loses its disk and starts again while clients go on to write.
-It must count again within a minute, and the leader's memory must not grow with the data.
+Wiped: a follower of a large store loses its disk and restarts while clients keep writing. It must
+be a voter again within a minute, and the leader's memory must not grow with the data.
 
-Away: a follower is frozen, then dead, while writes of much more than the leader may grow go on.
-It must catch up afterwards.
+Away: a follower is frozen and then killed, while clients write much more data than the leader's
+memory may grow by. The follower must catch up afterward.
 
-Both: a leader and its follower, while the follower gets a snapshot beside as many writes as there
-may be. Neither may take more memory than with the state alone, beside twice the log and 100 MiB; no
-turn of a loop may use more than 50 ms of the processor; the follower has to count again within two
-minutes.
+Both: a follower receives a snapshot while its leader writes at the maximum rate. Neither node may
+use more memory than its state, plus twice the log, plus 100 MiB. No event loop iteration may use
+more than 50 ms of CPU time. The follower must be a voter again within two minutes.
 
-Limit, which runs only if it is named: up to which rate a wiped follower does, with how short a log.
+Limit (runs only if named): finds the highest rate and the shortest log with which a wiped follower
+catches up.
 """
 
 from __future__ import annotations
@@ -42,21 +42,21 @@ VALUE_BYTES = 100
 LOAD_BATCH, LOADERS = 1000, 4
 CATCH_UP_LIMIT_S = 60.0
 GROWTH_LIMIT_MIB = 100
-# While a follower is away, so much is written: a leader that kept it for him would be found out.
+# Written while a follower is down. It is enough to expose a leader that buffers it all.
 MISSED_MIB = 3 * GROWTH_LIMIT_MIB
 WRITTEN_TIMEOUT_S = 120.0
 FILL_MIB, FILL_VALUE_BYTES = 128, 64 << 10
-# Few enough that large values at all of them make no large store.
+# Few enough that the store stays small even with large values.
 STREAM_KEYS = 50
 SAMPLE_S = 0.1
 STEADY_S = 2.0
-# The log holds a part of what a follower misses, and no more.
+# The log holds only part of what a follower misses.
 SETTINGS: dict[str, Any] = {"LOG_BYTES": str(32 * MIB), "HEARTBEAT_TIMEOUT_S": "3"}
 
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How much: keys of the store, how long a follower is away, and a snapshot beside writes."""
+    """The size of the test: keys, the follower's downtime, and the snapshot under load."""
 
     keys: int
     away_s: float
@@ -100,7 +100,7 @@ class CatchUp:
             cluster.wipe(victim)
             started_s = time.monotonic()
             cluster.launch(victim)
-            limit_s = 3 * CATCH_UP_LIMIT_S  # late is told apart from never
+            limit_s = 3 * CATCH_UP_LIMIT_S  # distinguishes late from never
             wait_until(lambda: victim.name in self._counting(), "it counts again", limit_s)
             took_s = time.monotonic() - started_s
             time.sleep(STEADY_S)
@@ -114,7 +114,7 @@ class CatchUp:
     def leave_away(self, away_s: float) -> float:
         """Freezes a follower, then kills it; returns the leader's growth in MiB."""
         cluster, (victim, *_) = self._cluster, self._cluster.followers
-        # What the log and the engine's buffers hold anyway is not the absent one's fault.
+        # Memory that the log and the engine's buffers use anyway is not due to the follower.
         with self._load(FILL_VALUE_BYTES) as loop:
             wait_written(loop, FILL_MIB)
         value_bytes = int(MISSED_MIB * MIB / (RATE_PER_S * away_s))
@@ -172,7 +172,7 @@ class CatchUp:
 
 
 def wait_written(loop: OpenLoop, mib: float) -> None:
-    """Waits until the load has written so much."""
+    """Waits until the load has written the given amount."""
     stream = loop.stream
     wait_until(
         lambda: loop.acknowledged * stream.value_bytes >= mib * MIB,
@@ -205,7 +205,7 @@ async def load(url: str, keys: int, random: Random) -> None:
 
 
 def run_away(stage: Stage, form: Form) -> str:
-    """Wipes a follower, and leaves one away, on one cluster."""
+    """Runs the Wiped and Away parts on one cluster."""
     wrong: list[str] = []
     with (
         Background() as background,
@@ -238,7 +238,7 @@ def run_away(stage: Stage, form: Form) -> str:
 
 
 def run_beside(stage: Stage, form: beside.Form, part: str) -> str:
-    """Sends a snapshot beside as many writes as there may be."""
+    """Sends a snapshot while the leader writes at the maximum rate."""
     with Background() as background:
 
         def fill(url: str) -> None:

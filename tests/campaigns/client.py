@@ -31,13 +31,13 @@ class Answer(NamedTuple):
 
 
 class Connection:
-    """One HTTP/1.1 connection that is kept open; it connects when it must.
+    """A persistent HTTP/1.1 connection that connects on demand.
 
-    It understands what the store answers on ``/kv``: a body of a stated length. A request that
-    fails half-way closes it.
+    It supports only responses with a stated length, which is what ``/kv`` returns. A request that
+    fails partway closes the connection.
 
     Attributes:
-        url: Where it goes.
+        url: The server's address.
     """
 
     def __init__(self, url: str) -> None:
@@ -49,7 +49,7 @@ class Connection:
     async def request(
         self, method: str, path: str, body: bytes = b"", idempotency_key: str | None = None
     ) -> Answer:
-        """Asks and returns the answer.
+        """Sends a request and returns the response.
 
         Raises:
             OSError: The connection ended first.
@@ -82,7 +82,7 @@ class Connection:
         return Answer(int(head[9:12]), json.loads(text))
 
     def close(self) -> None:
-        """Closes it at once; an answer that is on its way is lost."""
+        """Closes the connection immediately, dropping any response in flight."""
         if self._streams is not None:
             self._streams[1].transport.abort()
             self._streams = None
@@ -93,7 +93,7 @@ def key_path(key: str) -> str:
 
 
 class Background:
-    """An event loop in a thread of its own, so that the main thread may kill, sleep and check."""
+    """An event loop in its own thread, so that the main thread can kill, sleep and check."""
 
     def __init__(self) -> None:
         self._loop = new_event_loop()
@@ -115,7 +115,7 @@ class Background:
         self._loop.close()
 
     def start(self, work: Coroutine[Any, Any, Any]) -> Job:
-        """Runs a coroutine beside all others."""
+        """Starts a coroutine concurrently with the others."""
         return Job(asyncio.run_coroutine_threadsafe(work, self._loop))
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
@@ -130,11 +130,11 @@ class Job:
         self._future = future
 
     def result(self) -> Any:
-        """Waits for its end; raises what it raised."""
+        """Waits for the job to finish, and re-raises its exception if any."""
         return self._future.result()
 
     def check(self) -> None:
-        """Raises what it raised, if it has ended so."""
+        """Re-raises the job's exception if it has failed."""
         if self._future.done():
             self._future.result()
 

@@ -1,15 +1,15 @@
-"""Compares real runs whose truth is known: a store with itself, a slower one, an uneven one.
+"""Compares real runs with known differences: identical, slower, and longer-tailed stores.
 
-Each run starts new nodes, and the machine's noise is calibrated first, as `quorumeter calibrate`
-does. Then, round by round, runs follow each other as those of somebody who compares two versions:
+Each run starts new nodes. The machine's noise is calibrated first, as `quorumeter calibrate` does.
+Each round then performs runs in the order that a user comparing two versions would:
 
-- the same store twice. Hardly ever may any figure be called changed.
-- a store whose links are slower by a tenth of the median. It has to be called slower.
-- a store with the same median and twice the p99, since the delays of its links lie further apart.
-  It has to be told as that: the median stands, p99/p50 rose.
+- The same store twice. Almost no metric may be reported as changed.
+- A store whose links are slower by a tenth of the median. It must be reported as slower.
+- A store with the same median and twice the p99, because its link delays vary more. The report must
+  say that the median is unchanged and that p99/p50 rose.
 
-Each run and each outcome is kept as soon as there is one, so that a campaign that was stopped goes
-on there with the same ``--seed``. What made runs of the same store differ is written down, too.
+Runs and outcomes are saved as they complete, so an interrupted campaign resumes with the same
+``--seed``. The variance between runs of the same store is also recorded.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run
 
 FOLLOWERS, WRITE_QUORUM = 5, 1
-# A region's links: some way, and some jitter. With k=1 they leave room for a longer tail.
+# Links within a region: some latency and some jitter. With k=1 they leave room for a longer tail.
 DELAY_MS = (10.0, 20.0)
 WARMUP_S = 0.5
 DECLARED = WORSE + BETTER
-# A run that may not be quoted, since something else took the machine, is made again.
+# A run that other load on the machine has invalidated is repeated.
 ATTEMPTS = 10
 OUTCOMES, NOISE = "outcomes.txt", "measured_noise.txt"
 OK, UNKNOWN = 0, 2
@@ -59,19 +59,20 @@ STOP_TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How much is measured.
+    """The size of the campaign.
 
     Attributes:
-        quorums: the k of runs that are compared with the same store.
-        trials: of each run and k.
-        rate_per_s: of writes; with `duration_s` at least the 1,000 writes that a p99 takes.
-        duration_s: of a trial.
-        calibrated: with how many runs the noise is measured first; 0 for not at all.
-        rounds: each has a slower store, an uneven one, and `twins` comparisons of equal ones.
-        twins: how often a round compares the store with itself.
-        alarms: how many of these comparisons may have a figure that is called changed.
-        needed: how many of the other stores have to be recognised, of each kind.
-        slower: by which share of the median the links are slower.
+        quorums: The values of k in comparisons of identical stores.
+        trials: Trials per run and k.
+        rate_per_s: The write rate. With `duration_s` it must give the 1,000 writes that a p99
+            requires.
+        duration_s: The duration of a trial.
+        calibrated: The number of calibration runs, or 0 for no calibration.
+        rounds: Each has a slower store, an uneven one, and `twins` comparisons of equal ones.
+        twins: How often a round compares the store with itself.
+        alarms: How many of those comparisons may report a change.
+        needed: How many of the changed stores of each kind must be detected.
+        slower: The added link delay, as a fraction of the median.
     """
 
     quorums: str
@@ -86,20 +87,20 @@ class Form:
     slower: float
 
 
-# At k=0 a write takes half a millisecond: on two cores that six nodes share, much of it is waiting
-# for one of them, and such latencies are not quoted.
+# At k=0 a write takes half a millisecond. With six nodes on two cores much of that is CPU
+# contention, and such latencies are not reported.
 FULL = Form("1,3", 5, 450, 2.3, 10, 10, 2, 1, 9, 0.1)
 SHORT = Form("1", 4, 350, 3.0, 0, 1, 1, 0, 1, 0.5)
 
 
 @dataclass(slots=True)
 class Tally:
-    """What came of all comparisons of one kind.
+    """The outcomes of all comparisons of one kind.
 
     Attributes:
-        kind: what NEW was, beside BASE.
-        lines: what was said of each.
-        right: how many were judged as they should be.
+        kind: How NEW differed from BASE.
+        lines: The report on each comparison.
+        right: How many had the expected verdict.
     """
 
     kind: str
@@ -107,7 +108,7 @@ class Tally:
     right: int = 0
 
     def add(self, stage: Stage, name: str, comparison: Comparison, *, is_right: bool) -> None:
-        """Counts the comparison with the run of this name, tells it, and writes it down."""
+        """Counts, prints and saves the comparison with the named run."""
         self.right += is_right
         alarms = "; ".join(alarms_of(comparison)) or "nothing called changed"
         line = f"{name}, {self.kind}, {'right' if is_right else 'WRONG'}: {alarms}"
@@ -117,7 +118,7 @@ class Tally:
             outcomes.write(f"{line}\n")
 
     def __str__(self) -> str:
-        """Returns how many of how many were judged rightly."""
+        """Returns how many of the comparisons had the expected verdict."""
         return f"{self.kind}: {self.right} of {len(self.lines)} right"
 
 
@@ -125,7 +126,7 @@ def campaign(stage: Stage) -> str:
     """Calibrates, then compares round by round."""
     form = SHORT if stage.options.short else FULL
     started_s = time.monotonic()
-    # Those of an earlier start are told again, from the runs that it has left.
+    # Comparisons from an earlier invocation are reported again from its saved runs.
     (stage.folder / OUTCOMES).unlink(missing_ok=True)
     equal = [sweep(stage, form, f"calibration{index + 1}") for index in range(form.calibrated)]
     floor = calibration(stage, equal)
@@ -155,10 +156,10 @@ def campaign(stage: Stage) -> str:
 
 
 def judged(form: Form, same: Tally, slower: Tally, uneven: Tally) -> str:
-    """The sentence of the verdict.
+    """Returns the campaign's verdict.
 
     Raises:
-        Violation: There were too many alarms, or too few changes were found.
+        Violation: There were too many false alarms, or too few changes were detected.
     """
     sentence = "; ".join(map(str, (same, slower, uneven)))
     is_calm = same.right >= len(same.lines) - form.alarms
@@ -169,7 +170,7 @@ def judged(form: Form, same: Tally, slower: Tally, uneven: Tally) -> str:
 
 
 def tell_noise(stage: Stage, same: list[Run]) -> None:
-    """Writes down what made runs of the same store differ, as the simulations take it."""
+    """Saves the variance between identical runs, in the form that the simulations use."""
     if len(same) < RUNS_NEEDED:
         return
     lines = as_constant(measured_noise(same), len(same))
@@ -192,16 +193,16 @@ def sweep(
     name: str,
     delay_ms: tuple[float, float] | None = None,
 ) -> Run:
-    """A run, measured as a user measures it, on nodes of its own; or the one that was kept.
+    """Measures a run on new nodes, as a user would, or returns the saved run.
 
     Args:
-        stage: Where.
-        form: How much is measured.
-        name: Of the run's folder, which is there once the run is whole.
-        delay_ms: Of another store, which is measured at `WRITE_QUORUM` alone.
+        stage: The campaign's environment.
+        form: The size of the campaign.
+        name: The name of the run's folder, which exists once the run is complete.
+        delay_ms: The link delays of a changed store, measured only at `WRITE_QUORUM`.
 
     Raises:
-        Violation: The sweep failed, replicas differed, or no attempt had figures to quote.
+        Violation: The sweep failed, replicas differed, or no attempt had valid results.
     """
     run_folder, out = stage.folder / name, stage.folder / "unfinished"
     if run_folder.is_dir():
@@ -215,7 +216,7 @@ def sweep(
     output = ""
     for attempt in range(ATTEMPTS):
         shutil.rmtree(out, ignore_errors=True)
-        # Not from the stage's one sequence, which a second start would begin anew.
+        # Not from the stage's random sequence, which restarts when the campaign is resumed.
         draw = random.Random(f"{stage.options.seed} {name} {attempt}")
         seed = str(draw.getrandbits(32))
         code, output = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
@@ -230,9 +231,9 @@ def sweep(
 
 
 def run_to_its_end(command: list[str]) -> tuple[int, str]:
-    """The exit code of a command, and what it printed; one that is stopped ends its nodes first.
+    """Returns a command's exit code and output. If interrupted, lets it stop its nodes first.
 
-    `subprocess.run` would kill it a quarter of a second after Ctrl-C, and its nodes would stay.
+    `subprocess.run` would kill it a quarter of a second after Ctrl-C, leaving its nodes running.
     """
     with subprocess.Popen(
         command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
@@ -247,16 +248,16 @@ def run_to_its_end(command: list[str]) -> tuple[int, str]:
 
 
 def slower_ms(base: Run, share: float) -> tuple[float, float]:
-    """The link delays with which every write takes longer by a share of a run's median."""
+    """The link delays that slow every write by a fraction of a run's median."""
     added_ms = share * measured_ms(base, "p50")
     low, high = DELAY_MS
     return low + added_ms, high + added_ms
 
 
 def uneven_ms(base: Run) -> tuple[float, float]:
-    """The link delays that leave a run's median where it is, and double its p99.
+    """The link delays that keep a run's median and double its p99.
 
-    Or lengthen it as far as delays from 0 on can, if something else has disturbed the run.
+    If other load disturbed the run, they raise the p99 as far as nonnegative delays can.
     """
     of_all = QuorumWait(same_links(FOLLOWERS, (0.0, 1.0)), WRITE_QUORUM)
     middle, tail = of_all.percentiles_ms([50, 99])
@@ -275,13 +276,13 @@ def measured_ms(run: Run, name: str) -> float:
 
 
 def verdict_of(comparison: Comparison, name: str) -> str:
-    """What is said of a figure at `WRITE_QUORUM`."""
+    """The verdict on a metric at `WRITE_QUORUM`."""
     (cell,) = [cell for cell in comparison.cells if cell.k == WRITE_QUORUM]
     return cell.figures[name].verdict
 
 
 def is_uneven(comparison: Comparison) -> bool:
-    """Whether a comparison says that the median stands and p99/p50 rose."""
+    """Whether a comparison reports an unchanged median and a higher p99/p50."""
     stands = verdict_of(comparison, "p50") not in DECLARED
     return (
         stands and verdict_of(comparison, TAIL) == "wider" and "varies more" in comparison.sentence
@@ -289,7 +290,7 @@ def is_uneven(comparison: Comparison) -> bool:
 
 
 def alarms_of(comparison: Comparison) -> list[str]:
-    """A line for each cell with a figure that is called changed."""
+    """One line for each configuration with a metric reported as changed."""
     lines = []
     for cell, label in zip(comparison.cells, labels(comparison.cells), strict=True):
         changed = [

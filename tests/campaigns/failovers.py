@@ -1,10 +1,13 @@
-"""Takes leaders away under load, and looks whether anything was lost and writes go on.
+"""Kills leaders under load, and checks that no data is lost and that writes resume.
 
-Four parts. Restarts: one random node or all are killed by SIGKILL and started again on their disks;
-nobody helps, writes go on by themselves. Promotions: the leader and as many followers as the rules
-allow are killed, another node is promoted; one more dead, and it has to refuse. Duels: two nodes
-are promoted at once, again and again; never may two leaders acknowledge. Quorums: the write quorum
-goes up and down under load, with kills and promotions between.
+There are four parts:
+
+- Restarts: one random node, or every node, is killed with SIGKILL and restarted from its disk.
+  Writes must resume without intervention.
+- Promotions: the leader and as many followers as the protocol tolerates are killed, and another
+  node is promoted. With one more node down, the promotion must be refused.
+- Duels: two nodes are repeatedly promoted at once. Two leaders must never both acknowledge.
+- Quorums: the write quorum is raised and lowered under load, between kills and promotions.
 """
 
 from __future__ import annotations
@@ -71,29 +74,29 @@ class Trial:
             job.result()
 
     def follow(self) -> Node:
-        """Waits until a node leads, and has clients write there."""
+        """Waits until there is a leader, and directs the clients to it."""
         leader = self.cluster.find_leader(RESUME_TIMEOUT_S)
         self._writers.url = leader.url
         return leader
 
     def settle(self) -> None:
-        """Waits until all count again, and retries what is unknown until it is known."""
+        """Waits until all followers are voters, and retries writes with an unknown outcome."""
         self.follow()
         wait_until(self._is_whole, "all nodes follow the leader", RESUME_TIMEOUT_S)
         self._background.run(self._writers.settle())
 
     def _is_whole(self) -> bool:
-        """Whether all followers count; looks for the leader anew, for it may have changed."""
+        """Whether all followers are voters. Looks up the leader, which may have changed."""
         leader = self.cluster.find_leader(RESUME_TIMEOUT_S)
         self._writers.url = leader.url
         links = self.cluster.get(leader, "/admin/links")["links"].values()
         return all(link["connected"] and not link["learner"] for link in links)
 
     def check(self) -> None:
-        """Holds all that is shown to what clients were told.
+        """Checks the replicas' data against the responses that clients received.
 
         Raises:
-            Violation: Something was lost, shown though it failed, or differs between replicas.
+            Violation: A write was lost, a failed write is visible, or replicas differ.
         """
         cluster, ledger = self.cluster, self.ledger
         cluster.wait_converged()
@@ -109,7 +112,7 @@ class Trial:
 
 
 def restarts(stage: Stage, background: Background) -> str:
-    """Kills one node or all, starts them again, and waits for writes to go on by themselves."""
+    """Kills one node or all, restarts them, and waits for writes to resume unaided."""
     rounds = SHORT_RESTARTS if stage.options.short else RESTARTS
     shapes = [(3, 1), (5, 3)] if stage.options.short else SHAPES
     totals: Counter[str] = Counter()
@@ -139,7 +142,7 @@ def restarts(stage: Stage, background: Background) -> str:
 
 
 def restart(trial: Trial) -> float:
-    """One round; returns how long no node led, in s."""
+    """Runs one round, and returns the seconds without a leader."""
     cluster, random = trial.cluster, trial.random
     gone_s = 0.0
 
@@ -165,7 +168,7 @@ def restart(trial: Trial) -> float:
 
 
 def may_die(k: int) -> int:
-    """How many followers may die beside the leader: min(k - 1, n - majority)."""
+    """How many followers may fail along with the leader: min(k - 1, n - majority)."""
     return min(k - 1, FOLLOWERS - (FOLLOWERS // 2 + 1))
 
 
@@ -191,7 +194,7 @@ def promotions(stage: Stage, background: Background) -> str:
 
 
 def promote_after_losses(trial: Trial, k: int) -> None:
-    """Kills the leader with one follower too many, then brings that back and promotes.
+    """Kills the leader and one follower too many, then restarts that follower and promotes.
 
     Raises:
         Violation: It was promoted too early, or not in the end, or something was lost.
@@ -227,12 +230,12 @@ def promote_after_losses(trial: Trial, k: int) -> None:
 
 
 def promote_by_force(trial: Trial) -> int:
-    """k=0: a promotion without the leader is refused; by force what only it had is lost.
+    """Checks that at k=0 a promotion without the leader must be forced, and may lose writes.
 
-    Returns how many acknowledged writes were lost.
+    Returns the number of acknowledged writes that were lost.
 
     Raises:
-        Violation: It was not refused, or does not say what may be lost.
+        Violation: The promotion was not refused, or did not warn of data loss.
     """
     cluster, random = trial.cluster, trial.random
 
@@ -253,7 +256,7 @@ def promote_by_force(trial: Trial) -> int:
 
 
 def promote(cluster: Cluster, node: Node, *, force: bool = False) -> httpx.Response:
-    """Asks a node to lead, again while another attempt goes on."""
+    """Promotes a node, retrying while another attempt is in progress."""
     body = {"force": force}
     url = f"{node.url}/admin/promote"
     while True:
@@ -266,7 +269,7 @@ def promote(cluster: Cluster, node: Node, *, force: bool = False) -> httpx.Respo
 
 
 def duels(stage: Stage, background: Background) -> str:
-    """Promotes two nodes at once, and looks who acknowledges what."""
+    """Promotes two nodes at once, and checks which of them acknowledges writes."""
     del background
     rounds = SHORT_DUELS if stage.options.short else DUELS
     outcomes: Counter[str] = Counter()
@@ -308,7 +311,7 @@ def duel(cluster: Cluster, pool: ThreadPoolExecutor, random: Random, number: int
     leader = cluster.find_leader(DUEL_TIMEOUT_S)
     if time.monotonic() - began_s > DUEL_TIMEOUT_S:
         raise Violation(f"No leader within {DUEL_TIMEOUT_S:g} s after a duel.")
-    # All that believe to lead are asked to write; only one may say yes.
+    # Every node that believes it is the leader gets a write. Only one may acknowledge it.
     answers = list(
         pool.map(lambda node: _put(cluster, node, f"duel {number}", node.name), cluster.nodes)
     )

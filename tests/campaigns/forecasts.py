@@ -1,9 +1,9 @@
-"""Holds `quorumeter predict` against runs: what links cost at each k, and what a lost zone takes.
+"""Checks `quorumeter predict` against real runs: added latency per k, and zone failure losses.
 
-Six layouts of three followers run on the store, two of them also on PostgreSQL behind relays. What
-the store itself costs is measured without delays. Then leaders are lost, alone and with the
-follower of their zone. It takes an hour and a half on an idle machine. Each run is kept, so that a
-campaign that was stopped goes on there with the same ``--seed``.
+Six layouts of three followers run on the built-in store, and two of them also on PostgreSQL behind
+relays. The store's own latency is measured without delays. Then leaders are killed, alone and with
+the follower in their zone. This takes 90 minutes on an idle machine. Runs are saved, so an
+interrupted campaign resumes with the same ``--seed``.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 RATE_PER_S = 100
-# The theory knows the links alone: it holds while nodes do not wait for a core.
+# The model covers only the links, so it holds only without CPU contention.
 FAULTS_RATE_PER_S = 300
 KV, POSTGRES = "kv", "postgres"
-# What the forecast may be off by at a percentile: a share, or ms if that is more.
+# The tolerance at a percentile: a fraction or a number of ms, whichever is larger.
 ALLOWED = {50: (0.05, 1.0), 99: (0.10, 2.0)}
-# A distribution is held as its values at these, each of which stands for as many writes.
+# A distribution is represented by its values at these equally weighted quantiles.
 SHARES = (np.arange(1_000) + 0.5) / 1_000
-# Of the cells with losses.
+# For the configurations with data loss.
 LEAST_WITHIN = 0.9
 LOSING = 1
 
@@ -70,7 +70,7 @@ def write_round_trips(folder: Path) -> None:
 
 
 def run(stage: Stage, name: str, *arguments: str, codes: tuple[int, ...]) -> Path:
-    """The folder of a run, which is made unless an earlier start has left it."""
+    """Returns the folder of a run, measuring it unless an earlier invocation saved it."""
     run_folder, out = stage.folder / name.replace(" ", "-"), stage.folder / "unfinished"
     if not run_folder.is_dir():
         shutil.rmtree(out, ignore_errors=True)
@@ -103,10 +103,10 @@ def response_ms(stage: Stage, engine: str, name: str, delay: str) -> dict[int, N
 
 
 def check_prices(stage: Stage, engine: str, name: str, delay: str) -> list[str]:
-    """Compares the response times of a layout; returns a line for each that is too far off.
+    """Compares a layout's response times with the prediction, and returns a line per miss.
 
-    A write is expected to take what the store takes by itself, and a wait for the links. Both are
-    random: their p99s do not add up, so all their sums are formed.
+    The predicted latency is the store's own latency plus the wait for the links. Both are random,
+    so their p99s do not add, and the distribution of all pairwise sums is used instead.
     """
     own = response_ms(stage, engine, f"{engine} without delays", "0")
     measured = response_ms(stage, engine, f"{engine} {name}", delay)
@@ -129,7 +129,7 @@ def check_prices(stage: Stage, engine: str, name: str, delay: str) -> list[str]:
 
 
 def check_losses(stage: Stage, name: str, delay: str) -> dict[str, bool]:
-    """Whether the forecast lies in the 95% interval of the writes that a fault took, for each k."""
+    """Whether each k's prediction is in the 95% interval of the writes lost per fault."""
     kills = "3" if stage.options.short else "15"
     options = ("--faults", "zone", "--k", "0,1", "--kills", kills, "--delay", delay)
     options += ("--rate", str(FAULTS_RATE_PER_S))
@@ -139,7 +139,7 @@ def check_losses(stage: Stage, name: str, delay: str) -> dict[str, bool]:
     for durability in chaos_results.summarise(chaos_run).goods:
         lost = [len(each.lost) for each in chaos_run.rounds if each.k == durability.k]
         mean, forecast = statistics.fmean(lost), durability.forecast or 0.0
-        # Rare losses are Poisson: a sample without any has a variance all the same.
+        # Rare losses are Poisson distributed, so even a sample without losses has a variance.
         error = (max(statistics.variance(lost), forecast) / len(lost)) ** 0.5
         line = (
             f"{name}, k={durability.k}: {mean:.2f} writes lost in a fault, forecast {forecast:.2f}"

@@ -1,10 +1,12 @@
-"""Sends nonsense to live nodes: over HTTP, and over the replication channel.
+"""Fuzzes live nodes over HTTP and over the replication channel.
 
-HTTP: by schemathesis every call of the OpenAPI document, on a leader and a follower, with the token
-and without; each answer must be declared and of the declared shape, and none may tell of a bug.
-Pages: proper requests with one thing wrong, of what a web page could send or what has two meanings.
-Channel: a hostile follower towards a leader, a hostile leader towards a follower; each channel must
-end with a reason, nothing may be applied, and the cluster must work on.
+HTTP: schemathesis calls every operation in the OpenAPI document, on a leader and a follower, with
+and without the token. Every response must match the document, and none may indicate a bug.
+
+Pages: valid requests with one defect each, either ambiguous or such as a web page could send.
+
+Channel: a hostile follower talks to a leader, and a hostile leader to a follower. Every channel
+must be closed with a reason, nothing may be applied, and the cluster must keep working.
 """
 
 from __future__ import annotations

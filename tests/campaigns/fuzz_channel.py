@@ -24,7 +24,7 @@ FOLLOWERS, WRITE_QUORUM = 3, 2
 SETTINGS = {"RECONNECT_MAX_S": "0.02", "HEARTBEAT_TIMEOUT_S": "2"}
 KEYS = 300
 CHANNELS, SHORT_CHANNELS = 3000, 150
-# After so many hostile channels it is looked whether the follower is as it was.
+# The follower is checked for changes after this many hostile channels.
 LOOK_EVERY = 50
 
 
@@ -97,7 +97,7 @@ def fuzz_follower(stage: Stage, cluster: Cluster, hostile: HostileLeader, channe
 
 
 def check_lives(cluster: Cluster, node: Node) -> None:
-    """Checks that a node answers, and is still the same process.
+    """Checks that a node is reachable and is still the same process.
 
     Raises:
         Violation: It is not.
@@ -117,7 +117,7 @@ def write(cluster: Cluster, first: int, end: int) -> None:
 
 
 def settle(cluster: Cluster) -> None:
-    """Waits until all followers count and hold everything; all must be equal then."""
+    """Waits until all followers are voters and have caught up, then checks that they are equal."""
     cluster.wait_counting()
     cluster.wait_converged()
     check_equal(cluster, cluster.nodes)

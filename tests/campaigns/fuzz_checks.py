@@ -1,4 +1,4 @@
-"""What schemathesis is to check beside its own checks; it loads this module by its name."""
+"""Additional checks for schemathesis, which loads this module by name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hostile leaders: what a live follower gets over its replication channel, and must not take."""
+"""A hostile leader: input on the replication channel that a live follower must reject."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ if TYPE_CHECKING:
     from tests.campaigns.nodes import Node
 
 ANSWER_TIMEOUT_S = 5.0
-# The library's threads log what they meet, and here they meet all sorts of things.
+# The library's threads would log every error that the fuzzing provokes.
 QUIET = logging.getLogger("quorumeter.fuzz")
 QUIET.setLevel(logging.CRITICAL + 1)
 MAX_MESSAGES = 6
 MAX_TRIES = 20
-# A frame's head that promises more than any node may hold: 2^62 bytes, masked with zeros.
+# A frame header that declares more than any node can hold: 2^62 bytes, masked with zeros.
 LARGE_FRAME = struct.pack(">BBQ4x", 0x82, 0x80 | 127, 120 << 20)
 FIRST_PART = struct.pack(">BB4x", 0x02, 0x80)
 EMPTY_PART = struct.pack(">BB4x", 0x00, 0x80)
@@ -98,7 +98,7 @@ class HostileLeader:
             plain.sendall(random_noise(self._random) + b"\r\n\r\n")
 
     def open_as_a_stranger(self) -> None:
-        """A channel of who does not know the token, or, without one, of a web page."""
+        """Opens a channel without the token or, if there is none, as a web page would."""
         port, own = self._address[1], self._address[0]
         strangers: list[tuple[str, dict[str, str]]] = (
             [(own, {}), (own, {"Authorization": f"Bearer {self._token}x"})]
@@ -107,7 +107,7 @@ class HostileLeader:
                 (own, {"Origin": "http://evil.example"}),
                 (own, {"Origin": f"http://localhost:{port + 1}"}),
                 (own, {"Origin": "null"}),
-                ("evil.example", {}),  # a name that was made to point here
+                ("evil.example", {}),  # DNS rebinding
             ]
         )
         name, header = self._random.choice(strangers)
@@ -146,7 +146,7 @@ class HostileLeader:
             self._expect_end(channel, ENDLESS_FRAME)
 
     def promise_a_large_frame_before_the_hello(self) -> None:
-        """A frame of a size that a leader's may have, from who has not said that it is one."""
+        """Declares a frame that only a leader may send, before identifying as one."""
         with self._open() as channel:
             channel.socket.sendall(LARGE_FRAME)
             self._expect_end(channel, LARGE_FRAME)
@@ -159,7 +159,7 @@ class HostileLeader:
             self._expect_end(channel, FIRST_PART)
 
     def open_many_channels_in_silence(self) -> None:
-        """More than may be open; the leader keeps its own, and the next is let in."""
+        """Exceeds the channel limit. The leader must keep its channel, and the next is accepted."""
         with contextlib.ExitStack() as stack:
             for _ in range(SILENT_CHANNELS):
                 stack.enter_context(self._open())
@@ -209,7 +209,7 @@ class HostileLeader:
             channel.socket.close()  # no polite end
 
     def _damaged_hello(self) -> bytes:
-        """Bytes of a hello that are not one of a newer epoch: that a follower believes."""
+        """A corrupted hello that does not name a newer epoch, which a follower would accept."""
         while True:
             payload = damaged(self._random, encode(self._hello))
             try:
@@ -231,7 +231,7 @@ class HostileLeader:
         return msgspec.structs.replace(self._hello, **random.choice(changes))
 
     def _harmless_message(self) -> Any:
-        """A random message of the channel that says nothing which a follower may believe."""
+        """A random channel message that a follower must not act on."""
         for _ in range(MAX_TRIES):
             message = random_message(self._random, LeaderMessage)
             if not self._is_credible(message):
@@ -239,7 +239,7 @@ class HostileLeader:
         return Heartbeat(0, 0)
 
     def _is_credible(self, message: Any) -> bool:
-        """Whether a follower may act on it: it comes from who leads its cluster, in its epoch."""
+        """Whether a follower may act on a message: one from its own leader, in its epoch."""
         match message:
             case Entries():
                 return all(entry.epoch == self._hello.epoch for entry in message.entries)

@@ -20,7 +20,7 @@ TOKEN = "a token for the fuzz"
 FOLLOWERS, WRITE_QUORUM = 2, 1
 SETTINGS: dict[str, Any] = {"REQUEST_TIMEOUT": "0.2", "CLUSTER_TOKEN": TOKEN}
 EXAMPLES, SHORT_EXAMPLES = 1000, 30
-# Not among them: what asks for a schema of data that limits and idempotency keys depend on.
+# Excludes checks that need a schema for data whose validity depends on limits and idempotency keys.
 CHECKS = (
     "allow_header_conformance",
     "content_type_conformance",
@@ -53,7 +53,7 @@ def fuzz_http(stage: Stage) -> str:
                 heal(cluster)
                 if not cluster.is_up(node):
                     raise Violation(f"{node.name} is not up any more.")
-        # Last, for it changes who leads.
+        # Last, because it changes the leader.
         run_schemathesis(stage, cluster.followers[0], TOKEN, examples, "--include-path", PROMOTE)
         cluster.find_leader()
         restore(cluster)
@@ -97,7 +97,7 @@ def run_schemathesis(
 
 
 def failures_of(lines: list[str]) -> list[str]:
-    """Returns what of schemathesis' report tells of failures; all of it if nothing does."""
+    """Returns the failures in a schemathesis report, or the entire report if none are marked."""
     begun = [
         number for number, line in enumerate(lines) if " FAILURES " in line or "ERRORS" in line
     ]
@@ -118,7 +118,7 @@ def heal(cluster: Cluster) -> None:
 
 
 def restore(cluster: Cluster) -> None:
-    """Undoes what the fuzz may have set, and looks whether the store works.
+    """Resets any settings that fuzzing changed, and checks that the store works.
 
     Raises:
         Violation: It does not.

@@ -166,13 +166,13 @@ class HostileFollower:
         return True
 
     def _refuse_for_another_cluster(self, channel: ServerConnection, _hello: Hello) -> bool:
-        """Tells of a newer epoch of a cluster that is not the leader's: it must not step down."""
+        """Reports a newer epoch of another cluster, for which the leader must not step down."""
         cluster_id = self._random.choice(["", "another"])
         channel.send(encode(Refusal("in a newer epoch", 1 << 61, cluster_id)))
         return True
 
     def _message(self) -> Any:
-        """A random message that tells of no newer epoch, which a leader would believe."""
+        """A random message that does not name a newer epoch, which a leader would accept."""
         message = random_message(self._random, FollowerMessage)
         if isinstance(message, Refusal):
             return msgspec.structs.replace(message, promised=0)

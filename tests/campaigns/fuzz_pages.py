@@ -1,7 +1,7 @@
-"""What a web page could send, and what is ambiguous, to live nodes with a token and without.
+"""Sends ambiguous and cross-site requests to live nodes, with and without a token.
 
-Each request is a proper one with one thing wrong, drawn at random; each is refused with the status
-of just that, and changes nothing.
+Each request is valid except for one random defect. It must be refused with the status for that
+defect, and must change nothing.
 """
 
 from __future__ import annotations
@@ -146,7 +146,7 @@ class Attacker:
         self._expect({403}, *self._call(), [("Origin", origin)])
 
     def rebound(self) -> None:
-        """A page whose name was made to point here: refused where there is no token."""
+        """A DNS rebinding request, which must be refused if there is no token."""
         name = self._random.choice(SITES)
         host = self._random.choice([name, f"{name}:8000", f"[{name}]", f"{name}."])
         if self._token is None:
@@ -162,7 +162,7 @@ class Attacker:
         self._expect({400}, *self._call(), more, None)
 
     def question_in_a_form(self) -> None:
-        """What nodes ask, as a form sends it."""
+        """A node-to-node request sent as an HTML form."""
         path = self._random.choice(["/replication/call", "/replication/whole"])
         kind = self._random.choice(["text/plain", "application/json", "multipart/form-data"])
         body = self._random.choice(QUESTIONS)
@@ -174,7 +174,7 @@ class Attacker:
         self._expect({400}, method, path, body, keys, leader=True)
 
     def unknown_member(self) -> None:
-        """A member that nobody knows, in a body where it may have been meant to decide."""
+        """A body with an unknown field that may have been meant to affect the outcome."""
         path, body = self._random.choice([("/kv", BATCH), ("/admin/promote", b"{}")])
         more = b'{"unknown": 1' + (b", " if len(body) > len(b"{}") else b"") + body[1:]
         self._expect({400}, "POST", path, more, leader=True)

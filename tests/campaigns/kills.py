@@ -1,11 +1,12 @@
-"""Kills nodes at random moments under load, and looks whether anything was lost.
+"""Kills nodes at random moments under load, and checks for data loss.
 
-Two parts. Followers: in each round some or all are killed by SIGKILL, also while they start or
-catch up; then writes stop, unknown ones are retried with their idempotency key, and all is
-checked: no acknowledged write is lost, no definite failure is visible, no write was appended
-twice, all digests are equal. Leader: in each round a fresh cluster loses its leader, and maybe
-followers; all start again on their disks, the leader leads a new epoch by itself, and every
-acknowledged write is there.
+Followers: each round kills some or all followers with SIGKILL, even while they start or catch up.
+Writes then stop, and those with an unknown outcome are retried with their idempotency key. No
+acknowledged write may be lost, no failed write may be visible, no write may be appended twice, and
+all digests must be equal.
+
+Leader: each round kills the leader of a new cluster, and possibly followers. All restart from their
+disks. The leader must open a new epoch unaided, with every acknowledged write.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ if TYPE_CHECKING:
 
 ROUNDS, SHORT_ROUNDS = 200, 9
 LEADER_ROUNDS, SHORT_LEADER_ROUNDS = 50, 4
-# Two kinds of memory: one that reaches back to the start, and one so short that a follower which
-# was away for a moment needs a snapshot.
+# Two log sizes: one that reaches back to the start, and one so short that a follower needs a
+# snapshot after a brief outage.
 LOGS: tuple[dict[str, str], ...] = (
     {},
     {"LOG_ENTRIES": "300", "MAX_IN_FLIGHT": "300", "IDEMPOTENCY_KEYS": "5000"},
@@ -43,7 +44,7 @@ AGAIN_SHARE = 0.4
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """A cluster to torment: its followers, its write quorum, how far its log reaches."""
+    """A cluster under test: its followers, its write quorum and the size of its log."""
 
     followers: int
     write_quorum: int
@@ -125,7 +126,7 @@ class Torment:
             raise Violation("No write of a whole round was acknowledged.")
 
     def check_contents(self) -> int:
-        """Checks all that the leader shows against the ledger; returns how many keys that is."""
+        """Checks the leader's data against the ledger, and returns the number of keys."""
         view = view_of(self._cluster, self._cluster.leader)
         wrong = [*self.ledger.check_view(view), *self.ledger.check_batches(view)]
         if wrong:

@@ -60,7 +60,8 @@ def write_and_kill(cluster: Cluster, background: Background, random: Random) -> 
     job = background.start(writers.run())
     try:
         time.sleep(random.uniform(MIN_LOAD_S, MAX_LOAD_S))
-        # Frozen ones acknowledge nothing: what is acknowledged meanwhile, others have to hold.
+        # Frozen followers acknowledge nothing, so the others must hold what is acknowledged
+        # meanwhile.
         frozen = [node for node in cluster.followers if random.random() < FROZEN_SHARE]
         for node in frozen:
             node.process.suspend()
@@ -94,11 +95,11 @@ def start_again(cluster: Cluster, random: Random) -> None:
 
 
 def check_all(cluster: Cluster, ledger: Ledger) -> None:
-    """Waits until the leader leads again, and checks what came back against what clients were told.
+    """Waits for the leader to recover, and checks the data against the clients' responses.
 
     Raises:
-        Violation: It does not lead again, something acknowledged is lost, a replica shows what it
-            must not, or replicas differ.
+        Violation: The leader does not recover, an acknowledged write is lost, a replica has invalid
+            data, or replicas differ.
     """
     cluster.find_leader()
     cluster.wait_counting()

@@ -1,12 +1,12 @@
-"""What clients asked for and what they were told, and whether a store may look as it does. Pure.
+"""Records clients' writes and responses, and checks replicas against them. Performs no I/O.
 
-Every value is written once in a campaign, so that what a replica shows names the write that it
-came from. A write has one or more attempts (retries bear its idempotency key); what these were
-told decides what may be visible:
+Every value is written once per campaign, so a value identifies the write that produced it. A write
+has one or more attempts, and retries carry its idempotency key. The responses determine what may be
+visible:
 
-- *acknowledged*: one attempt was answered 200: it is visible, or a newer write of its key is;
-- *failed*: every attempt failed definitely: it is never visible;
-- *unknown*: all else: it may be visible, at one position.
+- *acknowledged*: one attempt returned 200. The write, or a newer write of its key, is visible.
+- *failed*: every attempt failed definitely. The write is never visible.
+- *unknown*: anything else. The write may be visible, at one position.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class PromiseHolds(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Write:
-    """One write of a client: its changes, and what its attempts were told.
+    """One write by a client: its changes, and the responses to its attempts.
 
     Attributes:
         changes: Per key the value, None for a deletion; more than one key is a batch.
@@ -68,7 +68,7 @@ class Write:
         return self.outcome is not Outcome.FAILED
 
     def note(self, outcome: Outcome, position: Position | None = None) -> None:
-        """Takes what an attempt was told.
+        """Records the response to an attempt.
 
         A definite failure of a retry leaves an unknown write unknown: an earlier attempt may still
         be on its way.
@@ -101,9 +101,10 @@ class Ledger:
     # --- checks -------------------------------------------------------------------------------
 
     def check_positions(self) -> list[str]:
-        """Returns what is wrong about positions alone.
+        """Returns the violations that involve only positions.
 
-        A write that has two was appended twice; two writes at one contradict each other.
+        A write with two positions was appended twice. Two writes at one position contradict each
+        other.
         """
         wrong = [
             f"{_name(write)} was told two positions: {sorted(write.positions)}"
@@ -119,7 +120,7 @@ class Ledger:
         return wrong
 
     def check_count(self, appended: int) -> list[str]:
-        """Returns what is wrong if the log got so many entries from all of these writes.
+        """Returns the violations if these writes added the given number of entries to the log.
 
         Every write must have its position by now, or have failed.
         """
@@ -131,7 +132,7 @@ class Ledger:
         return wrong
 
     def check_view(self, view: Mapping[str, PromiseHolds]) -> list[str]:
-        """Returns what is wrong if a replica that holds all that is committed shows this.
+        """Returns the violations in the view of a replica that has every committed entry.
 
         Args:
             view: Per key what it shows; keys without a version are left out.
@@ -140,7 +141,7 @@ class Ledger:
         return [*lost, *self.check_origins(view)]
 
     def check_origins(self, view: Mapping[str, PromiseHolds]) -> list[str]:
-        """Returns what is shown and cannot be, on any replica however far behind."""
+        """Returns the values that no replica could have, however far it lags."""
         return [
             f"{key!r} shows {_shown(held)}: {reason}"
             for key, held in view.items()
@@ -148,7 +149,7 @@ class Ledger:
         ]
 
     def check_batches(self, view: Mapping[str, PromiseHolds]) -> list[str]:
-        """Returns which batches a replica shows in part: a batch is there whole or not at all."""
+        """Returns the batches that are partly visible, which violates atomicity."""
         wrong: list[str] = []
         for write in self.writes:
             own = [key for key in write.changes if self._by_key[key] == [write]]
@@ -158,11 +159,11 @@ class Ledger:
         return wrong
 
     def holds(self, write: Write, view: Mapping[str, PromiseHolds]) -> bool:
-        """Tells if a replica that shows this has an acknowledged write, or newer ones."""
+        """Returns whether a view contains an acknowledged write, or newer writes of its keys."""
         return all(self._covers(key, view.get(key), write) for key in write.changes)
 
     def _loss(self, key: str, held: PromiseHolds | None) -> str:
-        """Tells if the newest acknowledged write of a key is not shown, nor one after it."""
+        """Reports if neither a key's newest acknowledged write nor a later one is visible."""
         acknowledged = [w for w in self._by_key[key] if w.outcome is Outcome.ACKNOWLEDGED]
         newest = max(acknowledged, key=lambda w: w.position or Position(0, 0), default=None)
         if newest is None or self._covers(key, held, newest):

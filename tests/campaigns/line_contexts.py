@@ -1,4 +1,4 @@
-"""A pytest plugin: has coverage note which test executes which line, in its processes too."""
+"""A pytest plugin that records which test executes each line, including in subprocesses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TEST_VARIABLE = "TEST_THAT_STARTED_THIS"
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
-    """Names what runs from here on by the test."""
+    """Labels the coverage data with the test that is about to run."""
     current = coverage.Coverage.current()
     if current is None:
         return (yield)

@@ -43,7 +43,7 @@ class MemorySampler:
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def __enter__(self) -> Self:
-        """Takes the first samples and goes on by itself."""
+        """Takes the first samples and continues in the background."""
         self._sample()
         self._thread.start()
         return self
@@ -61,7 +61,7 @@ class MemorySampler:
         return [sample for sample in self.samples[node.name] if sample.at_s >= start_s]
 
     def peak_bytes(self, node: Node, start_s: float) -> int:
-        """Returns the most that a node had since a time."""
+        """Returns a node's peak memory since the given time."""
         return max(sample.bytes for sample in self.since(node, start_s))
 
     def _watch(self) -> None:
@@ -78,9 +78,9 @@ class MemorySampler:
 
 
 def peaks(samples: Sequence[Sample], window_s: float) -> list[Sample]:
-    """Returns the highest sample of each window: what is given back and taken again is no growth.
+    """Returns the peak of each window, so that memory freed and reused does not count as growth.
 
-    A last window that is not full is left out.
+    An incomplete last window is omitted.
     """
     start_s, end_s = samples[0].at_s, samples[-1].at_s
     windows: dict[int, Sample] = {}

@@ -1,4 +1,4 @@
-"""Where a source file can be broken in one place: comparisons, constants, negations, and so on."""
+"""Finds the mutation sites in a source file: comparisons, constants, negations and so on."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ARITHMETIC: dict[type[ast.operator], type[ast.operator]] = {
     ast.FloorDiv: ast.Mult,
     ast.Mod: ast.Mult,
 }
-# Types are for the reader, and these calls are for whoever looks for a fault.
+# Types and these diagnostic calls do not affect behavior.
 UNTESTED_CALLS = ("logger.", "_logger.", "log.")
 
 
@@ -59,7 +59,7 @@ class Site:
 
 
 def sites_of(source: str) -> list[Site]:
-    """All places of a file, in their order."""
+    """Returns all mutation sites of a file, in order."""
     lines = source.encode().splitlines(keepends=True)
     starts = [0]
     for line in lines:
@@ -77,7 +77,7 @@ Found = tuple["ast.expr | ast.stmt", str, str]
 
 
 class _Finder:
-    """Walks a tree and says what can be broken; not annotations, docstrings and f-strings."""
+    """Collects mutation sites, except in annotations, docstrings and f-strings."""
 
     def find(self, tree: ast.AST) -> Iterator[Found]:
         for name, value in ast.iter_fields(tree):

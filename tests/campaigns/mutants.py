@@ -1,7 +1,6 @@
-"""Breaks the store in a scratch copy, one promise at a time, and runs the tests named for it.
+"""Mutates the store in a scratch copy, one guarantee at a time, and runs the tests for each.
 
-A test suite that stays green over a broken store is worth nothing: every mutation has to turn its
-tests red. The copy without a mutation has to be green for the same tests first.
+Every mutation must make its tests fail. The same tests must first pass on the unmodified copy.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ SHOWN_LINES = 15
 
 
 class Fate(StrEnum):
-    """What became of a mutant."""
+    """The outcome for a mutant."""
 
     KILLED = "killed"
     SURVIVED = "survived"
@@ -38,7 +37,7 @@ class Fate(StrEnum):
 def campaign(stage: Stage) -> str:
     """Tries all mutations, or those whose names hold the text that was given."""
     chosen = [mutation for mutation in MUTATIONS if stage.options.only in mutation.name]
-    if stage.options.short:  # some of them, others each time
+    if stage.options.short:  # a different sample each time
         chosen = stage.random.sample(chosen, min(SHORT_MUTATIONS, len(chosen)))
     trees = make_trees(stage, WORKERS)
     check_applicable(trees[0], chosen)
@@ -87,10 +86,10 @@ def _missing(tree: Path, tests: Sequence[str]) -> list[str]:
 
 
 def check_green(tree: Path, mutations: Sequence[Mutation], seed: int) -> None:
-    """Checks that the tests are green without a mutation.
+    """Checks that the tests pass without a mutation.
 
     Raises:
-        Violation: They are not, so that red would mean nothing.
+        Violation: They fail, so a failure under mutation would prove nothing.
     """
     tests = sorted({test for mutation in mutations for test in mutation.tests})
     process = run_tests(tree, tests, seed, TESTS_TIMEOUT_S)
@@ -102,7 +101,7 @@ def check_green(tree: Path, mutations: Sequence[Mutation], seed: int) -> None:
 
 
 def try_mutation(tree: Path, mutation: Mutation, seed: int) -> tuple[Fate, float]:
-    """Applies one mutation, runs its tests, takes it back; tells what came of it, in how long."""
+    """Applies a mutation, runs its tests and reverts it. Reports the outcome and duration."""
     start_s = time.monotonic()
     with broken(tree / mutation.path, lambda text: text.replace(mutation.old, mutation.new)):
         process = run_tests(tree, mutation.tests, seed, TESTS_TIMEOUT_S)

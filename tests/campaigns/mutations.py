@@ -1,7 +1,7 @@
-"""The ways in which ``mutants`` breaks the store, and the tests that have to notice.
+"""The mutations that ``mutants`` applies to the store, and the tests that must detect them.
 
-These are the ones that ``random_mutants`` cannot make by breaking one expression. Each is one exact
-replacement of text that occurs once. Who changes that text changes it here too.
+``random_mutants`` cannot produce these by changing one expression. Each replaces text that occurs
+exactly once. If you change that text, update it here too.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Mutation:
-    """A promise taken out of the code.
+    """A change that removes a guarantee from the code.
 
     Attributes:
-        name: What is broken.
-        path: The file, from the root of the project.
-        old: Text that it holds exactly once.
-        new: What stands there instead.
-        tests: What has to go red, as arguments of pytest.
+        name: What it breaks.
+        path: The file, relative to the project root.
+        old: Text that occurs exactly once in the file.
+        new: The replacement.
+        tests: The tests that must fail, as pytest arguments.
     """
 
     name: str

@@ -12,7 +12,7 @@ from random import Random
 
 from tests.campaigns.client import Connection, key_path
 
-# What goes wrong is kept by its text; one run cannot fill the memory with it.
+# Failures are counted by message, with a limit so that a run cannot exhaust memory.
 MAX_FAILURES_KEPT = 20
 
 
@@ -101,5 +101,5 @@ class OpenLoop:
 
 
 def random_text(random: Random, length: int) -> str:
-    """Returns hexadecimal digits, which a disk cannot store as one, nor in much less."""
+    """Returns random hex digits, which storage can neither deduplicate nor compress much."""
     return random.randbytes(length // 2 + 1).hex()[:length]

@@ -16,18 +16,18 @@ MAX_ITEMS = 4
 MAX_TEXT = 12
 MAX_NOISE_BYTES = 300
 DIGEST_BYTES = 16
-# Numbers at which code goes wrong: signs, the ends of machine words, and small ones that fit.
+# Boundary values: sign changes, the limits of machine words, and small valid numbers.
 NUMBERS = (-(1 << 63), -1, 0, 1, 2, 3, 255, 1 << 31, (1 << 63) - 1, 1 << 63, (1 << 64) - 1)
 LETTERS = 'ab/%\x00"é€😀 '
 URLS = ("http://127.0.0.1:1", "http://[::1]:2", "http://nobody.example")
-# Texts that no node takes for a name or a URL: they would forge lines of its log, or steer who
-# reads it.
+# Strings that a node must reject as names or URLs, because they could forge log lines or manipulate
+# whoever reads the log.
 HOSTILE_TEXTS = (
     "x\n2026-01-01 00:00:00,000 CRITICAL forged",
     "\x1b[2J\x1b[31m",
     "u" * 600,
 )
-# One field of so many is out of its bounds.
+# One field in this many is out of bounds.
 WILD_SHARE = 0.1
 
 

@@ -1,10 +1,9 @@
-"""Breaks random places of the whole tree in a scratch copy, and looks which the tests notice.
+"""Applies random mutations in a scratch copy of the tree, and checks which the tests detect.
 
-The mutations of ``mutants`` are chosen: they hold the promises that somebody thought of. These are
-drawn, and so tell how much of what nobody thought of is held. Each is one place of one file; the
-tests that execute its line run, or those that execute its file; then, if none of them notices, some
-of those on real processes. A survivor is a line to look at: it wants a test, or it changes nothing
-that anybody could see.
+The mutations in ``mutants`` cover guarantees that someone thought of. Random ones estimate how well
+everything else is tested. Each changes one site in one file. The tests that execute its line or
+file run first, followed by some tests on real processes if none fails. A surviving mutant either
+needs a test or has no observable effect.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ if TYPE_CHECKING:
 
 PACKAGES = ("kv_app", "orchestration")
 MUTATIONS, SHORT_MUTATIONS = 70, 8
-# Of those that change behaviour.
+# A fraction of the mutants that change behavior.
 LEAST_NOTICED = 0.95
 # The tests whose lines are noted: two groups beside each other, then those on real clusters.
 SUITES = (
@@ -61,7 +60,7 @@ context = ${{{variable}-}}
 # A line that every test executes is noticed by some of them, or by none.
 MAX_TESTS = 400
 TESTS_TIMEOUT_S = 300.0
-# Those on real clusters take seconds each, and spoil each other's times.
+# Tests on real clusters take seconds each, and disturb each other's timing.
 MAX_CLUSTER_TESTS = 12
 CLUSTER_TESTS_TIMEOUT_S = 300.0
 HANGS = "they hang"
@@ -119,12 +118,12 @@ def campaign(stage: Stage) -> str:
 
 
 def note_lines(stage: Stage, tree: Path) -> dict[str, Lines]:
-    """Runs the suites once; gives, for each file and line, the tests that execute it.
+    """Runs the suites once, and returns the tests that execute each line of each file.
 
-    A test on a real cluster that is too slow with its lines noted is left out.
+    A test on a real cluster is omitted if it is too slow under coverage.
 
     Raises:
-        Violation: The others are not green, so that red would mean nothing.
+        Violation: Other tests fail, so a failure under mutation would prove nothing.
     """
     settings, data = stage.folder / "coverage.ini", stage.room("lines")
     text = COVERAGE_SETTINGS.format(data_file=data / "lines", variable=TEST_VARIABLE)
@@ -223,7 +222,7 @@ def some_of(stage: Stage, tests: AbstractSet[str], at_most: int, path: str) -> t
 
 
 def try_mutant(tree: Path, mutant: Mutant, seed: int) -> str:
-    """Breaks one place, runs its tests, and takes it back; in words what came of it."""
+    """Applies a mutant, runs its tests, reverts it, and describes the outcome."""
     start_s = time.monotonic()
     by = _noticed(tree, mutant, mutant.tests, seed, TESTS_TIMEOUT_S)
     if by is None:
@@ -248,7 +247,7 @@ def _noticed(
 
 
 def _red_one(tree: Path, tests: Sequence[str], seed: int, timeout_s: float) -> str | None:
-    """What is red now: a test, or that they hang, or cannot even be collected; None if nothing."""
+    """Returns the failing test, a timeout or a collection error, or None if all tests pass."""
     chosen = tree / "chosen-tests.txt"
     chosen.write_text("\n".join(tests) + "\n", encoding="utf-8")
     process = run_tests(tree, [f"@{chosen}"], seed, timeout_s)

@@ -1,4 +1,4 @@
-"""Copies of the project that may be broken, and the runs of its tests in them."""
+"""Disposable copies of the project, and test runs in them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Fate = TypeVar("Fate")
 
 
 def make_trees(stage: Stage, count: int) -> list[Path]:
-    """Copies the project so often, as it is now, with what is not committed."""
+    """Makes copies of the working tree, including uncommitted changes."""
     trees = [stage.room(f"tree{number}") for number in range(count)]
     for tree in trees:
         _copy_to(tree)
@@ -47,7 +47,7 @@ def _copy_to(target: Path) -> None:
 def try_each(
     trees: Sequence[Path], items: Sequence[Item], attempt: Callable[[Path, Item], Fate]
 ) -> Iterator[Fate]:
-    """Yields what attempts came to, in the order of their items; each has a tree for itself."""
+    """Yields the results of attempts in input order. Each attempt has its own tree."""
     idle: Queue[Path] = Queue()
     for tree in trees:
         idle.put(tree)
@@ -68,7 +68,7 @@ def try_each(
 
 @contextmanager
 def broken(path: Path, break_it: Callable[[str], str]) -> Iterator[None]:
-    """Lets a file have another text for the length of a block."""
+    """Replaces a file's text for the duration of a block."""
     text = path.read_text(encoding="utf-8")
     path.write_text(break_it(text), encoding="utf-8")
     try:

@@ -1,9 +1,9 @@
-"""Runs the store's own code in simulated clusters, and looks whether a promise is ever broken.
+"""Runs the store's real code in simulated clusters, and checks its guarantees.
 
-Each run is one cluster in one thread: its clock, network and disks are simulated, and all that
-happens follows from its seed: writes, retries, linearizable reads, promotions, crashes, lost disks,
-partitions, changes of the write quorum. A run that breaks a promise names its seed;
-``--replay SEED`` shows what happened in it.
+Each run is one cluster in one thread, with a simulated clock, network and disks. Its seed
+determines every event: writes, retries, linearizable reads, promotions, crashes, disk losses,
+partitions and write quorum changes. A run that violates a guarantee prints its seed, and ``--replay
+SEED`` shows its events.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ RUNS = 20_000
 SHORT_S = 60.0
 PER_TASK = 20
 TRACE_LINES = 60
-# The order of sets of texts depends on it, and all else on that order.
+# It determines the iteration order of sets of strings, on which a run depends.
 HASH_SEED = "0"
 
 
 def simulate(seed: int) -> tuple[str, dict[str, int]]:
-    """Runs a cluster; returns what promise it broke, if it did, and what happened how often."""
+    """Runs a cluster, and returns its violation, if any, and its event counts."""
     logging.disable(logging.CRITICAL)
     cluster = Cluster(seed)
     try:
@@ -85,7 +85,7 @@ def seeds_from(first: int) -> Iterator[list[int]]:
 def results(
     pool: ProcessPoolExecutor, seeds: Iterator[list[int]], runs: int, deadline_s: float | None
 ) -> Iterator[list[tuple[int, str, dict[str, int]]]]:
-    """Yields what runs came to, in the order of their seeds, until enough or out of time."""
+    """Yields the results of runs in seed order, until the run count or time limit is reached."""
     width = 2 * (os.cpu_count() or 1)
     left = max(1, runs // PER_TASK)
     while left > 0 and (deadline_s is None or time.monotonic() < deadline_s):

@@ -1,8 +1,8 @@
-"""Writes at half of the maximum rate for long, and watches memory, disk and errors.
+"""Writes at half the maximum rate for a long time, and monitors memory, disk and errors.
 
-The warm-up writes without a pause, and so tells the maximum. It fills all that has a bound: the log
-and the memory of idempotency keys, which are set small, and the engine's buffers, which reach their
-size after some flushes. What grows after it, at the lower rate, grows for ever.
+The warm-up writes as fast as possible, which measures the maximum rate. It also fills every bounded
+structure: the log and the idempotency index, which are configured small, and the engine's buffers,
+which reach full size after a few flushes. Any later growth is therefore unbounded.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ KEYS, VALUE_BYTES = 10_000, 1000
 WARMUP_TIMEOUT_S = 600.0
 PEAK_WINDOW_S = 15.0
 GROWTH_LIMIT_MIB_PER_MIN = 1.0
-# By so much the memory of a node that leaks nothing differs from one window to another: what the
-# engine gives back depends on when it compacts. It weighs in a short run, and not in a long one.
+# The variation between windows in a node that does not leak, since the memory that the engine frees
+# depends on when it compacts. It matters only in short runs.
 NOISE_MIB = 4.0
 SAMPLE_S = 0.5
 DISK_SAMPLES = 20
-# Full within seconds at any rate that deserves the name.
+# Fills within seconds at any realistic rate.
 SETTINGS: dict[str, Any] = {
     "LOG_ENTRIES": "20000",
     "IDEMPOTENCY_KEYS": "20000",
@@ -47,7 +47,7 @@ SETTINGS: dict[str, Any] = {
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How long: writes at the maximum rate, then seconds at half of it, not counted and counted."""
+    """The length: writes at the maximum rate, then unmeasured and measured seconds at half."""
 
     warmup_writes: int
     calm_s: float

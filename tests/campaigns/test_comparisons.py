@@ -1,4 +1,4 @@
-"""What the campaign of comparisons judges by, on simulated runs."""
+"""Tests of the comparison campaign's checks, on simulated runs."""
 
 from __future__ import annotations
 

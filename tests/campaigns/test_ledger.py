@@ -1,4 +1,4 @@
-"""The ledger accepts what a sound store may show, and rejects everything else."""
+"""The ledger accepts every valid state of a store, and rejects all others."""
 
 import pytest
 

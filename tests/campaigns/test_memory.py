@@ -1,4 +1,4 @@
-"""Growth is found where memory grows, and not where it comes and goes."""
+"""Leaks are detected, and fluctuating memory is not mistaken for growth."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def test_growth_is_the_slope_of_the_line():
 
 
 def test_peaks_of_memory_that_comes_and_goes_do_not_grow():
-    """A saw that ends high has a slope, its peaks have none."""
+    """A sawtooth that ends high has a slope, but its peaks do not."""
     saw = samples(*[100, 104] * 15, *[104] * 10)
     assert growth_mib_per_min(saw) > 1
     assert growth_mib_per_min(peaks(saw, 5)) == pytest.approx(0)

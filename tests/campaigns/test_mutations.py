@@ -12,7 +12,7 @@ from tests.campaigns.verdicts import FORGETFUL, TOO_EARLY
     "mutation", [*MUTATIONS, TOO_EARLY, FORGETFUL], ids=lambda mutation: mutation.name
 )
 def test_mutation_fits_the_code(mutation):
-    """Who changes what a mutation breaks, or the tests named for it, changes the mutation too."""
+    """Changing the mutated code or its tests requires updating the mutation."""
     assert problems_of(ROOT, mutation) == []
 
 

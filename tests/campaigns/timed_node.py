@@ -1,17 +1,16 @@
-"""Runs a node on a loop that times its own turns; tells of them when it gets SIGURG.
+"""Runs a node on an event loop that times its iterations (turns), and reports on SIGURG.
 
-Run as a file, in the place of ``python -m kv_app``. It is asyncio's own loop, since that of uvloop
-lets nobody look between two turns; it is slower, so that a turn takes rather longer than in use.
-What a turn uses is the processor time of the loop's thread from the end of the wait for sockets and
-timers to the next one; beside it the wall time, in which others may have had the core.
+Run it as a file instead of ``python -m kv_app``. It uses asyncio's loop because uvloop has no hook
+between iterations. That loop is slower, so turns take somewhat longer than in production. A turn's
+cost is the loop thread's CPU time between two waits for sockets and timers. Wall time, which
+includes CPU contention, is recorded too.
 
-No client writes as fast as the log is to be filled here: at SIGUSR2 a leader begins to write into
-its own log, as its HTTP does, at the next one it ends that.
+No client can fill the log fast enough. On SIGUSR2 a leader therefore starts writing to its own log,
+as its HTTP handler does, and on the next SIGUSR2 it stops.
 
-Environment: ``TURNS_FILE`` takes a line of JSON for each SIGURG, of all turns since the one
-before. ``WRITES_FILE``, if there is one, takes a line when writing has ended; ``WRITES_PER_S``,
-``WRITES_KEYS`` (how many keys, as ``KEY_FORMAT`` names them) and ``WRITES_BYTES`` (of a value) say
-what is written.
+Environment: ``TURNS_FILE`` receives a line of JSON per SIGURG, covering the turns since the last.
+``WRITES_FILE``, if set, receives a line when writing stops. ``WRITES_PER_S``, ``WRITES_KEYS`` (the
+number of keys, named by ``KEY_FORMAT``) and ``WRITES_BYTES`` (per value) define the writes.
 """
 
 from __future__ import annotations
@@ -34,12 +33,12 @@ from typing import Any
 NS_PER_MS = 1_000_000
 SAMPLE_S, SHOWN_FRAMES, SHOWN_PLACES = 0.005, 4, 3
 KEY_FORMAT = "key {}"
-# So often a leader writes, and so many entries at most at once: a turn is not to be long for this.
+# The leader's write interval and maximum batch, chosen so that its own writes keep turns short.
 WRITE_EVERY_S, MOST_WRITES = 0.001, 100
 
 
 class Turns:
-    """How long the turns of a loop took, since the last look, and what the longest was at."""
+    """The durations of loop iterations since the last report, and what the longest was doing."""
 
     def __init__(self) -> None:
         self._thread = threading.get_ident()
@@ -72,7 +71,7 @@ class Turns:
             self._where = ", ".join(place for place, _ in self._seen.most_common(SHOWN_PLACES))
 
     def _look(self) -> None:
-        """Notes what a turn is at, again and again."""
+        """Periodically samples what the current turn is executing."""
         while True:
             time.sleep(SAMPLE_S)
             if self._is_on and (frame := sys._current_frames().get(self._thread)) is not None:
@@ -80,7 +79,7 @@ class Turns:
                 self._seen[" < ".join(caller.name for caller in reversed(stack))] += 1
 
     def take(self) -> dict[str, Any]:
-        """Returns what there was, and forgets it."""
+        """Returns the statistics and resets them."""
         cpu_ns, wall_ns, where = sorted(self._cpu_ns), sorted(self._wall_ns), self._where
         self._forget()
         count = len(cpu_ns)
@@ -141,7 +140,7 @@ class Writes:
         self._written = 0
 
     def toggle(self) -> None:
-        """Begins, or ends and tells."""
+        """Starts writing, or stops and reports."""
         self._is_on = not self._is_on
         if self._is_on:
             self._began_s, self._written, self._longest_s = time.monotonic(), 0, 0.0

@@ -1,7 +1,7 @@
-"""What makes identical runs differ on this machine: restarts, trials, and drift between these.
+"""Estimates the variance between identical runs: from restarts, trials, and drift.
 
-Simulated tables are as good as the figures that they are made with: ``MEASURED`` of
-``tests.orchestration.analysis.test_tables`` is what the campaign ``comparisons`` wrote down.
+Simulated tables are only as good as their parameters. ``MEASURED`` in
+``tests.orchestration.analysis.test_tables`` comes from the ``comparisons`` campaign.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from orchestration.runs.records import Run
 
-# Two means have a variance, but nobody would believe it.
+# The variance of only two means is not reliable.
 RUNS_NEEDED = 3
 MEMORIES = np.linspace(-0.9, 0.95, 186)
 
@@ -38,10 +38,11 @@ def measured_noise(runs: Sequence[Run]) -> dict[int, dict[str, Noise]]:
 
 
 def components(logs: np.ndarray) -> Noise:
-    """The noise that a row a run and a column a trial show.
+    """Estimates the noise from a table with one row per run and one column per trial.
 
-    Neighbouring trials differ by less the longer the machine's state lasts, and the trials of a run
-    then scatter by less than those of all time: both are undone for an autoregressive state.
+    The longer the machine's state persists, the less adjacent trials differ, and the more a run's
+    trials understate the long-term variance. Both effects are corrected with an autoregressive
+    model.
     """
     trials = logs.shape[1]
     within = float(logs.var(axis=1, ddof=1).mean())

@@ -1,8 +1,8 @@
-"""Breaks the store in a scratch copy, and looks whether ``quorumeter chaos`` notices.
+"""Mutates the store in a scratch copy, and checks that ``quorumeter chaos`` detects it.
 
-A verdict that is always "valid" is worth nothing. So leaders are lost with builds that lose
-acknowledged writes on purpose, at several seeds: each run has to end as violated, with a witness of
-at most three operations. The sound build has to be valid with the same seeds.
+Failovers run at several seeds on builds that deliberately lose acknowledged writes. Each run must
+end as violated, with a witness of at most three operations. The correct build must be valid with
+the same seeds.
 """
 
 from __future__ import annotations
@@ -107,10 +107,10 @@ def campaign(stage: Stage) -> str:
 
 
 def run(stage: Stage, tree: Path, attempt: Try) -> tuple[str, int]:
-    """Loses leaders of a build; the verdict, and how many operations its witness has."""
+    """Runs failovers on a build, and returns the verdict and the size of its witness."""
     build = attempt.build
     out = stage.folder / "out" / f"{build.name}-{build.k}-{attempt.seed}".replace(" ", "-")
-    # What a crashed leader had sent still arrives; of one whose zone is lost it does not.
+    # Messages in flight from a crashed leader still arrive, but not if its zone has failed.
     arguments = ("--k", str(build.k), "--kills", str(KILLS), "--faults", "zone")
     more = (
         "--rule",

@@ -1,4 +1,4 @@
-"""What replicas show: whole, with versions, and whether they are equal."""
+"""Reads the complete, versioned contents of replicas, and compares them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that write side by side, give up now and then, retry, and note all that they are told."""
+"""Concurrent clients that sometimes abandon requests, retry, and record every response."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 HOT_KEYS = 20
 BATCH_OPERATIONS = 5
-# Of all writes: so many are batches, go to keys that all clients share, delete one of these.
+# The fractions of writes that are batches, that use shared keys, and that delete a shared key.
 BATCH_SHARE, HOT_SHARE, DELETE_SHARE = 0.1, 0.3, 0.3
-# So many clients give up before the answer, and after this long at most.
+# The fraction of requests that are abandoned, and the longest wait before that.
 IMPATIENT_SHARE, PATIENCE_S = 0.03, 0.01
 RETRY_SHARE, READ_SHARE = 0.5, 0.1
 SETTLE_TIMEOUT_S = 60.0
 BACK_OFF_S = 0.02
-# Answers of a store that refuses for a while; each is definite.
+# Temporary refusals. Each is a definite failure.
 REFUSALS = frozenset({HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE})
 
 
@@ -61,7 +61,7 @@ class Writers:
         self._number = len(ledger.writes)
 
     def stop(self) -> None:
-        """Lets each client end after the write that it is at."""
+        """Stops each client after its current write."""
         self._is_stopping = True
 
     async def run(self) -> None:
@@ -147,7 +147,7 @@ class Writers:
             write.note(Outcome.UNKNOWN)
 
     async def _attempt(self, connection: Connection, write: Write) -> None:
-        """Sends a write and notes what it was told."""
+        """Sends a write and records the response."""
         method, path, body = request_of(write)
         try:
             answer = await connection.request(method, path, body, write.idempotency_key)
@@ -185,7 +185,7 @@ class Writers:
         return status in REFUSALS or is_elsewhere
 
     async def _read_back(self, connection: Connection, write: Write) -> None:
-        """What a client was told is committed, it reads."""
+        """Checks that a client can read a write that was acknowledged to it."""
         key, value = next(iter(write.changes.items()))
         try:
             answer = await connection.request("GET", key_path(key))

@@ -31,7 +31,7 @@ def compose_commands() -> list[list[str]]:
         commands.append(["docker", "compose"])
     if shutil.which("docker-compose"):
         commands.append(["docker-compose"])
-    assert containers, "neither docker compose nor docker-compose answers"
+    assert commands, "neither docker compose nor docker-compose answers"
     return commands
 
 

@@ -36,9 +36,9 @@ EXAMPLE = ROOT / "reports" / "example"
 README = ROOT / "README.md"
 SWEEPS = ROOT / "docs" / "guides" / "sweeps.md"
 NETWORK = ROOT / "docs" / "guides" / "network.md"
-# A region with three zones, and a follower far away; the leader stands in zone a.
+# A region with three zones, and a distant follower. The leader is in zone a.
 ALL = ("--seed=7", "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35")
-# Each run with its folder in the example, and what it is called with.
+# Each run with its folder in the example and its arguments.
 RUNS = {
     "sweep": (".", *ALL, "--rate=100", "--duration=10"),
     "saturate": ("saturate", *ALL, "--k=0-2", "--slo=p99 < 20ms"),
@@ -51,7 +51,7 @@ BEGIN, END = "<!-- written by nox -s example -->", "<!-- to here -->"
 
 
 def quorumeter(*arguments, here=ROOT):
-    """Run the tool; k=0 loses writes, so that its exit code is no verdict on the example."""
+    """Run the tool, ignoring its exit code, since k=0 is expected to lose writes."""
     command = [sys.executable, "-m", "orchestration", *map(str, arguments)]
     subprocess.run(command, cwd=here, env={**os.environ, "PYTHONPATH": str(ROOT)}, check=False)
 
@@ -64,7 +64,7 @@ def measure(scratch, further):
 
 
 def keep(run, folder):
-    """Take over the files of a run."""
+    """Copy the files of a run into the example."""
     folder.mkdir(exist_ok=True)
     for path in run.iterdir():
         if path.suffix in KEPT and path.is_file():
@@ -72,7 +72,7 @@ def keep(run, folder):
 
 
 def draw():
-    """Write all reports from the figures in the example, and the pages' parts of them."""
+    """Rebuild all reports, and the generated parts of the pages, from the stored results."""
     folders = [(EXAMPLE / folder).relative_to(ROOT) for folder, *_ in RUNS.values()]
     for folder in folders:
         quorumeter("report", folder)

@@ -57,10 +57,10 @@ def inline_code_of(page: Path) -> list[str]:
 
 
 def commands_of(page: Path) -> list[str]:
-    """Lines that a page has the reader type, and code in its sentences.
+    """The commands that a page asks the reader to type, and its inline code.
 
-    In a block that shows a prompt the other lines are output; nothing of a block that names a
-    language, or text, is typed.
+    In a block that shows a prompt, the other lines are output. A block that is marked as a language
+    or as text contains no commands.
     """
     lines = inline_code_of(page)
     for block in _FENCE.findall(page.read_text(encoding="utf-8")):

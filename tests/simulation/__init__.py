@@ -1,1 +1,1 @@
-"""The whole cluster in one thread: real nodes on a simulated clock, network and disks."""
+"""A cluster in one thread: real nodes with a simulated clock, network and disks."""

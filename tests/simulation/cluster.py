@@ -1,4 +1,4 @@
-"""A simulated cluster, what is done to it, and what is held to be true meanwhile."""
+"""A simulated cluster, the faults injected into it, and the invariants checked during a run."""
 
 from __future__ import annotations
 
@@ -52,13 +52,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 HEAL_S = 60.0
-# What takes long to look at is looked at after so many steps.
+# Expensive checks run at this interval, in steps.
 DEEP_CHECK_EVERY = 8
-# So many of the last writes are retried.
+# The number of recent writes that are candidates for a retry.
 RETRIED = 20
 
 
-# Object, attribute, and what stands there during a run.
+# Object, attribute, and its replacement during a run.
 Hook = tuple[Any, str, Any]
 # Operation, key, value, idempotency key, changes.
 Write = tuple[Operation, str, str | None, str, tuple[Change, ...]]
@@ -66,21 +66,21 @@ Write = tuple[Operation, str, str | None, str, tuple[Change, ...]]
 
 @dataclass(frozen=True)
 class Shape:
-    """What a run is made of; drawn from its seed.
+    """The parameters of a run, generated from its seed.
 
     Attributes:
         followers: n.
-        write_quorum: k at the beginning.
+        write_quorum: The initial k.
         is_durable: Whether the nodes have disks.
-        wipes: Share of the crashes in which a disk is lost too.
-        log_entries: What logs hold: few make snapshots.
-        max_delay_ms: Of the link delays.
-        mean_ms: Mean time of a message.
-        loss: Share of the calls that are lost.
-        idempotency_keys: How many of them are remembered.
-        has_foreigners: Whether another cluster is there, and takes ports of nodes that are down.
-        lies: Whether some messages are sent that nobody honest would send.
-        window: How many messages of a leader are on their way at once.
+        wipes: The fraction of crashes that also destroy the disk.
+        log_entries: The log's capacity. A small log forces snapshots.
+        max_delay_ms: The maximum link delay.
+        mean_ms: The mean message latency.
+        loss: The fraction of calls that are lost.
+        idempotency_keys: How many idempotency keys a node remembers.
+        has_foreigners: Whether a second cluster takes over the ports of nodes that are down.
+        lies: Whether messages are injected that a correct node would never send.
+        window: The maximum number of a leader's messages in flight.
     """
 
     followers: int
@@ -98,7 +98,7 @@ class Shape:
 
 
 def draw_shape(source: random.Random) -> Shape:
-    """Draws what a run is made of."""
+    """Generates the parameters of a run."""
     followers = source.choice([1, 2, 2, 3, 3, 4, 5, 5])
     return Shape(
         followers,
@@ -117,12 +117,12 @@ def draw_shape(source: random.Random) -> Shape:
 
 
 class Host:
-    """A machine that a node runs on, or not.
+    """A machine that can run a node.
 
     Attributes:
         url: Its address.
-        node: What runs; None while it is down.
-        disk: What stays when a process ends; None if all is in memory.
+        node: The running node, or None while it is down.
+        disk: The data that survives the process, or None if the node is in-memory.
     """
 
     def __init__(self, cluster: Cluster, number: int, *, is_foreign: bool = False) -> None:
@@ -141,7 +141,7 @@ class Host:
         cluster, shape = self._cluster, self._cluster.shape
         self.lives += 1
         options: dict[str, Any] = {}
-        if cluster.network.hosts.get(self.url) is not self:  # who was at this port goes
+        if cluster.network.hosts.get(self.url) is not self:  # evicts the node that held this port
             cluster.network.cut(self.url)
             cluster.network.hosts[self.url] = self
         if self.is_first:
@@ -179,7 +179,7 @@ class Host:
             cluster.lives.setdefault(self.name, set()).add(node.replica.hard_state.incarnation)
 
     def crash(self, *, wiped: bool) -> None:
-        """Ends the process, as kill -9 does; a disk may be lost too."""
+        """Kills the process, as kill -9 does, and optionally destroys its disk."""
         node, self.node = self.node, None
         if node is None:
             return
@@ -214,12 +214,12 @@ class Cluster:
         self.foreigners = [Host(self, number, is_foreign=True) for number in range(some)]
         self.network.hosts = {host.url: host for host in (*self.hosts, *self.foreigners)}
         self.lives: dict[str, set[str]] = {}
-        # All that nodes of this cluster have promised.
+        # Every promise made by a node of this cluster.
         self.promises: set[Promise] = set()
-        # For which epochs leaders have stepped down since the last check, and what each had led.
+        # Step-downs since the last check: the epoch that caused each, and what the leader had led.
         self.ended: list[tuple[int, Promise]] = []
         self.trace: list[str] = []
-        # What nodes have kept aside as dropped, by their names.
+        # The entries that each node has quarantined, by node name.
         self.quarantined: dict[str, list[Entry]] = {}
         self.violation: BaseException | None = None
         self._scratch: TemporaryDirectory[str] | None = None
@@ -230,7 +230,7 @@ class Cluster:
         self._counts: Counter[str] = Counter()
 
     def history_of(self, replica: Replica) -> History:
-        """Returns the history of a node's cluster: one is made anew where most have lost all."""
+        """Returns the history of a node's cluster. A majority's data loss can form a new one."""
         cluster_id = replica.hard_state.cluster_id
         if cluster_id not in self.histories:
             self.histories[cluster_id] = History(self.lost_lives, self.shape.idempotency_keys)
@@ -238,7 +238,7 @@ class Cluster:
 
     @property
     def counts(self) -> dict[str, int]:
-        """How often what happened."""
+        """The number of events of each type."""
         totals: Counter[str] = Counter(self._counts)
         for history in self.histories.values():
             totals.update(history.counts)
@@ -247,10 +247,10 @@ class Cluster:
     # --- running ----------------------------------------------------------------------------------
 
     def run(self, steps: int) -> None:
-        """Runs so many random steps, then heals all and checks what is left.
+        """Runs random steps, then heals every fault and checks the final state.
 
         Raises:
-            Violation: A promise of the store was broken.
+            Violation: The store violated a guarantee.
         """
         loop = VirtualLoop(self.clock)
         loop.set_exception_handler(self._on_exception)
@@ -266,7 +266,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def patched(self) -> Iterator[None]:
-        """Puts simulated edges in the place of real ones, and looks at what happens inside."""
+        """Replaces real I/O with simulated I/O, and installs hooks that observe the nodes."""
         source = random.Random(self.seed + 1)
         random.seed(self.seed + 2)
         with contextlib.ExitStack() as stack:
@@ -337,7 +337,7 @@ class Cluster:
         return [(Replica, "save", note_save), (Replica, "finish_snapshot", note_snapshot)]
 
     def is_foreign(self, replica: Replica) -> bool:
-        """Tells if a replica is of another cluster."""
+        """Returns whether a replica belongs to another cluster."""
         return replica.settings.node_id in {host.name for host in self.foreigners}
 
     def _open_storage(self, data_dir: Any, node_id: str, role: Role) -> Any:
@@ -367,7 +367,7 @@ class Cluster:
     def _quarantine(
         self, data_dir: Path, node_id: str, epoch: int, entries: Sequence[Entry]
     ) -> None:
-        """Keeps entries aside in files, among which others may have tidied up."""
+        """Quarantines entries in a folder from which other processes may have removed files."""
         data_dir.mkdir(exist_ok=True)
         folder = data_dir / quarantine.FOLDER
         if folder.exists():
@@ -389,12 +389,12 @@ class Cluster:
             self.violation = error or RuntimeError(context["message"])
 
     def check_formation(self, leader: Leader) -> None:
-        """A second cluster is made only if most nodes have nothing of the first one.
+        """Checks that a second cluster forms only if most nodes have no data from the first.
 
-        They have lost it, or were never up while it was there.
+        Those nodes either lost the data or were never up while the first cluster existed.
 
         Raises:
-            Violation: It was made beside one that could have come back.
+            Violation: A cluster formed although the first one could have recovered.
         """
         self._counts["clusters made"] += 1
         if self._counts["clusters made"] == 1:
@@ -415,11 +415,11 @@ class Cluster:
 
     @contextlib.contextmanager
     def tasks_of(self, _host: Host) -> Iterator[None]:
-        """Has all tasks that are made inside belong to a host."""
+        """Assigns every task created inside the block to a host."""
         yield
 
     def kill_tasks(self, node: Node) -> None:
-        """Ends a dead process's tasks; what they still do reaches nobody."""
+        """Cancels a dead process's tasks. Their remaining actions have no visible effect."""
         tasks = [node._self_promotion._task, node._reminder._task, node.promoter._attempt]
         for leader in (node.leader, node.pending_leader):
             if leader is not None:
@@ -432,7 +432,7 @@ class Cluster:
     async def _main(self, steps: int) -> None:
         for host in (*self.hosts, *self.foreigners):
             host.start()
-        if self.random.random() < 0.8:  # else what happens meets a cluster that is being made
+        if self.random.random() < 0.8:  # otherwise faults hit a cluster that is still forming
             await self._until(lambda: self.leader() is not None, 20.0)
         await self._age_foreigners()
         for number in range(steps):
@@ -444,7 +444,7 @@ class Cluster:
         await self.heal()
 
     async def _age_foreigners(self) -> None:
-        """Has the epochs of another cluster go their own way."""
+        """Advances the epochs of the other cluster independently."""
         nodes = [host.node for host in self.foreigners if host.node is not None]
         for _ in range(self.random.randint(0, 12) if nodes else 0):
             await self._promote(self.random.choice(nodes))
@@ -459,7 +459,7 @@ class Cluster:
         return True
 
     def check(self) -> None:
-        """Looks at all nodes."""
+        """Checks the invariants on all nodes."""
         if self.violation is not None:
             raise self.violation
         while self.ended:
@@ -471,13 +471,13 @@ class Cluster:
             history.check_settled(node, nodes)
 
     def _check_end_of_epoch(self, promised: int, led: Promise) -> None:
-        """A leader steps down for what a node of its own cluster has promised to another one."""
+        """Checks that a leader stepped down only for a promise made within its own cluster."""
         others = self.promises - {led}
         if promised and all(other.epoch < promised for other in others):
             raise Violation(f"{led} ended for epoch {promised}, which no node had promised")
 
     def check_deeply(self) -> None:
-        """Looks at what nodes remember, and at their disks."""
+        """Runs the expensive checks, on idempotency keys and disks."""
         for node in self.nodes():
             self.history_of(node.replica).check_remembered(node)
             check_disk(node)
@@ -492,7 +492,7 @@ class Cluster:
     # --- what is done -----------------------------------------------------------------------------
 
     def step(self) -> None:
-        """Does one random thing."""
+        """Performs one random action."""
         actions = {
             self.write: 30,
             self.retry: 6,
@@ -536,7 +536,7 @@ class Cluster:
             self._begin(self.random.choice(writes), is_new=False)
 
     def reuse(self) -> None:
-        """Gives the idempotency key of a write to another one."""
+        """Reuses the idempotency key of a write for a different write."""
         if self._done_writes:
             self._count += 1
             name = self.random.choice(self._done_writes[-RETRIED:])[3]
@@ -640,11 +640,11 @@ class Cluster:
     async def _promote(self, node: Node) -> None:
         with contextlib.suppress(StoreError):
             await node.promoter.promote(PromotionRequest())
-            for _ in range(3):  # clients come to the new leader with what they do not know
+            for _ in range(3):  # clients retry their unknown writes on the new leader
                 self.retry()
 
     def partition(self) -> None:
-        """Parts the network in two, perhaps in one direction only."""
+        """Partitions the network in two, possibly in one direction only."""
         part = {host.url for host in self.hosts if self.random.random() < 0.5}
         urls = [host.url for host in self.hosts]
         pairs = {(a, b) for a in urls for b in urls if (a in part) != (b in part)}
@@ -662,7 +662,7 @@ class Cluster:
         self.network.break_some()
 
     def slow_down(self) -> None:
-        """Makes the calls of one node to another slow, or stops the reading of a follower."""
+        """Delays the calls from one node to another, or makes a follower stop reading."""
         if self.random.random() < 0.5:
             source, other = self.random.choices([host.url for host in self.hosts], k=2)
             self.network.slow_s[source, other] = self.random.expovariate(1.0)
@@ -670,7 +670,7 @@ class Cluster:
             self.network.congest_some(self.random.expovariate(1 / 0.3))
 
     def squat(self) -> None:
-        """Has a follower of another cluster listen at the port of a node that is down."""
+        """Starts a follower of another cluster on the port of a node that is down."""
         down = [host for host in self.hosts if host.node is None]
         if down:
             host = self.random.choice(down)
@@ -679,7 +679,7 @@ class Cluster:
             self._counts["ports taken"] += 1
 
     def lie(self) -> None:
-        """Sends what nobody honest would send, on a channel of theirs."""
+        """Injects a message that a correct node would never send into an open channel."""
         channels = [channel for channel in self.network.channels if not channel.is_over]
         if channels:
             self.random.choice(channels).lie(self.random)
@@ -701,7 +701,7 @@ class Cluster:
     # --- the end ----------------------------------------------------------------------------------
 
     async def heal(self) -> None:
-        """Mends all, and checks that the cluster comes back and is of one mind (I1, I7)."""
+        """Heals every fault, and checks that the cluster recovers and converges (I1, I7)."""
         self.note("heal")
         self.mend()
         self.network.loss = 0.0
@@ -739,7 +739,7 @@ class Cluster:
         )
 
     def _check_stuck(self) -> None:
-        """A cluster that does not come back has lost too much; else that is a bug."""
+        """Checks that a cluster that does not recover has lost too much data to do so."""
         voters = [node for node in self.nodes() if node.replica.base_epoch]
         clusters = {node.replica.hard_state.cluster_id for node in voters}
         is_whole = len(voters) == len(self.hosts) and len(clusters) == 1
@@ -779,7 +779,7 @@ class Cluster:
         self.check_deeply()
 
     async def _check_restart(self) -> None:
-        """Each disk gives back what its node held (I12)."""
+        """Checks that each node can recover its state from its disk (I12)."""
         for host in self.hosts:
             node, disk = host.node, host.disk
             if node is None or disk is None or node.replica.group_commit is None:

@@ -1,4 +1,4 @@
-"""Disks that lose on a crash what was not synced: they stand for the engine under ``Storage``."""
+"""Simulated disks that lose unsynced data in a crash. They replace ``Storage``'s engine."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Change = tuple[str, bytes, bytes]
 
 
 class Batch:
-    """Stands for ``rocksdict.WriteBatch``."""
+    """Replaces ``rocksdict.WriteBatch``."""
 
     def __init__(self, *, raw_mode: bool = True) -> None:
         assert raw_mode
@@ -32,7 +32,7 @@ class Batch:
         self.changes.append(("delete", key, b""))
 
     def delete_range(self, first: bytes, end: bytes) -> None:
-        """Adds the deletion of all from a key to another, that not included."""
+        """Adds the deletion of a key range, excluding its end."""
         self.changes.append(("delete_range", first, end))
 
     def __len__(self) -> int:
@@ -49,7 +49,7 @@ class Contents:
         self.values: dict[bytes, bytes] = {}
 
     def apply(self, changes: list[Change]) -> None:
-        """Takes a batch."""
+        """Applies a batch."""
         for operation, key, value in changes:
             if operation == "put":
                 self.values[key] = value
@@ -63,11 +63,11 @@ class Contents:
 
 
 class Disk:
-    """What a node's process leaves behind.
+    """The data that survives a node's process.
 
     Attributes:
-        durable: What was synced.
-        is_mounted: True while a process uses it; what one that has ended still does is ignored.
+        durable: The synced data.
+        is_mounted: True while a process uses the disk. Writes from a dead process are ignored.
     """
 
     def __init__(self) -> None:
@@ -75,7 +75,7 @@ class Disk:
         self.unsynced: list[list[Change]] = []
 
     def crash(self, random: Random) -> None:
-        """Loses some of what was not synced: what was written last goes first."""
+        """Discards a random suffix of the unsynced writes."""
         surviving = random.randint(0, len(self.unsynced))
         for changes in self.unsynced[:surviving]:
             self.durable.apply(changes)
@@ -83,7 +83,7 @@ class Disk:
 
 
 class Database:
-    """One process's use of a disk; stands for ``rocksdict.Rdict``."""
+    """One process's handle on a disk. Replaces ``rocksdict.Rdict``."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
@@ -97,7 +97,7 @@ class Database:
             self._disk.unsynced.append(batch.changes)
 
     def flush_wal(self, *, sync: bool) -> None:
-        """Makes durable all that was written."""
+        """Makes all writes durable."""
         assert sync
         if not self.is_dead:
             for changes in self._disk.unsynced:
@@ -111,11 +111,11 @@ class Database:
         return Cursor(self._now.values)
 
     def close(self) -> None:
-        """Ends the use."""
+        """Closes the handle."""
 
 
 class Cursor:
-    """Stands for the engine's iterator."""
+    """Replaces the engine's iterator."""
 
     def __init__(self, values: dict[bytes, bytes]) -> None:
         self._values = values
@@ -123,11 +123,11 @@ class Cursor:
         self._at = 0
 
     def seek(self, key: bytes) -> None:
-        """Goes to the first key at or above one."""
+        """Moves to the first key at or after the given key."""
         self._at = bisect_left(self._keys, key)
 
     def valid(self) -> bool:
-        """Tells if there is something."""
+        """Returns whether the cursor is at an entry."""
         return self._at < len(self._keys)
 
     def key(self) -> bytes:
@@ -140,11 +140,11 @@ class Cursor:
         self._at += 1
 
     def status(self) -> None:
-        """Nothing is ever damaged."""
+        """Reports no error, since a simulated disk is never corrupt."""
 
 
 def mount(disk: Disk, hard_state: HardState) -> Storage:
-    """Returns a node's storage on a disk, made if there is none."""
+    """Opens a node's storage on a disk, creating it if necessary."""
     from kv_app.storage import records  # noqa: PLC0415
 
     engine: Any = Database(disk)
@@ -157,7 +157,7 @@ def mount(disk: Disk, hard_state: HardState) -> Storage:
 
 
 class SlowSyncs(Executor):
-    """Syncs one after the other, each a while later, as a thread with a slow disk would."""
+    """Runs syncs sequentially and with a delay, like a thread with a slow disk."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, random: Random, mean_s: float) -> None:
         self._loop = loop
@@ -177,5 +177,5 @@ class SlowSyncs(Executor):
         return future
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:  # noqa: FBT001, FBT002
-        """Ends; what was submitted goes on."""
+        """Shuts down. Calls that were already submitted still run."""
         del wait, cancel_futures

@@ -1,4 +1,4 @@
-"""What happened in a simulated cluster, and what must never happen."""
+"""The history of a simulated cluster, and the invariants that it must satisfy."""
 
 from __future__ import annotations
 
@@ -18,30 +18,30 @@ if TYPE_CHECKING:
     from kv_app.roles.leader import Leader
     from kv_app.roles.node import Node
 
-# Some are written and deleted all the time, the others rarely: their deletions are forgotten.
+# Some keys change constantly. The others change rarely, so their deletions get purged.
 HOT_KEYS, COLD_KEYS = "abc", "defgh"
 KEYS = HOT_KEYS + COLD_KEYS
-# So many of the last idempotency keys are looked up at a check, if more are remembered.
+# A check looks up at most this many of the most recent idempotency keys.
 CHECKED_KEYS = 30
 
 Position = tuple[int, int]
 NO_POSITION: Position = (0, 0)
-# A node in one of its lives: its name, and its incarnation.
+# One incarnation of a node: its name and its incarnation ID.
 Life = tuple[str, str]
 
 
 class Violation(AssertionError):  # noqa: N818  it is what is looked for
-    """A promise of the store is broken."""
+    """The store violated a guarantee."""
 
 
 @dataclass
 class Opening:
-    """An epoch that began.
+    """The opening of an epoch.
 
     Attributes:
         epoch: The epoch.
-        start: What is at or below is known by versions only.
-        entries: The epoch of the entry at each position above.
+        start: Positions up to this one are known only through key versions.
+        entries: The epoch of the entry at each later position.
         last: The last position of the base.
     """
 
@@ -51,18 +51,18 @@ class Opening:
     last: int
 
     def has(self, position: Position) -> bool:
-        """Tells if an entry of an older epoch is in the base, as far as that can be told."""
+        """Returns whether an entry of an older epoch is in the base, as far as is known."""
         epoch, seq = position
         return seq <= self.start or self.entries.get(seq) == epoch
 
 
 @dataclass
 class Acknowledged:
-    """A write that a client was told of.
+    """A write that was acknowledged to a client.
 
     Attributes:
-        entry: What was written.
-        holders: Who held it then.
+        entry: The log entry.
+        holders: The nodes that held the entry when it was acknowledged.
     """
 
     entry: Entry
@@ -71,18 +71,19 @@ class Acknowledged:
 
 @dataclass
 class History:
-    """All entries, acknowledgments and openings of a run.
+    """All entries, acknowledgments and epoch openings of a run.
 
     Attributes:
-        lost_lives: Nodes in lives whose data are gone.
+        lost_lives: The node incarnations whose data was lost.
         idempotency_keys: How many idempotency keys each node remembers.
-        entries: Every entry that was ever appended, by its position.
-        acknowledged: Those whose clients were told "done".
-        refused: Values that were definitely refused.
+        entries: Every entry that was ever appended, by position.
+        acknowledged: The writes that were acknowledged to clients.
+        refused: The values whose writes were definitely refused.
         openings: All epochs that opened.
         joined: The nodes that ever held a base.
-        settled: By seq, what some node takes for committed, and who held it when that was seen.
-        uses: By idempotency key, where it was appended.
+        settled: By seq, the entry that some node considers committed, and the nodes that held it
+            when that was observed.
+        uses: The positions at which each idempotency key was appended.
         keyed: All positions with an idempotency key, ascending.
     """
 
@@ -101,15 +102,15 @@ class History:
     keyed: list[Position] = field(default_factory=list)
 
     def count(self, event: str) -> None:
-        """Counts something, for the summary of a run."""
+        """Counts an event for the summary of a run."""
         self.counts[event] = self.counts.get(event, 0) + 1
 
     # --- what happens -----------------------------------------------------------------------------
 
     def appended(self, leader: Leader, entry: Entry) -> None:
-        """A leader gave an entry a position: nobody may have used that before (I6).
+        """Records an appended entry, and checks that its position is unused (I6).
 
-        Nor may its idempotency key be one that is to be remembered (I5).
+        Its idempotency key must not be one that nodes are still required to remember (I5).
         """
         position = (entry.epoch, entry.seq)
         if position in self.entries:
@@ -124,10 +125,10 @@ class History:
         self.entries[position] = entry
 
     def is_promised(self, position: Position) -> bool:
-        """Tells if the idempotency key of a position is among the last that nodes remember.
+        """Returns whether nodes must still remember the idempotency key of a position.
 
-        All that were ever appended count as newer, also those that an epoch began without: a node
-        that held them may have forgotten others for them.
+        Every key appended later counts as newer, even if a later epoch dropped its entry: a node
+        that held that entry may have evicted other keys to make room for it.
         """
         return self._newer(position) < self.idempotency_keys
 
@@ -135,7 +136,7 @@ class History:
         return len(self.keyed) - bisect_right(self.keyed, position)
 
     def _is_in_log_of(self, leader: Leader, position: Position) -> bool:
-        """Tells if a leader's log has, or had before it dropped it, the entry of a position."""
+        """Returns whether a leader's log contains, or once contained, the entry at a position."""
         entry = self.entries[position]
         if (record := leader.log.get(entry.seq)) is not None:
             return record.entry == entry
@@ -146,10 +147,10 @@ class History:
         return previous is not None and not previous.holders <= self.lost_lives
 
     def conflicted(self, key: str, position: Position) -> None:
-        """A retry was refused: its key means a write of a position (I5).
+        """Checks a retry that was refused because its key belongs to another write (I5).
 
         Raises:
-            Violation: The key means a newer write, which was acknowledged.
+            Violation: The key belongs to a newer write that was acknowledged.
         """
         for other in self.uses.get(key, ()):
             previous = self.acknowledged.get(other)
@@ -166,7 +167,7 @@ class History:
         nodes: Iterable[Node],
         names: Iterable[str],
     ) -> None:
-        """A client is told "done" (I3, I4, I10)."""
+        """Records and checks an acknowledgment to a client (I3, I4, I10)."""
         position = (entry.epoch, entry.seq)
         self.count("acknowledged")
         for opening in self.openings:
@@ -178,7 +179,7 @@ class History:
             return
         lives = {life_of(node) for node in nodes if holds(node, entry)}
         followers = {life for life in lives if life != leader_life(leader)}
-        # Who is down may have acknowledged before; so may who has lost its data since.
+        # A node may have acknowledged before it went down or lost its data.
         running = {node.settings.node_id for node in nodes}
         gone = {name for name, _ in self.lost_lives} | (set(names) - running)
         gone -= {name for name, _ in lives}
@@ -189,7 +190,7 @@ class History:
         self.acknowledged[position] = Acknowledged(entry, lives)
 
     def opened(self, leader: Leader) -> None:
-        """An epoch begins (I1, I5, I6)."""
+        """Records and checks the opening of an epoch (I1, I5, I6)."""
         self.count("openings")
         log = leader.log
         entries = {}
@@ -216,7 +217,7 @@ class History:
         self._check_versions(leader)
 
     def _check_order(self, other: Opening, opening: Opening) -> None:
-        """What one epoch began without never comes back in a later one."""
+        """Checks that an entry dropped by one epoch never reappears in a later one."""
         older, newer = sorted((other, opening), key=lambda candidate: candidate.epoch)
         for seq, epoch in newer.entries.items():
             if epoch < older.epoch and seq > older.start and not older.has((epoch, seq)):
@@ -226,7 +227,7 @@ class History:
                 )
 
     def _check_keys(self, leader: Leader) -> None:
-        """Each idempotency key is in the log once, unless it was forgotten between (I5)."""
+        """Checks that an idempotency key recurs in the log only after it was evicted (I5)."""
         seen: dict[str, Position] = {}
         for seq in range(leader.log.first_seq, leader.log.last_seq + 1):
             record = leader.log.get(seq)
@@ -245,7 +246,7 @@ class History:
                 raise Violation(f"I5: {key} is at {seq} and remembered at {remembered.seq}")
 
     def check_remembered(self, node: Node) -> None:
-        """A voter remembers the last idempotency keys of what it holds (I5)."""
+        """Checks that a voter remembers the most recent idempotency keys of its data (I5)."""
         index = node.replica.idempotency
         for position in self.keyed[-min(self.idempotency_keys, CHECKED_KEYS) :]:
             acknowledged = self.acknowledged.get(position)
@@ -263,7 +264,7 @@ class History:
                 )
 
     def _check_versions(self, leader: Leader) -> None:
-        """Every key is at least as new as what was acknowledged of it (I1, behind the log too)."""
+        """Checks that no key is older than its last acknowledged write (I1), in the log or not."""
         newest: dict[str, Acknowledged] = {}
         for position in sorted(self.acknowledged):
             write = self.acknowledged[position]
@@ -277,20 +278,20 @@ class History:
                 self._excuse(write, f"I1: {key} is at {shown}, acknowledged at {wanted}")
 
     def was_deleted(self, key: str, since: Position) -> bool:
-        """Tells if a key that is not there may have been deleted: replicas forget deletions."""
+        """Returns whether a missing key may have been deleted. Replicas purge old deletions."""
         return any(
             position >= since and key in keys_of(entry) and value_of(entry, key) is None
             for position, entry in self.entries.items()
         )
 
     def _excuse(self, write: Acknowledged, description: str) -> None:
-        """Lets a loss pass if all who held the write have lost their data since."""
+        """Tolerates a lost write if every node that held it has since lost its data."""
         if not write.holders <= self.lost_lives:
             raise Violation(description)
         self.count("lost with all that held it")
 
     def check_known(self, entry: Entry) -> None:
-        """An entry is what was appended at its position, everywhere (I6); never a refused one."""
+        """Checks that an entry is the one appended at its position (I6), and was not refused."""
         if entry.operation == Operation.NOOP:
             self.entries.setdefault((entry.epoch, entry.seq), entry)
         appended = self.entries.get((entry.epoch, entry.seq))
@@ -300,7 +301,7 @@ class History:
             raise Violation(f"I5: {entry} was definitely refused")
 
     def check_settled(self, node: Node, nodes: Sequence[Node]) -> None:
-        """What a node takes for committed is the same on all, and in all later epochs (I11)."""
+        """Checks that committed entries agree on all nodes and in all later epochs (I11)."""
         leader, replica = node.leader or node.pending_leader, node.replica
         settled = leader.stable_seq if leader is not None else replica.settled_seq
         place = f"{node.settings.start_id}/{replica.promised}/{replica.base_epoch}"
@@ -319,7 +320,7 @@ class History:
             )
 
     def check_dropped(self, entry: Entry) -> None:
-        """What is kept aside as lost is not what later epochs have (I1): that would mislead."""
+        """Checks that no later epoch contains an entry that was quarantined as lost (I1)."""
         settled = self.settled.get(entry.seq)
         is_settled = settled is not None and settled.entry == entry
         write = self.acknowledged.get((entry.epoch, entry.seq), settled if is_settled else None)
@@ -329,10 +330,10 @@ class History:
             self._excuse(write, f"{entry} is kept, and is dropped nevertheless")
 
     def check_node(self, node: Node) -> None:
-        """What a node shows of a key never falls within an epoch (I6)."""
+        """Checks that a key's version on a node never decreases within an epoch (I6)."""
         if node.replica.base_epoch:
             self.joined.add(node.settings.node_id)
-        # A learner begins anew with each epoch, so that what it shows may fall.
+        # A learner starts over in each epoch, so its versions may decrease.
         base = node.replica.base_epoch or -node.replica.hard_state.learned
         seen = self.seen.setdefault(f"{node.settings.start_id}/{base}", {})
         for key in KEYS:
@@ -344,7 +345,7 @@ class History:
             seen[key] = version
 
     def floor_of(self, key: str) -> Position:
-        """Returns the newest position that was acknowledged of a key, and cannot be excused."""
+        """Returns a key's newest acknowledged position whose loss would be a violation."""
         return max(
             (
                 position
@@ -368,7 +369,7 @@ def value_of(entry: Entry, key: str) -> str | None:
 
 
 def settled_of(node: Node) -> dict[str, Version]:
-    """Returns what a node knows to be settled of each key."""
+    """Returns the settled version of each key on a node."""
     beneath = node.state._committed_below
     settled = {}
     for bucket in node.state._buckets:
@@ -380,7 +381,7 @@ def settled_of(node: Node) -> dict[str, Version]:
 
 
 def check_disk(node: Node) -> None:
-    """What a disk shows at its checkpoint is what the node shows (I12): it would come back.
+    """Checks that a disk's checkpoint matches the node's state, as recovery needs (I12).
 
     Raises:
         Violation: They differ.
@@ -389,7 +390,7 @@ def check_disk(node: Node) -> None:
     if storage is None:
         return
     name, settled = node.settings.node_id, settled_of(node)
-    storage.append(())  # with what waits for the next batch
+    storage.append(())  # including changes that wait for the next batch
     on_disk = dict(storage.versions())
     for key, version in on_disk.items():
         shown = settled.get(key)
@@ -402,7 +403,7 @@ def check_disk(node: Node) -> None:
 
 
 def check_recovered(node: Node, state: State, idempotency: IdempotencyIndex) -> None:
-    """What is read from a disk at a start is what the node held before (I12).
+    """Checks that the state recovered from a disk is what the node held before (I12).
 
     Raises:
         Violation: They differ.
@@ -423,13 +424,13 @@ def life_of(node: Node) -> Life:
 
 
 def leader_life(leader: Leader) -> Life:
-    """Returns the node that leads, in its present life."""
+    """Returns the leader's current incarnation."""
     replica = leader.writes._replica
     return replica.hard_state.node_id, replica.hard_state.incarnation
 
 
 def holds(node: Node, entry: Entry) -> bool:
-    """Tells if a node is a voter of an entry's epoch, or of a later one, and holds the entry."""
+    """Returns whether a node holds an entry and is a voter of its epoch or a later one."""
     replica = node.replica
     if replica.base_epoch < entry.epoch:
         return False

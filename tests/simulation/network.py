@@ -1,4 +1,4 @@
-"""A network that delays, breaks and partitions; channels keep their order, as TCP does."""
+"""A network with delays, broken connections and partitions. Channels are ordered, like TCP."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 _encode = msgspec.msgpack.Encoder().encode
 _decode_question = msgspec.msgpack.Decoder(Question).decode
 _decode_answer = msgspec.msgpack.Decoder(Answer).decode
-# What a leader cannot mean: no such epoch, position, base or snapshot can be.
+# Invalid messages from a leader: no such epoch, position, base or snapshot can exist.
 _NOWHERE = Entry(0, 0, 1, "a", "a lie", None)
 _FAR = 1 << 60
 FALSE_ORDERS: tuple[LeaderMessage, ...] = (
@@ -52,10 +52,10 @@ FALSE_ORDERS: tuple[LeaderMessage, ...] = (
 
 
 def false_answers(held: int) -> list[FollowerMessage]:
-    """Returns what no follower can mean, nor say more than once.
+    """Returns messages that a correct follower would never send, or never repeat.
 
     Args:
-        held: What it holds.
+        held: What the follower holds.
     """
     answers: list[FollowerMessage] = [
         Ack([SeqRange(5, 2)]),
@@ -71,11 +71,11 @@ def false_answers(held: int) -> list[FollowerMessage]:
 
 
 class Host(Protocol):
-    """A machine of the network.
+    """A machine on the network.
 
     Attributes:
         url: Its address.
-        node: What runs there now; None if nothing does.
+        node: The running node, if any.
     """
 
     url: str
@@ -83,16 +83,16 @@ class Host(Protocol):
 
 
 class Network:
-    """All hosts, and the ways between them.
+    """All hosts and the links between them.
 
     Attributes:
-        blocked: Pairs of URLs, from and to, between which nothing goes.
-        mean_s: Mean time that a message takes.
-        loss: Share of the calls of which question or answer is lost.
-        closed: URLs to which no channel can be opened, though calls arrive.
-        slow_s: How much longer a call from one URL to another takes.
-        window: How many messages of a leader may be on their way to a follower before that is
-            congested: few make snapshots that take a while.
+        blocked: The (source, destination) pairs of URLs that are partitioned.
+        mean_s: The mean message latency.
+        loss: The fraction of calls whose request or response is lost.
+        closed: The URLs that accept calls but no channels.
+        slow_s: The added latency of a call from one URL to another.
+        window: How many messages may be in flight to a follower before its channel is congested. A
+            small window makes snapshots slow.
     """
 
     def __init__(self, random: Random, mean_s: float, loss: float, window: int = 1 << 30) -> None:
@@ -110,7 +110,7 @@ class Network:
         return self._random.expovariate(1 / self.mean_s)
 
     def is_lost(self, source: str, target: str) -> bool:
-        """Tells if a call's message does not arrive."""
+        """Returns whether a call's message is lost."""
         return (source, target) in self.blocked or self._random.random() < self.loss
 
     def running(self, url: str) -> Node | None:
@@ -120,7 +120,7 @@ class Network:
     async def connect(
         self, url: str, headers: Sequence[tuple[str, str]], listener: Any, *, max_bytes: int
     ) -> Channel:
-        """Opens a channel; stands for ``kv_app.replication.link.connect``."""
+        """Opens a channel. Replaces ``kv_app.replication.link.connect``."""
         del headers, max_bytes
         source = listener._hello.leader_url
         target = f"http{url.removeprefix('ws').removesuffix('/replication')}"
@@ -133,7 +133,7 @@ class Network:
         return channel
 
     def cut(self, url: str) -> None:
-        """Breaks all channels of a host: its process is gone."""
+        """Breaks all channels of a host whose process has died."""
         for channel in self.channels:
             if url in {channel.source, channel.target}:
                 channel.break_off()
@@ -145,7 +145,7 @@ class Network:
             self._random.choice(self.channels).break_off()
 
     def congest_some(self, for_s: float) -> None:
-        """Has one of the followers read nothing for a while."""
+        """Makes one follower stop reading for a while."""
         open_ones = [channel for channel in self.channels if not channel.is_over]
         if open_ones:
             channel = self._random.choice(open_ones)
@@ -176,7 +176,7 @@ class Channel:
 
     @property
     def is_congested(self) -> bool:
-        """True while as much is on its way as may be, or the follower reads nothing."""
+        """True while the window is full or the follower is not reading."""
         return self.is_held_up or self._on_their_way >= self._network.window
 
     def send(self, payload: bytes) -> None:
@@ -228,7 +228,7 @@ class Channel:
     # --- between them ---
 
     def _carry(self, source: str, target: str, take: Any, message: Any) -> None:
-        """Delivers a message in its order, a while later."""
+        """Delivers a message in order, after a delay."""
         at_s = max(self._loop.time() + self._network.delay_s(), self._last_s[source] + 1e-6)
         self._last_s[source] = at_s
         self._loop.call_at(at_s, self._arrive, source, target, take, message, at_s)
@@ -245,12 +245,12 @@ class Channel:
         take(message)
 
     def relieve(self) -> None:
-        """The follower reads again."""
+        """Makes the follower resume reading."""
         self.is_held_up = False
         self._tell_if_writable()
 
     def lie(self, random: Random) -> None:
-        """Has one of the ends send what it cannot mean: the other must believe none of it."""
+        """Sends an invalid message from one end. The other end must not act on it."""
         if random.random() < 0.5:
             held = self.listener.progress.held.contiguous
             self._deliver(_encode(random.choice(false_answers(held))))
@@ -258,7 +258,7 @@ class Channel:
             self._follower.take(_encode(random.choice(FALSE_ORDERS)))
 
     def break_off(self) -> None:
-        """Breaks the connection: what is on its way is lost; each end notices it for itself."""
+        """Breaks the connection and drops messages in flight. Each end notices independently."""
         if self.is_over:
             return
         self.is_over = True
@@ -266,12 +266,12 @@ class Channel:
         self._follower.hang_up()
 
     def kill(self) -> None:
-        """Ends the session's task, whose process is gone."""
+        """Cancels the session's task because its process has died."""
         self._follower.served.cancel()
 
 
 class SimulatedPeers:
-    """Calls between hosts; stands for ``kv_app.replication.peers.HttpPeers``."""
+    """Calls between hosts. Replaces ``kv_app.replication.peers.HttpPeers``."""
 
     def __init__(self, network: Network, url: str) -> None:
         self._network = network
@@ -317,6 +317,6 @@ class SimulatedPeers:
 
 
 async def quietly(task: asyncio.Task[Any]) -> None:
-    """Waits for the end of a task, whatever it ends with."""
+    """Waits for a task to finish, ignoring its outcome."""
     with contextlib.suppress(BaseException):
         await task

@@ -1,4 +1,4 @@
-"""Simulated clusters that do what a script says, and nothing by chance."""
+"""Simulated clusters that follow a script, without random faults."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Script:
-    """A cluster whose messages take a millisecond each, and are never lost by chance."""
+    """A cluster whose messages take one millisecond and are never lost at random."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -43,11 +43,11 @@ class Script:
         return leader
 
     async def until(self, condition: Callable[[], object], limit_s: float = 20.0) -> None:
-        """Waits until something holds; nothing may be broken meanwhile."""
+        """Waits for a condition. No invariant may be violated in the meantime."""
         assert await self.cluster._until(condition, limit_s), "it never came to it"
 
     async def moment(self, condition: Callable[[], object], limit_s: float = 20.0) -> None:
-        """Waits until something holds, and goes on before any further message is there."""
+        """Waits for a condition, and returns before the next message is delivered."""
         end_s = self.cluster.clock.now_s + limit_s
         while not condition():
             assert self.cluster.clock.now_s < end_s, "it never came to it"
@@ -58,13 +58,13 @@ class Script:
         self.cluster.check()
 
     async def ready(self) -> None:
-        """Waits until all followers count."""
+        """Waits until all followers count toward the quorum."""
         await self.until(
             lambda: self.cluster.leader() and all(link.counts for link in self.leader.links)
         )
 
     def part(self, *numbers: int) -> None:
-        """Parts some hosts from all others."""
+        """Partitions some hosts from all others."""
         some = {self.hosts[number].url for number in numbers}
         urls = [host.url for host in self.hosts]
         self.cluster.network.blocked = {
@@ -83,7 +83,7 @@ class Script:
         self.cluster.network.blocked = set()
 
     def append(self, node: Node, key: str, value: str | None, name: str | None = None) -> LogRecord:
-        """Has a leader take a write, and does not wait."""
+        """Starts a write on a leader without waiting for it."""
         assert node.leader is not None
         operation = Operation.DELETE if value is None else Operation.PUT
         return node.leader.writes.append(operation, key, value, name)
@@ -120,7 +120,7 @@ class Script:
         return record
 
     def give_up(self, *keys: str) -> None:
-        """Takes for lost what was acknowledged of some keys: an operator forces an epoch."""
+        """Accepts the loss of some keys' acknowledged writes, as a forced promotion does."""
         for history in self.cluster.histories.values():
             for position, write in list(history.acknowledged.items()):
                 if set(keys_of(write.entry)) & set(keys):
@@ -128,7 +128,7 @@ class Script:
                     history.settled.pop(position[1], None)
 
     async def promote(self, number: int, **wish: Any) -> PromotionResult | StoreError:
-        """Promotes a node; returns what came of it."""
+        """Promotes a node and returns the outcome."""
         try:
             return await self.node(number).promoter.promote(PromotionRequest(**wish))
         except StoreError as error:
@@ -146,9 +146,9 @@ def play(
     seed: int = 1,
     is_formed: bool = True,
 ) -> Cluster:
-    """Plays a script on a cluster that has formed, and checks all that a random run is held to.
+    """Runs a script on a formed cluster, with all the checks of a random run.
 
-    If it is not to have formed, its nodes were just started.
+    If the cluster is not required to have formed, the script begins right after the nodes start.
     """
     shape = Shape(followers, write_quorum, is_durable, 0.0, log_entries, max_delay_ms, 1.0, 0.0)
     cluster = Cluster(seed, shape)

@@ -1,4 +1,4 @@
-"""Attempts to lead, step by step: what is promised, what is answered, and who leads meanwhile."""
+"""Promotion attempts, step by step: promises, responses, and who is the leader meanwhile."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from tests.simulation.scripted import play
 
 
 def seal_of(sim, epoch, attempt="attempt"):
-    """Returns what an attempt at an epoch asks of others."""
+    """Returns the seal request of an attempt to lead an epoch."""
     return Seal(sim.node(0).replica.hard_state.cluster_id, Promise(epoch, "another", attempt))
 
 
 def test_promise_outlives_the_process_that_gave_it():
-    """Else one node could be in two majorities."""
+    """Otherwise one node could be part of two majorities."""
 
     async def script(sim):
         seal = seal_of(sim, 5)
@@ -38,7 +38,7 @@ def test_promise_outlives_the_process_that_gave_it():
 
 
 def test_what_a_seal_names_outlives_the_process_that_answered():
-    """The attempt relies on it: nobody else need hold it."""
+    """The attempt relies on these entries, and no other node may have them."""
 
     async def script(sim):
         syncs, disk, commits = (
@@ -70,7 +70,7 @@ def test_what_a_seal_names_outlives_the_process_that_answered():
 
 
 def test_node_whose_epoch_did_not_open_yet_is_no_leader():
-    """It takes no write and answers no read as one: the epoch may never begin."""
+    """It accepts no writes and serves no reads as leader, since the epoch may never open."""
 
     async def script(sim):
         sim.host(0).crash(wiped=False)
@@ -91,7 +91,7 @@ def test_node_whose_epoch_did_not_open_yet_is_no_leader():
 
 
 def test_second_promotion_of_a_node_joins_the_first(monkeypatch):
-    """Else a node would outbid itself."""
+    """Otherwise a node would supersede its own attempt."""
     probed: list[str] = []
     call = SimulatedPeers.call
 
@@ -113,7 +113,7 @@ def test_second_promotion_of_a_node_joins_the_first(monkeypatch):
 
 
 def test_retry_of_a_write_that_an_epoch_began_without_is_a_new_write():
-    """Who held the first one, dropped it and leads later must not take it for done."""
+    """A node that dropped the first write and is promoted later must not deduplicate the retry."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "settled")
@@ -134,7 +134,7 @@ def test_retry_of_a_write_that_an_epoch_began_without_is_a_new_write():
 
 @pytest.mark.parametrize("is_durable", [True, False])
 def test_promoted_node_that_loses_its_data_is_called_back_to_lead(*, is_durable):
-    """It has nobody's URL, and the others would wait for it."""
+    """It no longer knows the other nodes' URLs, and they would wait for it."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")

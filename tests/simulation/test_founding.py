@@ -1,4 +1,4 @@
-"""Clusters in the moment in which they are made: whoever is lost then, they come to be."""
+"""A cluster forms even if a node fails while it is forming."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from tests.simulation.scripted import play
 @pytest.mark.parametrize("is_durable", [True, False])
 @pytest.mark.parametrize("followers", range(1, 6))
 def test_leader_lost_while_the_cluster_is_made_comes_back_by_itself(followers, *, is_durable):
-    """Some hold the base, and not enough: the others know that they have forgotten nothing."""
+    """Too few nodes hold the base, but the others know that they have lost no data."""
 
     async def script(sim):
         await sim.moment(lambda: sim.node(0).leader and sim.node(0).leader.base)
@@ -27,7 +27,7 @@ def test_leader_lost_while_the_cluster_is_made_comes_back_by_itself(followers, *
 
 @pytest.mark.parametrize("followers", range(1, 6))
 def test_follower_that_was_heard_and_is_another_one_now_stops_no_cluster(followers):
-    """It lost its memory between its welcome and the base, or before the others were heard."""
+    """It lost its data between its welcome and the base, or before the others responded."""
 
     async def script(sim):
         for number in range(2, followers + 1):
@@ -47,7 +47,7 @@ def test_follower_that_was_heard_and_is_another_one_now_stops_no_cluster(followe
 
 @pytest.mark.parametrize("followers", range(1, 6))
 def test_follower_lost_between_its_founding_and_its_base_stops_no_cluster(followers):
-    """The base was on its way to a life that is over; all others being there, it is let in."""
+    """The base was sent to an earlier incarnation. It is admitted since all others are up."""
 
     async def script(sim):
         await sim.moment(lambda: sim.node(0).leader and sim.node(0).leader.base)
@@ -62,7 +62,7 @@ def test_follower_lost_between_its_founding_and_its_base_stops_no_cluster(follow
 
 
 def test_followers_that_learned_of_a_cluster_that_is_gone_make_a_new_one():
-    """They hold nothing of it, and would be other nodes in the new one: it is told before."""
+    """They hold no data from it and would have new identities, so they are notified first."""
 
     async def script(sim):
         for number in (1, 2, 3):

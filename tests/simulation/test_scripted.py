@@ -1,7 +1,7 @@
-"""The cases in which a simpler protocol loses a write, brings one back, or leads twice.
+"""Scenarios in which a simpler protocol loses a write, resurrects one, or has two leaders.
 
-Each plays on simulated clusters of the real code; what every random run is held to is checked here
-too, at each opening, at each acknowledgment and at the end.
+Each runs the real code in a simulated cluster. The invariants of random runs are also checked here,
+at each epoch opening, at each acknowledgment and at the end.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ def test_write_is_there_after_a_promotion():
 
 
 def test_leader_that_restarts_leads_a_new_epoch_by_itself():
-    """Nobody has to help, and clients find it again."""
+    """No operator is needed, and clients find the leader again."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -54,7 +54,7 @@ def test_leader_that_restarts_leads_a_new_epoch_by_itself():
 
 
 def test_all_restart_and_writes_go_on_by_themselves():
-    """A power cut: who led last leads again."""
+    """After a power failure, the last leader becomes the leader again."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -73,7 +73,7 @@ def test_all_restart_and_writes_go_on_by_themselves():
 
 
 def test_leader_in_memory_that_restarts_brings_its_data_back_from_others():
-    """It has lost all, so that it counts for nothing; it may lead all the same."""
+    """It has lost its data and does not count toward a quorum, but it can still be the leader."""
 
     async def script(sim):
         for number in range(20):
@@ -89,7 +89,7 @@ def test_leader_in_memory_that_restarts_brings_its_data_back_from_others():
 
 
 def test_entry_that_only_a_follower_has_does_not_meet_another_at_its_position():
-    """A leader that restarted in its old epoch would give the position away twice."""
+    """A leader that restarted in its old epoch would assign the position twice."""
 
     async def script(sim):
         sim.part(0, 1)  # the leader, and one follower
@@ -133,7 +133,7 @@ def test_two_promotions_at_once_make_one_leader():
 
 
 def test_promotion_with_one_too_few_is_refused_and_names_who_is_missing():
-    """Followers that acknowledged something may be among those that are dead."""
+    """The dead followers may be the ones that acknowledged a write."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -151,7 +151,7 @@ def test_promotion_with_one_too_few_is_refused_and_names_who_is_missing():
 
 
 def test_old_leader_with_its_data_stands_for_all_followers():
-    """It holds all that it acknowledged, whoever else is gone."""
+    """It holds every write that it acknowledged, whichever other nodes are down."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -163,7 +163,7 @@ def test_old_leader_with_its_data_stands_for_all_followers():
 
 
 def test_paused_leader_acknowledges_nothing_after_it_was_replaced():
-    """Nobody told it; its writes wait for ever, its linearizable reads fail, then it follows."""
+    """It was not notified. Its writes block and its linearizable reads fail, then it follows."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -186,7 +186,7 @@ def test_paused_leader_acknowledges_nothing_after_it_was_replaced():
 
 
 def test_superseded_leader_that_sees_no_new_one_leads_again():
-    """Who has superseded it is gone, and has left nothing but promises."""
+    """The node that superseded it is down, and left only promises."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -206,7 +206,7 @@ def test_superseded_leader_that_sees_no_new_one_leads_again():
 
 
 def test_superseded_leader_that_has_followed_the_new_one_is_a_follower_like_any_other():
-    """Who leads after that one is an operator's decision, or a watcher's."""
+    """An operator or a watcher chooses the leader after that one."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -224,7 +224,7 @@ def test_superseded_leader_that_has_followed_the_new_one_is_a_follower_like_any_
 
 
 def test_leader_superseded_by_an_epoch_that_never_opens_leads_again():
-    """It was given the base of that epoch, and nobody else was: it has followed no leader."""
+    """Only it received the base of that epoch, so it has not followed another leader."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -243,7 +243,7 @@ def test_leader_superseded_by_an_epoch_that_never_opens_leads_again():
 
 
 def test_versions_fall_back_to_the_newest_settled_one_beneath():
-    """What the new epoch began without is gone from the old leader's followers too."""
+    """Entries that the new epoch dropped also disappear from the old leader's followers."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "settled")
@@ -265,7 +265,7 @@ def test_versions_fall_back_to_the_newest_settled_one_beneath():
 
 
 def test_retry_of_an_unknown_write_finds_it_in_the_new_epoch():
-    """It is there once, whoever asks again."""
+    """The write is applied once, whichever client retries it."""
 
     async def script(sim):
         sim.part(0, 1)
@@ -281,7 +281,7 @@ def test_retry_of_an_unknown_write_finds_it_in_the_new_epoch():
 
 
 def test_seal_answers_with_what_a_sync_has_still_to_cover():
-    """The follower may acknowledge it yet: what it may acknowledge, it has to name."""
+    """The follower may still acknowledge these entries, so it must report them."""
 
     async def script(sim):
         old = sim.node(0)
@@ -318,7 +318,7 @@ def test_sealed_follower_that_loses_its_data_is_asked_again(*, is_durable):
 
 
 def test_leader_that_lost_its_data_does_not_count_for_its_own_epoch():
-    """It may have promised something, and have forgotten it: two others have to hold the base."""
+    """It may have forgotten a promise, so two other nodes must hold the base."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -336,7 +336,7 @@ def test_leader_that_lost_its_data_does_not_count_for_its_own_epoch():
 
 
 def test_epoch_opens_on_a_majority_of_the_electors_however_small_k_is():
-    """Else two epochs could open that have no node in common."""
+    """Otherwise two epochs could open with no node in common."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -357,7 +357,7 @@ def test_epoch_opens_on_a_majority_of_the_electors_however_small_k_is():
 
 
 def test_acknowledgments_commit_nothing_of_a_base_before_its_epoch_opens():
-    """If it never opens, another epoch may begin without what this one took over."""
+    """If the epoch never opens, another may begin without the entries that this one adopted."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -385,16 +385,16 @@ def test_acknowledgments_commit_nothing_of_a_base_before_its_epoch_opens():
 
 
 def test_who_forgot_its_promise_and_acknowledges_again_is_not_merged_from_memory():
-    """It was sealed, lost its data, and was taken back by the old leader, while others answer late.
+    """A sealed node loses its data and rejoins the old leader while others respond late.
 
-    What it answered to the seal is worth nothing then: it acknowledges for the old leader.
+    Its response to the seal is then void, because it acknowledges writes for the old leader.
     """
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
         for number in (0, 4, 5):
             sim.cut(1, number)
-        # The probe is answered late as well; both within the time that they are waited for.
+        # The probe's response is late too. Both arrive within their timeouts.
         sim.cluster.network.slow_s = {(sim.hosts[1].url, sim.hosts[3].url): 0.9}
         sim.cut(0, 2)  # the old leader does not hear of the promise
         attempt = asyncio.create_task(sim.promote(1))
@@ -415,7 +415,7 @@ def test_who_forgot_its_promise_and_acknowledges_again_is_not_merged_from_memory
 
 
 def test_wiped_follower_does_not_count_before_others_confirm_the_leader():
-    """A leader that was replaced, and does not know, must not make a voter of it."""
+    """A leader that does not know it was replaced must not make the follower a voter."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "1")
@@ -435,7 +435,7 @@ def test_wiped_follower_does_not_count_before_others_confirm_the_leader():
 
 
 def test_lowering_waits_until_enough_know_of_it():
-    """A promotion that relies on the old floor would miss what is on fewer."""
+    """A promotion that relies on the old floor would miss writes that are on fewer nodes."""
 
     async def script(sim):
         sim.part(0, 1)  # one follower is left to the leader
@@ -473,7 +473,7 @@ def test_floor_rises_only_when_all_before_is_on_as_many():
 
 
 def test_purged_deletion_is_not_undone_by_an_old_put():
-    """A put from before it, on a node that was away, is in nobody's union any more."""
+    """An older put on a node that was down is no longer part of any merge."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "old")
@@ -511,7 +511,7 @@ def test_batch_is_merged_whole():
 
 
 def test_by_force_a_cluster_goes_on_with_what_is_left():
-    """What only the dead had is lost, and that is said."""
+    """Writes that only the dead nodes had are lost, and the result reports this."""
 
     async def script(sim):
         await sim.put(sim.node(0), "a", "everywhere")
@@ -534,7 +534,7 @@ def test_by_force_a_cluster_goes_on_with_what_is_left():
 
 @pytest.mark.parametrize("log_entries", [1000, 2])
 def test_after_a_forced_epoch_what_was_lost_is_kept_aside_by_who_comes_back(log_entries):
-    """What is settled there is not settled any more: entries or a snapshot replace all of it."""
+    """Its settled entries are no longer settled: new entries or a snapshot replace them all."""
 
     async def script(sim):
         for _ in range(5):

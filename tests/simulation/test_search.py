@@ -11,7 +11,7 @@ STEPS = 200
 
 @pytest.fixture(autouse=True)
 def _quiet():
-    """Nodes log what happens to them, and here that is much."""
+    """Silences the nodes, which would log every injected fault."""
     logging.disable(logging.CRITICAL)
     yield
     logging.disable(logging.NOTSET)
@@ -24,7 +24,7 @@ def test_random_run_breaks_no_promise(seed):
 
 
 def test_run_repeats_itself():
-    """Else the seed of a find would be worth nothing."""
+    """Otherwise a failure could not be reproduced from its seed."""
     traces = []
     for _ in range(2):
         cluster = Cluster(3)

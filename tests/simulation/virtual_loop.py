@@ -1,4 +1,4 @@
-"""An event loop whose clock jumps: nothing waits, and everything happens in one order only."""
+"""A deterministic event loop whose clock jumps forward instead of waiting."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
 
-# A run takes some ten thousand turns of the loop; one of so many spins.
+# A run takes tens of thousands of loop iterations. This many indicate a livelock.
 MAX_TURNS = 1_000_000
 
 
 class StuckError(RuntimeError):
-    """Nothing is ready and nothing is due, or something goes on for ever."""
+    """The simulation is deadlocked or livelocked."""
 
 
 class Clock:
@@ -33,7 +33,7 @@ class Clock:
 
 
 class _JumpingSelector(selectors.BaseSelector):
-    """Waits for no descriptor: moves the clock on instead."""
+    """Advances the clock instead of waiting for file descriptors."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -72,7 +72,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 class VirtualTimer:
-    """A timer on the virtual clock; stands for ``kv_app.replication.timer.make_timer``'s."""
+    """A timer on the virtual clock. Replaces the one from ``timer.make_timer``."""
 
     early_ns = 0
 

@@ -1,10 +1,10 @@
-"""Holds the tool against a store whose response times are known.
+"""Verifies the tool against a store with known response times.
 
-Each condition is a trial as in a sweep, measured, audited and quoted by the tool alone. The store
-notes when each request arrived and when it was answered, from which the true percentiles follow.
-Conditions are random: rates, open and closed loops, sizes, answer times, stalls, and programs that
-compete for the processor. The line of a condition has what the tool said and what was true; all
-that is known of it goes to a file, a line of JSON each.
+Each condition is a trial that the tool measures, audits and reports as it does in a sweep. The
+store records when each request arrived and was answered, which gives the true percentiles.
+Conditions vary at random in rate, open or closed loop, value size, service time, stalls and CPU
+contention. One line per condition shows the reported and the true values. The full details are
+written to a file as JSON lines.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ CONDITIONS, SHORT_CONDITIONS = 360, 12
 
 
 def campaign(stage: Stage) -> str:
-    """Tries each condition, and judges them all."""
+    """Runs each condition, and checks the results."""
     options = stage.options
     program = build(stage.folder)
     numbers = range(options.conditions or (SHORT_CONDITIONS if options.short else CONDITIONS))
     findings: list[Finding] = []
     out = options.out or Path("reports", f"truth-{options.seed}.jsonl")
     out.parent.mkdir(parents=True, exist_ok=True)
-    # One that is tried again is added to those that are there.
+    # A repeated condition is appended to the existing ones.
     with out.open("wb" if options.only is None else "ab", buffering=0) as file:
         for number in numbers if options.only is None else [options.only]:
             finding, document = examine(stage, program, draw(options.seed, number))
@@ -71,9 +71,9 @@ def campaign(stage: Stage) -> str:
 
 
 def examine(stage: Stage, program: Path, condition: Condition) -> tuple[Finding, dict[str, Any]]:
-    """Tries one condition; gives the finding, and all that is known of it.
+    """Runs one condition, and returns its finding and full details.
 
-    What it is made of stays in its folder only if it is evidence.
+    The trial's files are kept only if they are evidence of a failure.
     """
     folder = stage.room(f"condition{condition.number}")
     with (
@@ -89,7 +89,7 @@ def examine(stage: Stage, program: Path, condition: Condition) -> tuple[Finding,
 
 
 def true_times(condition: Condition, result: TrialResult, notes: Notes) -> Times:
-    """How long the requests took that the result is of; none if it is of none.
+    """Returns the true times of the requests that the result covers, if any.
 
     Raises:
         Violation: The load generator did not say when its measured window began.
@@ -102,7 +102,7 @@ def true_times(condition: Condition, result: TrialResult, notes: Notes) -> Times
 
 
 def finding_of(condition: Condition, row: TrialRow, times: Times) -> Finding:
-    """What the tool says of a condition, beside what was true."""
+    """Pairs the tool's results for a condition with the true values."""
     figures = {
         name: Figure(
             said_ms=getattr(row.response_ms, name),
@@ -117,7 +117,7 @@ def finding_of(condition: Condition, row: TrialRow, times: Times) -> Finding:
 
 
 def document_of(finding: Finding, row: TrialRow) -> dict[str, Any]:
-    """What is kept of a condition, as JSON values; without histograms."""
+    """Returns the stored details of a condition as JSON values, without histograms."""
     return {
         "condition": finding.condition,
         "kinds": finding.condition.kinds,
@@ -131,7 +131,7 @@ def document_of(finding: Finding, row: TrialRow) -> dict[str, Any]:
 
 
 def table_of(findings: Sequence[Finding]) -> Table:
-    """What became of the figures, by each trait of their conditions."""
+    """Tabulates the results by each trait of their conditions."""
     table = Table(
         title="p50, p95 and p99 of the response time",
         caption=(

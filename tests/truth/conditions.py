@@ -1,4 +1,4 @@
-"""The conditions under which the instrument is tried: random, and the same again from a seed."""
+"""Random conditions for testing the tool's accuracy, reproducible from a seed."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ RATES_PER_S = (100.0, 8_000.0)
 CLIENTS = (1, 64)
 ANSWERS_MS = (0.2, 50.0)
 HOG_CORES = (0.5, 3.0)
-# The load's values are distinct, for which they need so many bytes.
+# The load generator needs this many bytes to make its values distinct.
 VALUE_BYTES = (MIN_VALUE_BYTES, 16 * 1024)
 WARMUP_S = 1.0
 LEAST_S = 3.0
 LEAST_ANSWERS = 1_000
-# Chance, and hogs that slow down closed loops, make answers fewer than planned.
+# Randomness, and CPU hogs that slow closed loops, yield fewer responses than planned.
 PLANNED_ANSWERS = 1.3 * LEAST_ANSWERS
 STALL_SHARE = 1 / 3
 STALLS_MS, STALLS_EVERY_MS = (50.0, 400.0), (1_000.0, 2_000.0)
-# The answers that are prepared; those of a longer trial begin anew.
+# The number of precomputed service times. A longer trial reuses them.
 PREPARED = 1 << 16
 LOGNORMAL_SIGMA = 0.7
 # Far from 5% and 1%: a percentile between the two modes would hang on a single request.
@@ -37,14 +37,14 @@ SLOW_SHARE, SLOW_FACTOR, MODE_WIDTH = (0.1, 0.3), 8.0, 0.2
 
 
 class Stall(NamedTuple):
-    """For how long nothing is answered at the end of each period; zeros where nothing stalls."""
+    """A pause in responses at the end of each period. Zeros mean no stalls."""
 
     every_ms: float = 0.0
     length_ms: float = 0.0
 
     @property
     def share(self) -> float:
-        """Of all time."""
+        """The fraction of time spent stalled."""
         return self.length_ms / self.every_ms if self.every_ms else 0.0
 
 
@@ -78,19 +78,19 @@ class Condition:
 
     @property
     def expected_per_s(self) -> float:
-        """Answers per second, if the generator took no time."""
+        """Responses per second, assuming that the generator has no overhead."""
         if self.rate_per_s:
             return self.rate_per_s
         return (self.users or 0) / (self.mean_ms / 1_000) * (1 - self.stall.share)
 
     @property
     def duration_s(self) -> float:
-        """As long as it takes for enough answers."""
+        """The time needed to collect enough responses."""
         return max(LEAST_S, math.ceil(10 * PLANNED_ANSWERS / self.expected_per_s) / 10)
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """What it is called in tables, by several traits."""
+        """The condition's label in tables, for each trait."""
         rates = ("below 500/s", "500 to 2,000/s", "above 2,000/s")
         return (
             "beside hogs" if self.hog_cores else "alone",
@@ -101,7 +101,7 @@ class Condition:
         )
 
     def answer_times_ns(self) -> NDArray[np.int64]:
-        """How long the store takes for each write in turn, stalls aside."""
+        """The service time of each successive write, excluding stalls."""
         rng = np.random.default_rng(self.seed)
         if self.answers == "uniform":
             factors = rng.uniform(0.2, 1.8, PREPARED)
@@ -115,7 +115,7 @@ class Condition:
         return np.rint(factors * self.mean_ms * 1e6).astype(np.int64)
 
     def __str__(self) -> str:
-        """What it is, in a line."""
+        """Returns a one-line description."""
         if self.rate_per_s:
             load = f"{self.rate_per_s:,.0f}/s {self.arrivals}"
         else:
@@ -126,9 +126,9 @@ class Condition:
 
 
 def draw(seed: int, number: int) -> Condition:
-    """The condition of this number; each is drawn by itself, so that one can be tried again.
+    """Generates the condition with this number, independently, so that it can be repeated.
 
-    Every other one is without hogs; of each sort every other one is a closed loop.
+    Half of the conditions have no CPU hogs, and half of each group are closed loops.
     """
     source = random.Random(f"{seed}/{number}")
     is_open = number // 2 % 2 == 0
@@ -155,6 +155,6 @@ def draw(seed: int, number: int) -> Condition:
 
 
 def _spread(source: random.Random, span: tuple[float, float]) -> float:
-    """A number of the span, all orders of magnitude alike."""
+    """Returns a log-uniform random number in the range."""
     low, high = map(math.log, span)
     return math.exp(source.uniform(low, high))

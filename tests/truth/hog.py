@@ -1,4 +1,4 @@
-"""Takes a share of one core, in bursts of all lengths: ``python hog.py 0.5``."""
+"""Uses a fraction of one core, in bursts of varying length: ``python hog.py 0.5``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ TURNS_S = (0.001, 0.1)
 
 
 def main(share: float) -> None:
-    """Computes for that share of each turn and sleeps for the rest, until it is ended."""
+    """Spins for that fraction of each cycle and sleeps for the rest, until it is stopped."""
     while True:
         turn_s = random.uniform(*TURNS_S)
         until_s = time.perf_counter() + share * turn_s

@@ -1,4 +1,4 @@
-"""What the tool says of a store: a trial measured, audited and quoted as in a sweep."""
+"""Runs the tool on a store: one trial, measured, audited and reported as in a sweep."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def load_plan_of(condition: Condition) -> LoadPlan:
 
 
 def measure(condition: Condition, store: Store, folder: Path) -> tuple[TrialResult, TrialRow]:
-    """Drives the store; gives what the load generator left, and what a report is made of."""
+    """Runs the load, and returns the load generator's output and the data for a report."""
     run = make_runner(scenario_of(condition), Cores())
     machine, failure = MachineWatch(store.pid, ()), ""
     try:
@@ -68,17 +68,17 @@ def measure(condition: Condition, store: Store, folder: Path) -> tuple[TrialResu
 
 
 def row_of(condition: Condition, result: TrialResult, machine: MachineUse) -> TrialRow:
-    """A result with its audit, as a run keeps it."""
+    """Returns a result with its audit, as a run stores it."""
     scenario, trial, observed = scenario_of(condition), trial_of(condition), _observed(machine)
     row = trial_row(scenario, trial, result, ClusterInfo("memory"), observed, "")
     return msgspec.convert(row, TrialRow)
 
 
 def _observed(machine: MachineUse) -> Observations:
-    """What others know of a trial on a store without replicas, which counts for the truth alone."""
+    """External observations of a trial on a store that has no replicas and only records times."""
     return Observations(Parity.of(()), machine)
 
 
 def is_quoted(row: TrialRow, name: str) -> bool:
-    """Whether a report of this trial would give a response time's statistic."""
+    """Whether a report of this trial would include a response time statistic."""
     return refusal([row], name) is None

@@ -1,4 +1,4 @@
-"""Holds what the tool says against the truth; pure."""
+"""Compares the tool's results with the true values. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -15,26 +15,27 @@ if TYPE_CHECKING:
     from tests.truth.conditions import Condition
 
 PERCENTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0}
-# A figure may be off by the larger of the two.
+# The tolerance is the larger of the two.
 TOLERATED_MS, TOLERATED_SHARE = 0.1, 0.03
-# Of a figure that says something of the store, more than this is not the load generator's lateness.
+# The most that the load generator's scheduling lag may contribute to a valid result.
 MOST_LATE = 0.2
-# Of the quotes.
+# A fraction of the reported results.
 MOST_FALSE = 0.01
-# Of the figures that are right.
+# A fraction of the correct results.
 LEAST_QUOTED, LEAST_QUOTED_ALONE = 0.70, 0.95
-# So few show nothing about a share: a short run may have one false quote, or one trial without any.
+# Small counts say nothing about a rate: a short run may report one wrong result, or have one trial
+# that reports none.
 CHANCE_FALSE, CHANCE_WITHHELD = 1, len(PERCENTILES)
 
 
 class Figure(NamedTuple):
-    """One percentile of one condition, as measured and as it was.
+    """One percentile of one condition, measured and true.
 
     Attributes:
-        said_ms: None if the tool measured nothing.
-        true_ms: None if the store answered nothing.
-        service_ms: the same percentile of the time from a request's arrival until its answer.
-        is_quoted: whether the tool vouches for it.
+        said_ms: The measured value, or None if the tool measured nothing.
+        true_ms: The true value, or None if the store answered no request.
+        service_ms: The same percentile of the time from a request's arrival to its response.
+        is_quoted: Whether the tool reports the value as valid.
     """
 
     said_ms: float | None
@@ -44,7 +45,7 @@ class Figure(NamedTuple):
 
     @property
     def is_late(self) -> bool:
-        """Whether it is spoilt: requests were sent so late that it is not the store's."""
+        """Whether scheduling lag distorted the value so that it does not describe the store."""
         if self.true_ms is None or self.service_ms is None:
             return False
         lateness_ms = self.true_ms - self.service_ms
@@ -52,13 +53,13 @@ class Figure(NamedTuple):
 
     @property
     def is_right(self) -> bool:
-        """Whether it is to be quoted: it is true, and not late."""
+        """Whether the value should be reported: it is accurate and not distorted by lag."""
         if self.said_ms is None or self.true_ms is None or self.is_late:
             return False
         return abs(self.said_ms - self.true_ms) <= _tolerated_ms(self.true_ms)
 
     def __str__(self) -> str:
-        """Both values, and what is wrong with that."""
+        """Returns both values and any problem with them."""
         reported, true = ("-" if ms is None else f"{ms:.2f}" for ms in (self.said_ms, self.true_ms))
         late = " late" if self.is_late else ""
         verdict = ("" if self.is_right else " FALSE") if self.is_quoted else " withheld"
@@ -71,7 +72,7 @@ def _tolerated_ms(true_ms: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What came of one condition.
+    """The outcome of one condition.
 
     Attributes:
         condition: which.
@@ -93,10 +94,10 @@ class Finding:
 
     @property
     def is_miscounted(self) -> bool:
-        """Whether the tool quotes figures of other requests than those that were answered.
+        """Whether the tool reports on a different set of requests than the store answered.
 
-        Where a client sends back to back, the request that it sends as the window begins may be
-        without for the one side and within for the other.
+        In a closed loop, the request that a client sends as the window opens may be inside the
+        window for one side and outside it for the other.
         """
         is_quoted = any(each.is_quoted for each in self.figures.values())
         return is_quoted and abs(self.counted - self.answered) > (self.condition.users or 0)
@@ -107,21 +108,21 @@ class Finding:
         return self.has_failed or self.is_miscounted or not all(each.is_right for each in quoted)
 
     def __str__(self) -> str:
-        """What it was and what came of it, in a line."""
+        """Returns the condition and its outcome in one line."""
         figures = ", ".join(f"{name} {figure}" for name, figure in self.figures.items())
         counts = f"; {self.counted:,} of {self.answered:,} counted" if self.is_miscounted else ""
         return f"{self.condition.number:3} {self.condition}: {figures} ms; {self.stamp}{counts}"
 
 
 class Tally(NamedTuple):
-    """Figures by what became of them.
+    """Counts of results by outcome.
 
     Attributes:
-        quoted: those that the tool vouches for.
-        false: of them, those that were not right.
-        right: those that are to be quoted.
-        right_quoted: of them, those that were.
-        late: those that the load generator's lateness spoilt.
+        quoted: Results that the tool reported as valid.
+        false: Reported results that were wrong.
+        right: Results that should be reported.
+        right_quoted: Results that should be reported, and were.
+        late: Results distorted by the load generator's scheduling lag.
     """
 
     quoted: int
@@ -132,12 +133,12 @@ class Tally(NamedTuple):
 
     @property
     def withheld(self) -> int:
-        """Figures that were right, and not quoted."""
+        """The number of correct results that were not reported."""
         return self.right - self.right_quoted
 
 
 def percentile(values: NDArray[np.float64], level: float) -> float | None:
-    """The value at the nearest rank, which is HdrHistogram's too; None of no values."""
+    """Returns the nearest-rank percentile, as HdrHistogram does, or None without values."""
     if not values.size:
         return None
     rank = max(int(level / 100 * values.size + 0.5), 1)
@@ -145,7 +146,7 @@ def percentile(values: NDArray[np.float64], level: float) -> float | None:
 
 
 def tally(findings: Sequence[Finding]) -> Tally:
-    """Counts the figures of these conditions."""
+    """Counts the results of these conditions."""
     figures = [figure for finding in findings for figure in finding.figures.values()]
     quoted = [figure for figure in figures if figure.is_quoted]
     return Tally(
@@ -158,7 +159,7 @@ def tally(findings: Sequence[Finding]) -> Tally:
 
 
 def missed_goals(findings: Sequence[Finding]) -> list[str]:
-    """Which promises the tool did not keep, in a sentence each; none if it kept them all."""
+    """Returns one sentence for each accuracy goal that the tool missed."""
     everywhere = tally(findings)
     alone = tally([finding for finding in findings if not finding.condition.hog_cores])
     missed = []

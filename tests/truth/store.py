@@ -1,4 +1,4 @@
-"""A store that knows when it answered: ``stub.c``, and programs that compete with the load."""
+"""Runs ``stub.c``, a store that records its response times, and competing CPU hogs."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ NO_TIMES = Times(np.empty(0), np.empty(0))
 
 
 class Notes(NamedTuple):
-    """What the store noted of each write; times in ns on the clock of `time.perf_counter_ns`."""
+    """The store's record of each write. Times are in ns on `time.perf_counter_ns`'s clock."""
 
     stream: NDArray[np.int64]
     number: NDArray[np.int64]
@@ -75,12 +75,12 @@ class Notes(NamedTuple):
 
 
 class Store(NamedTuple):
-    """A store that runs.
+    """A running store.
 
     Attributes:
-        url: where it answers.
-        pid: its process.
-        notes_path: where its notes are once it has ended.
+        url: Its address.
+        pid: Its process ID.
+        notes_path: The file that holds its records after it exits.
     """
 
     url: str
@@ -88,12 +88,12 @@ class Store(NamedTuple):
     notes_path: Path
 
     def notes(self) -> Notes:
-        """What it noted, in the order in which writes arrived."""
+        """Returns the store's records, in order of arrival."""
         return Notes(*np.fromfile(self.notes_path, np.int64).reshape(-1, len(Notes._fields)).T)
 
 
 def build(folder: Path) -> Path:
-    """Compiles the store; gives the program.
+    """Compiles the store and returns the executable.
 
     Raises:
         SystemExit: There is no compiler.
@@ -109,7 +109,7 @@ def build(folder: Path) -> Path:
 
 @contextlib.contextmanager
 def run_store(program: Path, folder: Path, condition: Condition) -> Iterator[Store]:
-    """Runs a store that answers as the condition says, for as long as the block lasts."""
+    """Runs a store that behaves as the condition specifies, for the duration of the block."""
     (port,) = free_ports(1)
     notes_path, times_path = folder / "notes", folder / "answer-times"
     condition.answer_times_ns().tofile(times_path)
@@ -139,7 +139,7 @@ def _is_listening(port: int) -> bool:
 
 @contextlib.contextmanager
 def run_hogs(cores: float, log_path: Path) -> Iterator[None]:
-    """Other programs take so many cores' time, as far as the system gives it to them."""
+    """Runs processes that use this many cores, as far as the scheduler allows."""
     whole, rest = int(cores), math.modf(cores)[0]
     shares = [1.0] * whole + [rest] * (rest > 0)
     marks = []

@@ -1,4 +1,4 @@
-"""What the instrument is tried with: the store that knows the truth, and the judge."""
+"""Tests of the accuracy harness: the recording store and the checks on its results."""
 
 import json
 import time
@@ -30,7 +30,7 @@ RIGHT, WRONG = Figure(10.2, 10.0, 10.0, is_quoted=True), Figure(10.4, 10.0, 10.0
 
 
 def histogram_of(values):
-    """The values as the load generator hands them on."""
+    """The values as the load generator reports them."""
     histogram = new_histogram()
     for value in values.tolist():
         histogram.record_value(value)
@@ -91,7 +91,7 @@ def test_recorder_that_adds_a_twentieth_is_found_out():
 
 
 def test_tool_that_withholds_what_is_right_misses_its_goals():
-    """Else one that never quotes anything would be the best; beside hogs it may be more careful."""
+    """Otherwise reporting nothing would score best. The tool may withhold more under CPU load."""
     withheld = RIGHT._replace(is_quoted=False)
     sound = [judged(RIGHT, RIGHT, RIGHT)] * 80
     assert missed_goals(sound + [judged(withheld, withheld, withheld, hogs=1.0)] * 20) == []
@@ -101,7 +101,7 @@ def test_tool_that_withholds_what_is_right_misses_its_goals():
 
 
 def test_one_false_quote_in_a_hundred_is_let_pass():
-    """In a short run one at all; none where a condition is tried alone."""
+    """A short run may have one, and a condition that is run alone may have none."""
     assert missed_goals([judged(RIGHT, RIGHT, RIGHT)] * 9 + [judged(RIGHT, RIGHT, WRONG)]) == []
     assert missed_goals([judged(RIGHT)] * 198 + [judged(WRONG)] * 2) == []
     assert missed_goals([judged(RIGHT)] * 197 + [judged(WRONG)] * 3)
@@ -118,7 +118,7 @@ def test_quote_is_held_against_a_tenth_of_a_millisecond_or_three_percent():
 
 
 def test_figure_that_is_mostly_the_load_generators_lateness_must_not_be_quoted():
-    """It is true of the requests, but not of the store; the tool promises to withhold it."""
+    """The value describes the requests but not the store, so the tool must withhold it."""
     late = Figure(10.0, 10.0, 7.5, is_quoted=True)
     assert missed_goals([judged(late)]) == ["1 of 1 quotes are false, 1% may be."]
     assert missed_goals([judged(late._replace(is_quoted=False))] * 9 + [judged(RIGHT)]) == []
@@ -126,21 +126,21 @@ def test_figure_that_is_mostly_the_load_generators_lateness_must_not_be_quoted()
 
 
 def test_trial_that_comes_to_nothing_is_a_fault():
-    """Else the tool could fail wherever it is hard to measure."""
+    """Otherwise the tool could fail whenever measuring is difficult."""
     failed = Figure(None, None, None, is_quoted=False)
     findings = [judged(RIGHT, RIGHT, RIGHT)] * 99 + [judged(failed, failed, failed)]
     assert missed_goals(findings) == ["1 of 100 trials came to nothing."]
 
 
 def test_answer_that_was_not_counted_is_a_fault():
-    """Each one, in an open loop; of clients back to back each may be off by one."""
+    """An open loop must count exactly. A closed loop may be off by one per client."""
     lost = replace(judged(RIGHT), counted=999)
     assert missed_goals([lost, judged(RIGHT)]) == ["1 of 2 trials have lost or doubled answers."]
     assert missed_goals([replace(lost, condition=replace(lost.condition, users=1))]) == []
 
 
 def test_percentile_has_the_rank_of_histograms():
-    """Both are of the same definition, so that a difference is one of the measurement."""
+    """Both use the same definition, so any difference comes from the measurement."""
     values = np.random.default_rng(3).permutation(np.arange(1, 1_235))
     histogram = histogram_of(values)
     for level in (50.0, 95.0, 99.0):

@@ -1,12 +1,12 @@
-"""Cuts the power of nodes, thousands of times, and starts them again.
+"""Simulates thousands of power failures, and restarts nodes after each.
 
-Nodes work in a folder that notes each write, sync and rename. That is one life. From its recording
-follows what their disks may hold at any moment of it. At random moments they are started on that,
-and must hold all that they had told others of, and nothing that they never wrote.
+Nodes run in a folder that records every write, sync and rename. One recording is called a life. It
+determines what the disks could contain at any moment. Nodes are restarted from the state at random
+moments, and must have everything that they acknowledged and nothing that they never wrote.
 
-Most lives are those of a follower's storage, and the next one begins with what one of these cuts
-has left. Others are those of a whole node with its clients, and of three nodes of which one is
-promoted. Needs Linux, root and FUSE (Debian's package fuse3).
+Most lives exercise a follower's storage, and the next begins with the disk that one power cut left.
+Others run a complete node with clients, or three nodes with a promotion. Requires Linux, root and
+FUSE (Debian's package fuse3).
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 CUTS, SHORT_CUTS = 5000, 100
-# Of ten lives eight are a storage's, one a whole node's, one that of three nodes. Each gets so many
-# cuts: to start nodes takes long.
+# Of ten lives, eight exercise storage, one a complete node, and one three nodes. The number of cuts
+# per life differs because starting nodes is slow.
 LIVES = ("storage",) * 4 + ("node",) + ("storage",) * 4 + ("cluster",)
 CUTS_A_LIFE = {"storage": 200, "node": 50, "cluster": 10}
 # In the short form each kind has one life or two.
 SHORT_LIVES = ("storage", "node", "cluster", "storage")
 SHORT_CUTS_A_LIFE = {"storage": 44, "node": 8, "cluster": 4}
-# So many lives of a storage follow each other on one disk, on average.
+# The mean number of consecutive storage lives on one disk.
 GENERATIONS = 4
 
 

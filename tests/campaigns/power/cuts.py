@@ -1,4 +1,4 @@
-"""Cuts the power at moments of a life, and starts nodes on what that leaves."""
+"""Simulates power cuts during a recording, and starts nodes on the resulting disks."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
 
     from tests.campaigns.campaign import Stage
 
-SHOWN = 3  # failures of one kind that are made small and kept
+SHOWN = 3  # failures of each kind that are minimized and saved
 SHRINK_TRIES = 60
 
 
 class Cutter:
-    """Makes cuts side by side, and collects what came of them.
+    """Runs power cuts in parallel and collects the results.
 
     Attributes:
-        heir: What one cut of the last storage has left, if a node started there.
-        results: How many cuts ended how.
-        failures: How many broke a promise, by what they have in common.
+        heir: The disk left by one cut of the last storage life, if a node started on it.
+        results: The number of cuts by outcome.
+        failures: The number of violations by kind.
         evidence: What was lost in the first failures of each kind.
     """
 
@@ -75,12 +75,12 @@ class Cutter:
         self._failed.clear()
 
     def told(self) -> str:
-        """Returns what came of all cuts so far."""
+        """Returns a summary of all cuts so far."""
         counts = ", ".join(f"{count:,} {outcome}" for outcome, count in self.results.most_common())
         return f"{self.results.total():,} cuts: {counts}"
 
     def end(self) -> None:
-        """Ends all that still runs."""
+        """Stops all remaining processes."""
         for child in self._running:
             with suppress(ProcessLookupError, ChildProcessError):
                 os.killpg(child, signal.SIGKILL)
@@ -135,7 +135,7 @@ class Cutter:
             self.evidence += disk.explain(cut)
 
     def try_cut(self, recording: Recording, disk: Disk, cut: Cut) -> Result:
-        """Returns what came of nodes that were started on what a cut leaves."""
+        """Starts nodes on the disk that a cut leaves, and returns the result."""
         with self._stage.held():
             child, answer = self._start_on(recording, disk, cut)
         _, status = os.waitpid(child, 0)
@@ -152,7 +152,7 @@ def _result_of(answer: Path, status: int) -> Result:
 
 
 def keep(folder: Path, recording: Recording, cut: Cut) -> Path:
-    """Keeps a cut, to be made again."""
+    """Saves a cut so that it can be replayed."""
     evidence_folder = Path(tempfile.mkdtemp(prefix="kept-", dir=folder))
     operations = recording.operations[: cut.at]
     short = Recording(recording.first, operations, recording.history, recording.is_new)
@@ -161,7 +161,7 @@ def keep(folder: Path, recording: Recording, cut: Cut) -> Path:
 
 
 def again(stage: Stage, folder: Path) -> str:
-    """Makes a cut again that was kept, and leaves the disk for a look."""
+    """Replays a saved cut, and leaves the disk for inspection."""
     recording, cut = pickle.loads((folder / "recording").read_bytes())
     disk = recording.disk_at(cut.at, stage.options.page)
     shutil.rmtree(folder / "disk", ignore_errors=True)

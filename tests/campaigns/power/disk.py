@@ -1,13 +1,13 @@
-"""What a disk may hold after a power cut, worked out from a recording.
+"""Derives from a recording what a disk may contain after a power cut.
 
-The rules, those of ext4 (``data=ordered``) and XFS:
+The rules are those of ext4 (``data=ordered``) and XFS:
 
-- What was in a file at its last fsync or fdatasync is there.
-- Of what was written since, any subset of the pages is there. A page is as it was after one of the
-  writes to it, or as it was at the sync; where nothing was, it is zeros.
-- A file's length is one that it had since, or ends with a page on the way to one.
-- Names change in their order: of all that were made, renamed and removed a beginning is there. It
-  has all that was done before the last sync of any folder, and the making of each synced file.
+- A file's contents at its last fsync or fdatasync survive.
+- Any subset of the pages written since then survives. A page has its contents from after one of
+  those writes or from the sync, and is zeros if it had none.
+- A file's length is one that it had since the sync, or a page boundary on the way to one.
+- A prefix of all creations, renames and removals survives. It includes everything before the last
+  sync of any folder, and the creation of each synced file.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Loss = tuple[str, Any, Any]
 
 @dataclass(frozen=True)
 class Cut:
-    """One way in which the power may go.
+    """One possible outcome of a power cut.
 
     Attributes:
         at: How many operations of the recording were done.
@@ -139,7 +139,7 @@ class File:
 
 
 class Disk:
-    """All that was done up to a moment.
+    """The state of a disk after a prefix of the recording.
 
     Attributes:
         at: How many operations that were.
@@ -189,7 +189,7 @@ class Disk:
     # --- ways to cut --------------------------------------------------------------------------
 
     def cut(self, random: Random) -> Cut:
-        """Returns a way in which the power may go now."""
+        """Returns a possible outcome of a power cut at this moment."""
         names = random.choice((0, 0, 0, len(self._naming), random.randint(0, len(self._naming))))
         dirty = {
             number: file.dirty_pages()

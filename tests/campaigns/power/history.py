@@ -1,4 +1,4 @@
-"""Opens a folder as a restarted node does, and tells what is wrong with what it finds."""
+"""Opens a folder as a restarted node does, and checks the recovered data."""
 
 from __future__ import annotations
 
@@ -86,8 +86,8 @@ class History:
         """Opens a node's disk and compares it with what was written.
 
         Args:
-            folder: What the power cut left.
-            told: The node has told others of this batch; -1 if it had not even started.
+            folder: The disk after the power cut.
+            acknowledged: The last batch that the node acknowledged, or -1 if it had not started.
         """
         logging.disable(logging.ERROR)
         try:

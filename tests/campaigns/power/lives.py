@@ -1,4 +1,4 @@
-"""Lives of nodes: what they did to their disks, from which a cut may be made at any moment."""
+"""Lives: recordings of nodes' disk operations, which can be cut at any moment."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tests.campaigns.power.disk import Operation
 
 MOUNT_LIMIT_S = 20.0
-# So many moments are while a process opens its disk.
+# The fraction of cuts that occur while a process is opening its disk.
 STARTING_SHARE = 0.2
 
 
@@ -45,7 +45,7 @@ class Recording:
     is_new: bool
 
     def moment(self, random: Random) -> int:
-        """Returns how many operations are done when the power goes."""
+        """Returns the number of operations completed when the power fails."""
         if random.random() < STARTING_SHARE:
             marks = [at for at, operation in enumerate(self.operations) if operation[0] == "mark"]
             starts = [
@@ -63,7 +63,7 @@ class Recording:
         return disk
 
     def told(self, disk: Disk) -> int:
-        """Returns the last thing that others were told by then, -1 before the first start."""
+        """Returns the last acknowledgment by then, or -1 before the first start."""
         return disk.mark if self.is_new else max(disk.mark, 0)
 
 

@@ -1,4 +1,4 @@
-"""A node whose buffers are smaller, so that its files change as much oftener."""
+"""A node with smaller buffers, so that its files change more often."""
 
 import sys
 

@@ -35,7 +35,7 @@ BATCHES: list[list[journal.Change]] = [
 def test_storage_holds_what_there_was_after_a_batch_no_older_than_others_were_told_of(
     recovered, acknowledged, fault, tmp_path
 ):
-    """A part of a batch, or a later one without an earlier one, there never was."""
+    """A partial batch, or a later batch without an earlier one, is never a valid state."""
     history = History.of([({}, BATCHES, {"1.jsonl": (3, b"dropped")})])
     if not fault:
         quarantine_file = tmp_path / "node" / "quarantine" / "1.jsonl"
@@ -45,7 +45,7 @@ def test_storage_holds_what_there_was_after_a_batch_no_older_than_others_were_to
 
 
 def test_killed_process_must_leave_all_that_it_has_written():
-    """Without a power cut the system has it."""
+    """Without a power cut, the operating system still has the data."""
     with pytest.raises(ValueError, match="without a power cut"):
         History.of([({}, BATCHES, {}), ({b"a": b"2"}, [], {})])
 

@@ -1,4 +1,4 @@
-"""What is recorded, done once more, makes the same files."""
+"""Replaying a recording produces the same files."""
 
 import pytest
 

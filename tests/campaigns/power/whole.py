@@ -1,4 +1,4 @@
-"""Whole nodes with their disks in a recorded folder, and clients that write to them over HTTP."""
+"""Complete nodes with their disks in a recorded folder, and HTTP clients that write to them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ SET_FLAGS, IS_UP = 0x8914, 1  # SIOCSIFFLAGS and IFF_UP of netdevice(7)
 
 @dataclass
 class Deeds:
-    """What clients wrote to nodes, each to keys of its own.
+    """The clients' writes. Each client has its own keys.
 
     Attributes:
         ports: Of the leader and its followers; without followers k is 0, else 1.
@@ -81,7 +81,7 @@ class Deeds:
         return self.compare(recovered, acknowledged)
 
     def compare(self, recovered: dict[str, str], acknowledged: int) -> Result:
-        """Holds what nodes show against the first answers of which their clients know."""
+        """Checks the nodes' data against the writes that were acknowledged before the cut."""
         newest = dict.fromkeys(self.writes, -1) | dict(self.told[: max(acknowledged, 0)])
         for key, at in newest.items():
             writes = self.writes[key]
@@ -130,7 +130,7 @@ def _replace_leader(cluster: Cluster, random: random.Random) -> None:
 
 
 class Clients:
-    """Clients that note all that they write, and what they are told."""
+    """Clients that record their writes and the responses."""
 
     def __init__(self, cluster: Cluster, deeds: Deeds, marks: int) -> None:
         self._cluster, self._deeds, self._marks = cluster, deeds, marks
@@ -165,7 +165,7 @@ class Clients:
 
 
 def enter_own_network() -> None:
-    """Gives this process a network of its own: nodes come back at their ports, side by side."""
+    """Enters a new network namespace, so that parallel cuts can reuse the same ports."""
     import fcntl  # noqa: PLC0415  Windows has none, but can run this folder's tests
 
     if ctypes.CDLL(None, use_errno=True).unshare(NEW_NETWORK):

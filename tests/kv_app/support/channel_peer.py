@@ -1,4 +1,4 @@
-"""The other end of a channel, played by the `websockets` library, without a socket."""
+"""The remote end of a channel, implemented with the `websockets` library and no socket."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class PeerTransport(asyncio.Transport):
                 self.received.append(event)
 
     def flush(self) -> None:
-        """Hands over in one piece what the peer has to say."""
+        """Delivers the peer's pending output in one piece."""
         data = b"".join(self.peer.data_to_send())
         if data:
             self.protocol.data_received(data)
@@ -51,7 +51,7 @@ class PeerTransport(asyncio.Transport):
         self.protocol = protocol
 
     def set_write_buffer_limits(self, high: int | None = None, _low: int | None = None) -> None:
-        """Notes when this end will be told that the peer is slow."""
+        """Records the buffer size at which this end is notified of backpressure."""
         assert high is not None
         self.slow_above_bytes = high
 
@@ -59,7 +59,7 @@ class PeerTransport(asyncio.Transport):
         self.is_half_closed = True
 
     def pause_reading(self) -> None:
-        """This end wants no more."""
+        """Records that this end has paused reading."""
         assert self._is_reading
         self._is_reading = False
 
@@ -67,11 +67,11 @@ class PeerTransport(asyncio.Transport):
         self._is_reading = True
 
     def is_reading(self) -> bool:
-        """Tells if this end wants more."""
+        """Returns whether this end is reading."""
         return self._is_reading
 
     def is_closing(self) -> bool:
-        """Tells if it is closed."""
+        """Returns whether the transport is closed."""
         return self.is_closed
 
     def close(self) -> None:
@@ -83,7 +83,7 @@ class PeerTransport(asyncio.Transport):
 
 
 class Notes:
-    """Who is told what a channel does."""
+    """Records a channel's callbacks."""
 
     def __init__(self) -> None:
         self.messages: list[bytes] = []

@@ -1,4 +1,4 @@
-"""Folders that hold a node's data, and what is left of them after a crash."""
+"""Data folders for nodes, and their state after a crash."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ encode = msgspec.msgpack.Encoder().encode
 
 @contextlib.contextmanager
 def memory_folder() -> Iterator[Path]:
-    """Makes a folder, in memory where the system offers that: a sync there takes no time."""
+    """Creates a folder, in memory if the system supports it, so that syncs take no time."""
     parent = MEMORY if os.access(MEMORY, os.W_OK) else None
     with tempfile.TemporaryDirectory(dir=parent) as folder:
         yield Path(folder)
@@ -50,11 +50,11 @@ def opened(folder: Path, role: Role = Role.FOLLOWER, node_id: str = NODE_ID) -> 
 
 
 def crash(storage: Storage, folder: Path, copy: Path) -> Path:
-    """Ends the use of a database; its copy holds what a killed process leaves."""
-    # A copy is not made at one moment: files must not come and go meanwhile.
+    """Closes a database, and copies it in the state that a killed process would leave."""
+    # Copying is not atomic, so no files may be created or deleted meanwhile.
     storage._database.cancel_all_background(wait=True)
     shutil.copytree(folder, copy)
-    with contextlib.suppress(StorageError):  # the engine has been told to end, and says so
+    with contextlib.suppress(StorageError):  # the engine reports that it is shutting down
         storage.close()
     return copy
 
@@ -65,17 +65,17 @@ def append(storage: Storage, *entries: Entry) -> None:
 
 
 def flush(storage: Storage) -> None:
-    """Lets the engine move all from its log to a file of versions, as it does when it has much."""
+    """Makes the engine flush its log to a table file, as it does when the log is large."""
     storage._database.flush()
 
 
 class Syncs:
-    """The syncs of a database: they can be held up, and made to fail.
+    """Intercepts a database's syncs so that a test can block them or make them fail.
 
     Attributes:
-        began: How many were asked for.
-        ended: How many were done.
-        failing: Why the next ones fail; empty if they do not.
+        began: The number of syncs requested.
+        ended: The number of syncs completed.
+        failing: The error message for subsequent syncs, or empty if they succeed.
     """
 
     def __init__(self, storage: Storage, patch: pytest.MonkeyPatch) -> None:
@@ -98,9 +98,9 @@ class Syncs:
         self.ended += 1
 
     def hold(self) -> None:
-        """Lets no sync end from now on."""
+        """Blocks syncs from completing."""
         self._gate.clear()
 
     def release(self) -> None:
-        """Lets them end again."""
+        """Unblocks syncs."""
         self._gate.set()

@@ -47,13 +47,13 @@ def make_follower(
     on_failure: Callable[[StorageError], None] | None = None,
     **options: Any,
 ) -> Follower:
-    """Returns a follower that holds what its disk does."""
+    """Returns a follower recovered from its disk."""
     settings = {"role": Role.FOLLOWER, "node_id": "f1", "start_id": "s1", **options}
     return Follower(make_replica(Settings(**settings), storage, on_failure))
 
 
 def session_of(follower: Follower) -> Session:
-    """Returns who listens for a follower, without the node around it."""
+    """Returns a follower's session without the surrounding node."""
     return Session(lambda _: follower, follower.replica.settings.heartbeat_timeout_s)
 
 
@@ -91,8 +91,8 @@ class Channel:
         self.follower.hang_up()
 
     async def heard(self) -> Any:
-        """Waits for the follower's next message; fails at once if it serves no more."""
-        if not self._answers.empty():  # said before the end
+        """Waits for the follower's next message. Fails immediately if its task has ended."""
+        if not self._answers.empty():  # sent before the channel closed
             return self._answers.get_nowait()
         answer = asyncio.create_task(self._answers.get())
         await asyncio.wait(
@@ -108,7 +108,7 @@ class Channel:
         return await self.heard()
 
     async def ended(self) -> int | None:
-        """Waits until the follower serves no more, and returns the code with which it closed."""
+        """Waits for the follower's task to end, and returns its close code."""
         await asyncio.wait([self.served], timeout=WAIT_LIMIT_S)
         self.served.result()
         return self.close_code
@@ -186,7 +186,7 @@ def snapshot_frames(
 
 
 def run(check: Callable[[], Awaitable[None]]) -> None:
-    """Runs a test's coroutine function in an event loop, and ends what it left."""
+    """Runs a test's coroutine function in an event loop, and cancels leftover tasks."""
 
     async def main() -> None:
         async with asyncio.timeout(TEST_LIMIT_S):

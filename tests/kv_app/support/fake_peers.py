@@ -1,4 +1,4 @@
-"""Members of a cluster that ask each other without a network, for tests of who wants to lead."""
+"""Cluster members that call each other without a network, for promotion tests."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def url_of(number: int) -> str:
 
 
 def base_of(epoch: int, members: int, position: int = 0) -> BaseRecord:
-    """What an epoch began with that n0 led, in a cluster with k = f = 1."""
+    """The base of an epoch led by n0, in a cluster with k = f = 1."""
     some = tuple(Member(f"n{number}", url_of(number)) for number in range(members))
     return BaseRecord(epoch, "n0", "its life", Config(some, 1, 1, 1), position)
 
 
 class FakeMember:
-    """A node that nobody leads now: what it holds, and its answers."""
+    """A node that currently has no leader: its data and its responses."""
 
     def __init__(self, number: int, members: int) -> None:
         """Makes a voter of epoch 1 whose log is empty."""
@@ -50,7 +50,7 @@ class FakeMember:
         self.replica.save(cluster_id=CLUSTER_ID, base=base, promise=promise)
 
     def hold(self, *entries: Entry) -> None:
-        """Has it take entries of its epoch, which it does not know to be committed."""
+        """Appends entries of its epoch that it does not know to be committed."""
         self.replica.take(entries)
 
     @property
@@ -67,11 +67,11 @@ class FakeMember:
         return self.promised, held.contiguous, held.max_seq
 
     def step_down(self, promised: int, cluster_id: str) -> None:
-        """Nobody has a channel to it, and it leads nothing."""
+        """Does nothing, since the member has no channel and is not a leader."""
 
 
 class PeersOver(HttpPeers):
-    """Peers whose requests take another way than a socket: to an application, or to a test."""
+    """Peers whose requests go to an application or a test instead of a socket."""
 
     def __init__(self, transport: httpx.AsyncBaseTransport, token: str | None = None) -> None:
         super().__init__(token, 1.0)
@@ -84,12 +84,12 @@ class PeersOver(HttpPeers):
 
 
 class FakePeers:
-    """All members, by URL; stands for ``HttpPeers``.
+    """All members by URL. Replaces ``HttpPeers``.
 
     Attributes:
-        asked: Who was asked what so far.
-        before: Is called before a question is answered; what it raises is the answer.
-        lie: Returns what arrives instead of an answer.
+        asked: The calls made so far.
+        before: A hook that runs before each response. If it raises, the call fails with that error.
+        lie: A hook that returns a replacement for a response.
     """
 
     def __init__(self, members: Iterable[FakeMember]) -> None:
@@ -118,6 +118,6 @@ class FakePeers:
 
 
 def make_cluster(members: int) -> tuple[list[FakeMember], FakePeers]:
-    """Returns so many voters of epoch 1 with empty logs, and how they reach each other."""
+    """Returns voters of epoch 1 with empty logs, and the peers object that connects them."""
     some = [FakeMember(number, members) for number in range(members)]
     return some, FakePeers(some)

@@ -55,7 +55,7 @@ def frame(payload: bytes, *, opcode: int = 2, fin: bool = True) -> bytes:
 
 
 class FakeTransport:
-    """Records what the node does to a connection; ``unsent`` is what its client does not take."""
+    """Records what the node does to a connection. ``unsent`` is what the client has not read."""
 
     def __init__(self) -> None:
         self.sent = b""
@@ -93,14 +93,14 @@ class FakeTransport:
         self.is_paused = False
 
     def get_write_buffer_size(self) -> int:
-        """What the client has not taken."""
+        """The number of bytes that the client has not read."""
         return self.unsent
 
     def get_extra_info(self, _name: str) -> None:
         """There is no socket."""
 
     def set_write_buffer_limits(self, high: int | None = None) -> None:
-        """Its buffer is what the test says."""
+        """Does nothing, since the test controls the buffer size."""
 
     def set_protocol(self, protocol: Any) -> None:
         self.protocol = protocol
@@ -119,7 +119,7 @@ class Answer:
 
     @property
     def error(self) -> dict[str, Any]:
-        """The error, after holding it to the one shape."""
+        """The error, after checking that it has the standard format."""
         assert self.headers["content-type"] == "application/json"
         body = json.loads(self.body)
         assert body.keys() == {"error"}
@@ -277,7 +277,7 @@ class Server:
         return protocol
 
     def sweep(self, seconds: float) -> None:
-        """Looks at all connections until so many seconds are past."""
+        """Runs the periodic connection check until the given number of seconds has passed."""
         for _ in range(int(seconds / self.guard.interval_s)):
             self.guard.sweep()
 
@@ -302,7 +302,7 @@ class Client:
         return read_answers(self.transport.sent)
 
     async def answered(self, count: int = 1) -> list[Answer]:
-        """Waits for so many answers, and returns them."""
+        """Waits for the given number of responses, and returns them."""
         await until(lambda: self.transport.sent.count(b"HTTP/1.1 ") >= count)
         await settle()
         assert len(self.answers) == count
@@ -310,12 +310,12 @@ class Client:
 
     @property
     def is_ended(self) -> bool:
-        """True once the node says no more."""
+        """True once the node has stopped sending."""
         return self.transport.is_half_closed or self.transport.is_closed
 
 
 async def settle() -> None:
-    """Lets every task go as far as it can."""
+    """Runs every task until it blocks."""
     for _ in range(10):
         await asyncio.sleep(0)
 
@@ -330,7 +330,7 @@ def serve(check: CheckPromise) -> None:
 
 
 async def refused(client: Client, code: str, *, earlier: int = 0) -> dict[str, object]:
-    """Waits for the last answer on a connection, which must be an error and its end."""
+    """Waits for a connection's last response, which must be an error that closes it."""
     answer = (await client.answered(earlier + 1))[-1]
     assert answer.error["code"] == code
     assert answer.headers["connection"] == "close"

@@ -49,7 +49,7 @@ def run(check: Callable[[], Awaitable[None]]) -> None:
     """Runs a test's coroutine function in an event loop."""
 
     async def main() -> None:
-        async with asyncio.timeout(TEST_LIMIT_S):  # what never comes is a failure, not a hang
+        async with asyncio.timeout(TEST_LIMIT_S):  # fail instead of hanging
             await check()
 
     asyncio.run(main())
@@ -61,10 +61,10 @@ def positions_of(held: HeldPositions) -> tuple[int, list[SeqRange]]:
 
 
 async def until(condition: Callable[..., object]) -> None:
-    """Waits until a condition holds, turn by turn of the loop.
+    """Polls a condition on each iteration of the event loop.
 
     Raises:
-        TimeoutError: It never did.
+        TimeoutError: The condition never became true.
     """
     async with asyncio.timeout(WAIT_LIMIT_S):
         while not condition():  # noqa: ASYNC110  what plain objects hold sets no event
@@ -72,7 +72,7 @@ async def until(condition: Callable[..., object]) -> None:
 
 
 class Clock:
-    """Nanoseconds that stand still until a test moves them, however busy the machine is."""
+    """A nanosecond clock that only the test advances, so machine load has no effect."""
 
     def __init__(self) -> None:
         self.now_ns = time.perf_counter_ns()
@@ -85,7 +85,7 @@ class Clock:
 
 
 class FakeClient:
-    """Stands for a ``Channel``: the leader's end of one."""
+    """Replaces the leader's end of a ``Channel``."""
 
     def __init__(self, follower: FakeFollower, listener: Listener) -> None:
         self._follower = follower
@@ -99,7 +99,7 @@ class FakeClient:
 
     @property
     def entries(self) -> list[Entry]:
-        """All entries that were sent, in the order of their sending."""
+        """All entries that were sent, in order."""
         batches = [frame.entries for frame in self.frames if isinstance(frame, Entries | Delayed)]
         return [entry for batch in batches for entry in batch]
 
@@ -153,9 +153,9 @@ def welcome(cluster_id: str = "", contiguous: int = 0, *above: SeqRange) -> Welc
 
 @dataclass
 class FakeFollower:
-    """Another node as the network shows it: it welcomes, and acknowledges if it is told to.
+    """A scripted follower that sends a welcome, and acknowledges entries if configured to.
 
-    A base that it is given it holds, and says so, unless it is told to be silent about it.
+    It stores any base that it receives, and confirms it unless configured to stay silent.
     """
 
     node_id: str
@@ -181,21 +181,21 @@ class FakeFollower:
 
     @property
     def leads_on(self) -> str:
-        """The cluster of the leader that said hello to it last."""
+        """The cluster of the leader that sent the most recent hello."""
         return str(self.client.frames[0].cluster_id)
 
     def keep(self, contiguous: int, above: Sequence[SeqRange] = ()) -> None:
-        """Says from its next welcome on that it holds these of its leader's entries."""
+        """Makes subsequent welcomes report that it holds these entries of its leader."""
         self.cluster_id, self.contiguous, self.above = self.leads_on, contiguous, above
 
     def lose_all(self) -> None:
-        """Starts again without its data: another incarnation, and no base."""
+        """Restarts without data, with a new incarnation and no base."""
         self.incarnation = f"life {len(self.clients) + 1}"
         self.base_epoch, self.cluster_id, self.contiguous, self.above = 0, "", 0, ()
         self.client.close(1000, "restarts empty")
 
     def answer(self, message: object) -> object:  # noqa: PLR0911  one for each message
-        """Returns what it says to a message, None for nothing."""
+        """Returns its response to a message, or None."""
         match message:
             case Hello() if not self.is_silent:
                 return Welcome(
@@ -226,7 +226,7 @@ class FakeFollower:
 
 
 class FakeNetwork:
-    """All followers by URL; it stands for ``kv_app.replication.link.connect``."""
+    """All followers by URL. Replaces ``kv_app.replication.link.connect``."""
 
     def __init__(self, followers: int) -> None:
         self.followers = {
@@ -268,9 +268,9 @@ class FakeNetwork:
         return forming_leader(Settings(**settings), storage, on_failure, now_ns)
 
     async def start_leader(self, *arguments: Any, **options: Any) -> Leader:
-        """Returns a leader to which all that can be reached are connected.
+        """Returns a leader that is connected to all reachable followers.
 
-        If they are enough to make a cluster, it is open and they count.
+        If there are enough of them to form a cluster, the epoch is open and they are voters.
         """
         leader = self.make_leader(*arguments, **options)
         leader.start()

@@ -1,4 +1,4 @@
-"""The follower's end of a channel without a socket: a session, and who takes what it says."""
+"""The follower's end of a channel without a socket: a session and a sink for its output."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 class FollowerEnd:
-    """Has a session listen to what a test, or a leader beside it, sends.
+    """Feeds a session with messages from a test or from an in-process leader.
 
     Attributes:
-        is_congested: The leader does not read.
-        closed: Done when the channel has ended.
+        is_congested: Whether the leader has stopped reading.
+        closed: Completes when the channel has closed.
         served: The session's task.
     """
 
@@ -31,10 +31,10 @@ class FollowerEnd:
         """Opens the channel.
 
         Args:
-            session: Who listens.
-            say: Takes each message for the leader.
-            end: Takes the code and the reason if the follower ends the channel.
-            may_read: Asked before each message; after a False no more is read.
+            session: The follower's session.
+            say: Receives each message for the leader.
+            end: Receives the code and the reason if the follower closes the channel.
+            may_read: Called before each message. Reading stops once it returns False.
         """
         self.is_congested = False
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -48,7 +48,7 @@ class FollowerEnd:
             self._say(payload)
 
     def close(self, code: int, reason: str) -> None:
-        """Ends the channel, as its session wants it."""
+        """Closes the channel at the session's request."""
         if not self.closed.done():
             self.closed.set_result(reason)
             self._end(code, reason)
@@ -61,7 +61,7 @@ class FollowerEnd:
         asyncio.get_running_loop().call_soon(self._hand_over)
 
     def trust(self) -> None:
-        """Has no limit of its own."""
+        """Does nothing, since this end has no size limit to lift."""
 
     # --- the leader's deeds -------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-"""Whole nodes in this process, called without a socket."""
+"""Complete in-process nodes, called without a socket."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def serving_follower(**options: Any) -> contextlib.AbstractAsyncContextManager[h
 
 
 def serve(check: CheckPromise, **options: Any) -> None:
-    """Runs a coroutine function with a client, where a test is none itself."""
+    """Runs a coroutine function with a client, for tests that are not coroutines."""
 
     async def main() -> None:
         async with serving(**options) as client:
@@ -72,7 +72,7 @@ def serve(check: CheckPromise, **options: Any) -> None:
 
 
 def error_of(response: httpx.Response, code: str) -> dict[str, Any]:
-    """Returns the error in a response, after holding it to the one shape."""
+    """Returns the error in a response, after checking that it has the standard format."""
     error_class: type[StoreError] = BY_CODE[code]
     assert response.status_code == error_class.http_status
     assert response.headers["content-type"] == "application/json"
@@ -86,7 +86,7 @@ def error_of(response: httpx.Response, code: str) -> dict[str, Any]:
 
 
 async def wait_ready(client: httpx.AsyncClient) -> None:
-    """Waits until a node can do its role's work."""
+    """Waits until a node is ready for its role."""
     async with asyncio.timeout(WAIT_LIMIT_S):
         while (await client.get("/ready")).status_code != 200:  # noqa: ASYNC110  sets no event
             await asyncio.sleep(0)
@@ -143,7 +143,7 @@ async def open_channel(
 
 @contextlib.asynccontextmanager
 async def led(client: httpx.AsyncClient, epoch: int = 1) -> AsyncIterator[OpenChannel]:
-    """Leads the follower behind a client: opens a channel and gives it the base of an epoch."""
+    """Acts as the leader of a client's follower: opens a channel and sends an epoch's base."""
     app = client._transport.app
     async with open_channel(app, epoch=epoch) as channel:
         await channel.next()  # accepted

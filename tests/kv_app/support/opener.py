@@ -1,7 +1,7 @@
-"""Opens nodes' folders, one named on each line, in a process that may die of them.
+"""Opens data folders, one per input line, in a separate process that may crash on them.
 
-Run as a program. Answers each line with what it found, as JSON: the refusal, or what a node would
-show and hold.
+Run as a program. For each folder it prints a line of JSON with either the refusal or the state that
+a node would recover.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Replicas and leaders as a node makes them, for tests of one side alone."""
+"""Replicas and leaders built as a node builds them, for tests of one side in isolation."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def make_replica(
     storage: Storage | None = None,
     on_failure: Callable[[StorageError], None] | None = None,
 ) -> Replica:
-    """Returns what a node holds: what its disk does, or nothing."""
+    """Returns a replica recovered from a disk, or an empty one."""
     hard_state = HardState(settings.node_id, settings.role, secrets.token_hex(8))
     return Replica(settings, hard_state, storage, on_failure)
 
@@ -35,7 +35,7 @@ def forming_leader(
     on_failure: Callable[[StorageError], None] | None = None,
     now_ns: Callable[[], int] = time.perf_counter_ns,
 ) -> Leader:
-    """Returns the leader of a cluster that is still to be made; it has not connected yet."""
+    """Returns the leader of a cluster that has not formed yet, before it connects."""
     replica = make_replica(settings, storage, on_failure)
     if not replica.hard_state.cluster_id:
         replica.save(cluster_id=secrets.token_hex(8))

@@ -51,14 +51,14 @@ class WiredChannel:
         self._loop.call_soon(self._deliver, payload)
 
     def _on_close(self, code: int, reason: str) -> None:
-        self._loop.call_soon(self.close, code, reason)  # behind what it said
+        self._loop.call_soon(self.close, code, reason)  # after the messages that it already sent
 
     def _deliver(self, payload: bytes) -> None:
         if not self.closed.done():
             self.listener.on_message(payload)
 
     def send(self, payload: bytes) -> None:
-        """Sends a message to the follower, which may change it on its way."""
+        """Sends a message to the follower. A test may modify it in transit."""
         if not self.closed.done():
             self._node.sent += 1
             self._follower.take(self._node.tamper(payload))
@@ -78,16 +78,16 @@ class WiredChannel:
 
 
 class FollowerNode:
-    """A follower that starts, stops, crashes and loses its disk.
+    """A follower that can start, stop, crash and lose its disk.
 
     Attributes:
-        follower: Its newest start.
-        storage: Its database; None if all is in memory.
-        is_up: Whether it can be connected to.
-        sent: How many messages it was sent.
-        reads_left: How many messages it still reads; None for all.
-        tamper: What happens to a message on its way.
-        failures: What its disk reported.
+        follower: The most recently started instance.
+        storage: Its database, or None if it is in-memory.
+        is_up: Whether it accepts connections.
+        sent: The number of messages sent to it.
+        reads_left: How many more messages it reads, or None for no limit.
+        tamper: A hook that modifies messages in transit.
+        failures: The errors that its disk reported.
     """
 
     def __init__(self, number: int, folder: Path | None, options: dict[str, Any]) -> None:
@@ -150,7 +150,7 @@ class FollowerNode:
         self.start()
 
     def may_read(self) -> bool:
-        """Tells if it reads another message, and counts that."""
+        """Returns whether it reads another message, and counts the read."""
         if self.reads_left is not None:
             if self.reads_left == 0:
                 return False
@@ -159,7 +159,7 @@ class FollowerNode:
 
 
 class Wired:
-    """A leader and its followers; stands for ``kv_app.replication.link.connect``."""
+    """A leader and its followers. Replaces ``kv_app.replication.link.connect``."""
 
     def __init__(self, folder: Path | None, followers: int, **options: Any) -> None:
         """Makes the followers; ``start`` makes the leader.
@@ -216,11 +216,11 @@ class Wired:
                 await node.end()
 
     async def all_count(self) -> None:
-        """Waits until every follower counts."""
+        """Waits until every follower counts toward the quorum."""
         await until(lambda: all(link.counts for link in self.leader.links))
 
     async def converged(self) -> None:
-        """Waits until every follower holds all that the leader has, and shows the same."""
+        """Waits until every follower has all of the leader's entries and the same state."""
         last_seq = self.leader.log.last_seq
         await self.all_count()
         await until(lambda: self.leader.stable_seq == last_seq)
@@ -238,7 +238,7 @@ class Wired:
         return record
 
     async def put_many(self, first: int, last: int) -> None:
-        """Writes keys of these numbers, some side by side."""
+        """Writes the keys with these numbers, some of them concurrently."""
         for start in range(first, last + 1, WRITES_AT_ONCE):
             numbers = range(start, min(start + WRITES_AT_ONCE, last + 1))
             await asyncio.gather(*(self.put(f"k{number}", f"v{number}") for number in numbers))
