@@ -175,7 +175,7 @@ def lose_data(cluster: Cluster) -> None:
     cluster.start(victim)
 
 
-def counts_again(cluster: Cluster) -> tuple[float, bool]:
+def wait_until_voter(cluster: Cluster) -> tuple[float, bool]:
     """Waits for the follower, which must be running, to become a voter again.
 
     Returns:
@@ -208,7 +208,7 @@ def costs_beside_writes(
             leader = Watch(cluster.leader)
             lose_data(cluster)
             watches = [leader, *map(Watch, cluster.followers)]
-            took_s, is_back = counts_again(cluster)
+            took_s, is_back = wait_until_voter(cluster)
             if not is_back:
                 wrong.append(f"did not count within {took_s:.0f} s")
             time.sleep(STEADY_S)
@@ -231,14 +231,14 @@ def costs_beside_writes(
 def find_limits(stage: Stage, form: Form, load: Callable[[str], None]) -> str:
     """Finds the highest rate and shortest log with which a wiped follower catches up in time."""
 
-    def try_one(rate_per_s: int, log: dict[str, str]) -> tuple[float, bool]:
+    def try_catch_up(rate_per_s: int, log: dict[str, str]) -> tuple[float, bool]:
         """Returns the entries written per second, and whether the follower caught up in time."""
         name = f"{rate_per_s} {log.get('LOG_ENTRIES', '')}"
         with timed_pair(stage, name, form, load, rate_per_s, **log) as cluster:
             writes = OwnWrites(cluster.leader)
             time.sleep(STEADY_S)
             lose_data(cluster)
-            took_s, is_back = counts_again(cluster)
+            took_s, is_back = wait_until_voter(cluster)
             written = writes.stop()
         lasts = f", a log of {log['LOG_ENTRIES']} entries" if log else ""
         stage.say(f"  {'after' if is_back else 'not within'} {took_s:.1f} s; {written}{lasts}")
@@ -247,7 +247,7 @@ def find_limits(stage: Stage, form: Form, load: Callable[[str], None]) -> str:
     stage.say(f"[bold]Up to which rate[/] a follower of {form.keys:,} keys catches up")
     highest = 0.0
     for rate_per_s in RATES_PER_S:
-        written_per_s, is_back = try_one(rate_per_s, {})
+        written_per_s, is_back = try_catch_up(rate_per_s, {})
         if not is_back:
             break
         highest = max(highest, written_per_s)
@@ -255,7 +255,7 @@ def find_limits(stage: Stage, form: Form, load: Callable[[str], None]) -> str:
     shortest_s = 0.0
     for entries in LOGS:
         log = {"LOG_ENTRIES": str(entries), "MAX_IN_FLIGHT": str(entries)}
-        written_per_s, is_back = try_one(LOG_RATE_PER_S, log)
+        written_per_s, is_back = try_catch_up(LOG_RATE_PER_S, log)
         if not is_back:
             break
         shortest_s = entries / written_per_s

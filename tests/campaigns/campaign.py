@@ -89,7 +89,7 @@ def parser_of(name: str, description: str) -> argparse.ArgumentParser:
     return parser
 
 
-def conduct(
+def run_campaign(
     parser: argparse.ArgumentParser, campaign: Callable[[Stage], str], *, is_kept: bool = False
 ) -> None:
     """Runs a campaign, and exits with code 0, or with code 1 if it found a violation.

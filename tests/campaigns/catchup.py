@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 from tests.campaigns import beside
 from tests.campaigns.beside import costs_beside_writes, find_limits
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.client import Background, Connection
 from tests.campaigns.memory import MIB, MemorySampler
 from tests.campaigns.nodes import Cluster, wait_until
@@ -111,7 +111,7 @@ class CatchUp:
         )
         return took_s, grown_mib
 
-    def leave_away(self, away_s: float) -> float:
+    def keep_offline(self, away_s: float) -> float:
         """Freezes a follower, then kills it; returns the leader's growth in MiB."""
         cluster, (victim, *_) = self._cluster, self._cluster.followers
         # Memory that the log and the engine's buffers use anyway is not due to the follower.
@@ -218,7 +218,7 @@ def run_away(stage: Stage, form: Form) -> str:
             work.fill(form.keys)
             took_s, wiped_mib = work.wipe()
             work.check_equal()
-            away_mib = work.leave_away(form.away_s)
+            away_mib = work.keep_offline(form.away_s)
             work.check_equal()
         cluster.check_logs()
     if took_s > CATCH_UP_LIMIT_S:
@@ -274,7 +274,7 @@ def campaign(stage: Stage) -> str:
 def main() -> None:
     parser = parser_of("catchup", __doc__ or "")
     parser.add_argument("--part", choices=PARTS + MEASURED + FORMER, help="one of them alone")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

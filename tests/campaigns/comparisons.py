@@ -38,7 +38,7 @@ from orchestration.commands.compare.results import (
 from orchestration.findings.wording import labels
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import read_run
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.variances import RUNS_NEEDED, as_constant, measured_noise
 
 if TYPE_CHECKING:
@@ -151,7 +151,7 @@ def campaign(stage: Stage) -> str:
         uneven.add(stage, name, comparison, is_right=is_uneven(comparison))
         passed = (time.monotonic() - started_s) / 60
         stage.say(f"Round {index} of {form.rounds} after {passed:.1f} min")
-    tell_noise(stage, equal)
+    save_noise(stage, equal)
     return judged(form, same, slower, uneven)
 
 
@@ -169,7 +169,7 @@ def judged(form: Form, same: Tally, slower: Tally, uneven: Tally) -> str:
     return sentence
 
 
-def tell_noise(stage: Stage, same: list[Run]) -> None:
+def save_noise(stage: Stage, same: list[Run]) -> None:
     """Saves the variance between identical runs, in the form that the simulations use."""
     if len(same) < RUNS_NEEDED:
         return
@@ -219,7 +219,7 @@ def sweep(
         # Not from the stage's random sequence, which restarts when the campaign is resumed.
         draw = random.Random(f"{stage.options.seed} {name} {attempt}")
         seed = str(draw.getrandbits(32))
-        code, output = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
+        code, output = run_interruptibly([*command, "--seed", seed, "--out", str(out)])
         if code == OK:
             out.rename(run_folder)
             stage.say(f"  {name} is measured.")
@@ -230,7 +230,7 @@ def sweep(
     raise Violation(f"A sweep ended with {code}.", output.splitlines())
 
 
-def run_to_its_end(command: list[str]) -> tuple[int, str]:
+def run_interruptibly(command: list[str]) -> tuple[int, str]:
     """Returns a command's exit code and output. If interrupted, lets it stop its nodes first.
 
     `subprocess.run` would kill it a quarter of a second after Ctrl-C, leaving its nodes running.
@@ -304,4 +304,4 @@ def alarms_of(comparison: Comparison) -> list[str]:
 
 
 if __name__ == "__main__":
-    conduct(parser_of("comparisons", __doc__ or ""), campaign, is_kept=True)
+    run_campaign(parser_of("comparisons", __doc__ or ""), campaign, is_kept=True)

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of, removed
+from tests.campaigns.campaign import Stage, Violation, parser_of, removed, run_campaign
 from tests.campaigns.client import Background
 from tests.campaigns.ledger import Ledger, Outcome
 from tests.campaigns.nodes import Cluster, Node, wait_until
 from tests.campaigns.views import check_equal, view_of
-from tests.campaigns.writers import Manners, Writers
+from tests.campaigns.writers import WriterOptions, Writers
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -48,7 +48,7 @@ MAX_HEADSTART_S = 0.05
 RESUME_TIMEOUT_S = 30.0
 DUEL_TIMEOUT_S = 10.0
 PROMOTE_TIMEOUT_S = 60.0
-MANNERS = Manners(pause_s=0.01, may_move=True)
+MANNERS = WriterOptions(pause_s=0.01, may_move=True)
 
 
 class Trial:
@@ -82,10 +82,10 @@ class Trial:
     def settle(self) -> None:
         """Waits until all followers are voters, and retries writes with an unknown outcome."""
         self.follow()
-        wait_until(self._is_whole, "all nodes follow the leader", RESUME_TIMEOUT_S)
+        wait_until(self._is_healthy, "all nodes follow the leader", RESUME_TIMEOUT_S)
         self._background.run(self._writers.settle())
 
-    def _is_whole(self) -> bool:
+    def _is_healthy(self) -> bool:
         """Whether all followers are voters. Looks up the leader, which may have changed."""
         leader = self.cluster.find_leader(RESUME_TIMEOUT_S)
         self._writers.url = leader.url
@@ -167,7 +167,7 @@ def restart(trial: Trial) -> float:
 # --- promotions ---------------------------------------------------------------------------------
 
 
-def may_die(k: int) -> int:
+def count_tolerated_failures(k: int) -> int:
     """How many followers may fail along with the leader: min(k - 1, n - majority)."""
     return min(k - 1, FOLLOWERS - (FOLLOWERS // 2 + 1))
 
@@ -204,7 +204,7 @@ def promote_after_losses(trial: Trial, k: int) -> None:
     survivors: list[Node] = []
 
     def kill() -> None:
-        dead = random.sample(cluster.followers, may_die(k) + 1)
+        dead = random.sample(cluster.followers, count_tolerated_failures(k) + 1)
         survivors.extend(node for node in cluster.followers if node not in dead)
         cluster.kill(old, *dead)
         answer = promote(cluster, random.choice(survivors))
@@ -395,7 +395,7 @@ def campaign(stage: Stage) -> str:
 def main() -> None:
     parser = parser_of("failovers", __doc__ or "")
     parser.add_argument("--part", choices=list(PARTS), help="one of them alone")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

@@ -22,8 +22,8 @@ from orchestration.commands.chaos import results as chaos_results
 from orchestration.config.links import parse_links
 from orchestration.findings.cells import cells_of, response_times
 from orchestration.runs.records import read_manifest, read_run
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
-from tests.campaigns.comparisons import OK, UNKNOWN, run_to_its_end
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
+from tests.campaigns.comparisons import OK, UNKNOWN, run_interruptibly
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -76,7 +76,7 @@ def run(stage: Stage, name: str, *arguments: str, codes: tuple[int, ...]) -> Pat
         shutil.rmtree(out, ignore_errors=True)
         seed = str(random.Random(f"{stage.options.seed} {name}").getrandbits(32))
         command = [sys.executable, "-m", "orchestration", *arguments, "--quiet"]
-        code, output = run_to_its_end([*command, "--seed", seed, "--out", str(out)])
+        code, output = run_interruptibly([*command, "--seed", seed, "--out", str(out)])
         if code not in codes or not is_complete(out / "latest"):
             raise Violation(f"{name} ended with {code}.", output.splitlines())
         out.rename(run_folder)
@@ -102,7 +102,7 @@ def response_ms(stage: Stage, engine: str, name: str, delay: str) -> dict[int, N
     return times_ms
 
 
-def check_prices(stage: Stage, engine: str, name: str, delay: str) -> list[str]:
+def check_latencies(stage: Stage, engine: str, name: str, delay: str) -> list[str]:
     """Compares a layout's response times with the prediction, and returns a line per miss.
 
     The predicted latency is the store's own latency plus the wait for the links. Both are random,
@@ -164,7 +164,7 @@ def campaign(stage: Stage) -> str:
         line
         for name, (links, engines) in layouts.items()
         for engine in engines
-        for line in check_prices(stage, engine, name, ",".join(links))
+        for line in check_latencies(stage, engine, name, ",".join(links))
     ]
     losses: dict[str, bool] = {}
     for name, (links, _) in layouts.items():
@@ -180,4 +180,4 @@ def campaign(stage: Stage) -> str:
 
 
 if __name__ == "__main__":
-    conduct(parser_of("forecasts", __doc__ or ""), campaign, is_kept=True)
+    run_campaign(parser_of("forecasts", __doc__ or ""), campaign, is_kept=True)

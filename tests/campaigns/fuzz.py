@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.campaigns.campaign import conduct, parser_of
+from tests.campaigns.campaign import parser_of, run_campaign
 from tests.campaigns.fuzz_channel import fuzz_channel
 from tests.campaigns.fuzz_http import fuzz_http
 from tests.campaigns.fuzz_pages import fuzz_pages
@@ -34,7 +34,7 @@ def campaign(stage: Stage) -> str:
 def main() -> None:
     parser = parser_of("fuzz", __doc__ or "")
     parser.add_argument("--only", choices=list(PARTS), help="only this part")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

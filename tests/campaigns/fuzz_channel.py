@@ -69,7 +69,7 @@ def fuzz_leader(stage: Stage, cluster: Cluster, late: Node, channels: int) -> He
         while hostile.sessions.total() < channels:
             seen = hostile.sessions.total()
             wait_until(lambda seen=seen: hostile.sessions.total() > seen, "the leader connects", 15)
-            check_lives(cluster, cluster.leader)
+            check_alive(cluster, cluster.leader)
     if view_of(cluster, cluster.leader) != before:
         raise Violation("The leader shows something else after a hostile follower.")
     if hostile.kept:
@@ -87,7 +87,7 @@ def fuzz_follower(stage: Stage, cluster: Cluster, hostile: HostileLeader, channe
     before = view_of(cluster, victim)
     for number in range(1, channels + 1):
         hostile.attack()
-        check_lives(cluster, victim)
+        check_alive(cluster, victim)
         if number % LOOK_EVERY == 0 and view_of(cluster, victim) != before:
             raise Violation("A follower took something from a hostile leader.")
     settle(cluster)
@@ -96,7 +96,7 @@ def fuzz_follower(stage: Stage, cluster: Cluster, hostile: HostileLeader, channe
     report(stage, "hostile leaders", hostile.done)
 
 
-def check_lives(cluster: Cluster, node: Node) -> None:
+def check_alive(cluster: Cluster, node: Node) -> None:
     """Checks that a node is reachable and is still the same process.
 
     Raises:

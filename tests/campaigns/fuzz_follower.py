@@ -52,13 +52,13 @@ ENDLESS_FRAME = struct.pack(">BBQ4x", 0x82, 0x80 | 127, 1 << 62)
 
 
 class HostileLeader:
-    """Opens channels to one follower, and breaks the rules in each.
+    """Opens channels to one follower, and violates the protocol on each.
 
     Args:
-        follower: Whom; another leader, the real one, has a channel to it.
-        token: The cluster's; empty if it has none.
-        hello: The real leader's, whose cluster it pretends to be in half of its channels.
-        random: All choices.
+        follower: The target, which also has a channel from the real leader.
+        token: The cluster's token, or empty if it has none.
+        hello: The real leader's hello, whose cluster it impersonates on half of its channels.
+        random: The source of all random choices.
     """
 
     def __init__(self, follower: Node, token: str, hello: Hello, random: Random) -> None:

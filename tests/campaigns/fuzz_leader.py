@@ -82,7 +82,7 @@ class HostileFollower:
             self._thread.join()
 
     def _serve(self, channel: ServerConnection) -> None:
-        """One channel: takes the hello, misbehaves, and notes how the leader ends it."""
+        """Serves one channel: reads the hello, misbehaves, and records how the leader closes it."""
         with contextlib.suppress(TimeoutError, OSError), self._lock:  # one channel at a time
             try:
                 hello = _decode(channel.recv(ANSWER_TIMEOUT_S, decode=False))

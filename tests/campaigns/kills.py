@@ -17,13 +17,13 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of, removed
+from tests.campaigns.campaign import Stage, Violation, parser_of, removed, run_campaign
 from tests.campaigns.client import Background
 from tests.campaigns.leader_kills import kill_leaders
 from tests.campaigns.ledger import Ledger, Outcome
 from tests.campaigns.nodes import Cluster, Node
 from tests.campaigns.views import check_equal, view_of
-from tests.campaigns.writers import Manners, Writers
+from tests.campaigns.writers import WriterOptions, Writers
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -58,7 +58,7 @@ SHAPES = [Shape(n, k, log) for k in (1, 2, 3) for n, log in zip((3, 5), LOGS, st
 SHORT_SHAPES = [Shape(3, 1, LOGS[0]), Shape(3, 3, LOGS[1]), Shape(5, 2, LOGS[1])]
 
 
-class Torment:
+class FollowerKills:
     """Rounds of kills on the followers of one cluster.
 
     Attributes:
@@ -71,14 +71,16 @@ class Torment:
         self._cluster = cluster
         self._background = background
         self._random = random
-        self._writers = Writers(cluster.leader.url, self.ledger, Random(random.random()), Manners())
+        self._writers = Writers(
+            cluster.leader.url, self.ledger, Random(random.random()), WriterOptions()
+        )
         self._first_seq = cluster.wait_converged()
 
     def round(self) -> None:
-        """Writes, kills, starts again, settles and checks.
+        """Writes, kills and restarts followers, waits for recovery, and checks.
 
         Raises:
-            Violation: A promise was broken.
+            Violation: A guarantee was violated.
         """
         begun = len(self.ledger.writes)
         job = self._background.start(self._writers.run())
@@ -148,19 +150,19 @@ def kill_followers(stage: Stage, background: Background, rounds: int) -> str:
         ):
             cluster.start()
             cluster.wait_counting()
-            torment = Torment(cluster, background, stage.random)
+            follower_kills = FollowerKills(cluster, background, stage.random)
             for _ in range(share):
-                torment.round()
-            keys = torment.check_contents()
+                follower_kills.round()
+            keys = follower_kills.check_contents()
             cluster.kill(*cluster.nodes)
             cluster.check_logs()
-        ledger = torment.ledger
-        totals += Counter(rounds=share, kills=torment.kills, writes=len(ledger.writes))
+        ledger = follower_kills.ledger
+        totals += Counter(rounds=share, kills=follower_kills.kills, writes=len(ledger.writes))
         retried = sum(write.idempotency_key is not None for write in ledger.writes)
         stage.say(
             f"  n={shape.followers} k={shape.write_quorum} "
             f"log of {shape.log.get('LOG_ENTRIES', '100000')}: {share} rounds, "
-            f"{torment.kills} kills, {len(ledger.writes)} writes ({retried} with a key): "
+            f"{follower_kills.kills} kills, {len(ledger.writes)} writes ({retried} with a key): "
             f"{ledger.count(Outcome.ACKNOWLEDGED)} acknowledged, "
             f"{ledger.count(Outcome.FAILED)} failed; {keys} keys shown"
         )
@@ -192,7 +194,7 @@ def main() -> None:
         parts.add_argument(
             f"--{part}", dest="only", action="store_const", const=part, help="only this part"
         )
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

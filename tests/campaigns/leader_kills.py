@@ -13,7 +13,7 @@ from tests.campaigns.campaign import Violation, removed
 from tests.campaigns.ledger import Ledger, Outcome
 from tests.campaigns.nodes import Cluster
 from tests.campaigns.views import check_equal, view_of
-from tests.campaigns.writers import Manners, Writers
+from tests.campaigns.writers import WriterOptions, Writers
 
 if TYPE_CHECKING:
     from tests.campaigns.campaign import Stage
@@ -56,7 +56,9 @@ def kill_leaders(stage: Stage, background: Background, rounds: int) -> str:
 def write_and_kill(cluster: Cluster, background: Background, random: Random) -> Ledger:
     """Writes for a moment, then kills the leader, maybe with followers, in the midst of it."""
     ledger = Ledger()
-    writers = Writers(cluster.leader.url, ledger, Random(random.random()), Manners(pause_s=0.005))
+    writers = Writers(
+        cluster.leader.url, ledger, Random(random.random()), WriterOptions(pause_s=0.005)
+    )
     job = background.start(writers.run())
     try:
         time.sleep(random.uniform(MIN_LOAD_S, MAX_LOAD_S))

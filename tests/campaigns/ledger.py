@@ -89,7 +89,7 @@ class Ledger:
         self._by_key: defaultdict[str, list[Write]] = defaultdict(list)
 
     def begin(self, write: Write) -> Write:
-        """Notes a write before it is sent for the first time."""
+        """Records a write before its first attempt."""
         self.writes.append(write)
         for key in write.changes:
             self._by_key[key].append(write)

@@ -26,13 +26,13 @@ class Sample(NamedTuple):
 
 
 class MemorySampler:
-    """Samples nodes in a thread of its own for as long as the block lasts.
+    """Samples nodes in a background thread for the duration of the block.
 
-    A node that does not run is left out until it does.
+    A node is skipped while it is not running.
 
     Args:
-        nodes: Whom to sample.
-        interval_s: Pause between two samples.
+        nodes: The nodes to sample.
+        interval_s: The time between samples.
     """
 
     def __init__(self, nodes: Sequence[Node], interval_s: float) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from rich.table import Table
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.mutations import MUTATIONS, Mutation
 from tests.campaigns.scratch_trees import GREEN, RED, broken, make_trees, run_tests, try_each
 
@@ -26,7 +26,7 @@ SHORT_MUTATIONS = 12
 SHOWN_LINES = 15
 
 
-class Fate(StrEnum):
+class MutantOutcome(StrEnum):
     """The outcome for a mutant."""
 
     KILLED = "killed"
@@ -47,9 +47,9 @@ def campaign(stage: Stage) -> str:
     survivors: list[str] = []
     attempt = partial(try_mutation, seed=stage.options.seed)
     for mutation, (fate, took_s) in zip(chosen, try_each(trees, chosen, attempt), strict=True):
-        colour = "green" if fate is Fate.KILLED else "bold red"
+        colour = "green" if fate is MutantOutcome.KILLED else "bold red"
         table.add_row(mutation.name, mutation.path, f"[{colour}]{fate}[/]", f"{took_s:.1f}")
-        if fate is not Fate.KILLED:
+        if fate is not MutantOutcome.KILLED:
             survivors.append(f"{mutation.name}: {fate} by {' '.join(mutation.tests)}")
     stage.console.print(table)
     if survivors:
@@ -100,21 +100,21 @@ def check_green(tree: Path, mutations: Sequence[Mutation], seed: int) -> None:
         raise Violation("The tests are not green without a mutation.", lines)
 
 
-def try_mutation(tree: Path, mutation: Mutation, seed: int) -> tuple[Fate, float]:
+def try_mutation(tree: Path, mutation: Mutation, seed: int) -> tuple[MutantOutcome, float]:
     """Applies a mutation, runs its tests and reverts it. Reports the outcome and duration."""
     start_s = time.monotonic()
     with broken(tree / mutation.path, lambda text: text.replace(mutation.old, mutation.new)):
         process = run_tests(tree, mutation.tests, seed, TESTS_TIMEOUT_S)
     took_s = time.monotonic() - start_s
     if process is None or process.returncode not in {GREEN, RED}:
-        return Fate.BROKEN, took_s
-    return Fate.KILLED if process.returncode == RED else Fate.SURVIVED, took_s
+        return MutantOutcome.BROKEN, took_s
+    return MutantOutcome.KILLED if process.returncode == RED else MutantOutcome.SURVIVED, took_s
 
 
 def main() -> None:
     parser = parser_of("mutants", __doc__ or "")
     parser.add_argument("--only", default="", help="only mutations whose names hold this text")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

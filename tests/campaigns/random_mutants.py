@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 import coverage
 from rich.table import Table
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.line_contexts import TEST_VARIABLE
 from tests.campaigns.mutant_sites import Site, sites_of
 from tests.campaigns.scratch_trees import (
@@ -210,12 +210,12 @@ def mutant_at(stage: Stage, tree: Path, path: str, site: Site, executed: Lines) 
 
 
 def is_cluster_test(test: str) -> bool:
-    """Tells if a test runs on a real cluster."""
+    """Returns whether a test runs on a real cluster."""
     return test.startswith(CLUSTER_SUITE)
 
 
 def some_of(stage: Stage, tests: AbstractSet[str], at_most: int, path: str) -> tuple[str, ...]:
-    """At most so many tests; those of the file's own name before others."""
+    """Returns a limited number of tests, preferring those named after the file."""
     drawn = stage.random.sample(sorted(tests), len(tests))
     drawn.sort(key=lambda test: f"/test_{Path(path).stem}" not in test)
     return tuple(sorted(drawn[:at_most]))
@@ -239,14 +239,14 @@ def _noticed(
     if not tests:
         return None
     with broken(tree / mutant.path, mutant.site.apply):
-        by = _red_one(tree, tests, seed, timeout_s)
+        by = _first_failure(tree, tests, seed, timeout_s)
     depends_on_time = by == HANGS or (by is not None and is_cluster_test(by))
-    if depends_on_time and _red_one(tree, tests, seed, timeout_s):
+    if depends_on_time and _first_failure(tree, tests, seed, timeout_s):
         return None
     return by
 
 
-def _red_one(tree: Path, tests: Sequence[str], seed: int, timeout_s: float) -> str | None:
+def _first_failure(tree: Path, tests: Sequence[str], seed: int, timeout_s: float) -> str | None:
     """Returns the failing test, a timeout or a collection error, or None if all tests pass."""
     chosen = tree / "chosen-tests.txt"
     chosen.write_text("\n".join(tests) + "\n", encoding="utf-8")
@@ -270,7 +270,7 @@ def main() -> None:
     parser.add_argument("--mutations", type=int, default=MUTATIONS, help="how many are drawn")
     parser.add_argument("--only", default="", help="only files whose path holds this text")
     parser.add_argument("--workers", type=int, default=2, help="scratch copies used at a time")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

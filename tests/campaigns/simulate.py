@@ -18,7 +18,7 @@ from concurrent.futures import ProcessPoolExecutor
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.simulation.cluster import Cluster
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ def main() -> None:
         environment = {**os.environ, "PYTHONHASHSEED": HASH_SEED}
         command = [sys.executable, "-m", "tests.campaigns.simulate", *sys.argv[1:]]
         sys.exit(subprocess.run(command, env=environment, check=False).returncode)
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

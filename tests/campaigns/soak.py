@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from rich.table import Table
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.client import Background
 from tests.campaigns.memory import MIB, MemorySampler, growth_mib_per_min, peaks
 from tests.campaigns.nodes import Cluster
@@ -181,7 +181,7 @@ def check(loop: OpenLoop, growths: list[NodeGrowth], minutes: float) -> None:
 
 
 def main() -> None:
-    conduct(parser_of("soak", __doc__ or ""), campaign)
+    run_campaign(parser_of("soak", __doc__ or ""), campaign)
 
 
 if __name__ == "__main__":

@@ -62,7 +62,7 @@ def sweeping(slowness=0.0):
 
 
 def test_rounds_of_a_tool_that_judges_well_are_held(stage, monkeypatch):
-    """Equal stores, a slower one and an uneven one are each recognised, and told as they come."""
+    """Equal, slower and uneven stores are each recognized, and reported as they finish."""
     monkeypatch.setattr(comparisons, "SHORT", QUICK)
     monkeypatch.setattr(comparisons, "sweep", sweeping())
     assert comparisons.campaign(stage) == (
@@ -95,7 +95,7 @@ def test_campaign_that_was_stopped_measures_only_what_is_missing(stage, monkeypa
             raise code
         return code, ""
 
-    monkeypatch.setattr(comparisons, "run_to_its_end", measure)
+    monkeypatch.setattr(comparisons, "run_interruptibly", measure)
     first = comparisons.sweep(stage, QUICK, "first")
     with pytest.raises(KeyboardInterrupt):
         comparisons.sweep(stage, QUICK, "second")

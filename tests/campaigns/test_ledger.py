@@ -13,7 +13,7 @@ def at(seq):
 
 
 def ledger_of(*writes):
-    """A ledger of writes to one key each: key, value, outcome, seq if it was told."""
+    """A ledger of single-key writes: key, value, outcome, and seq if it is known."""
     ledger = Ledger()
     for key, value, outcome, seq in writes:
         ledger.begin(Write({key: value})).note(outcome, None if seq is None else at(seq))
@@ -39,7 +39,7 @@ def test_acknowledged_write_that_is_shown_or_overwritten_is_fine():
     ids=["nothing", "older value", "value at older position", "deletion", "nobody's value"],
 )
 def test_lost_acknowledged_write_is_found(shown):
-    """Neither absence nor an older or a strange version stands for an acknowledged write."""
+    """A missing, older or unknown version does not satisfy an acknowledged write."""
     ledger = ledger_of(("k", "a", ACKNOWLEDGED, 1), ("k", "b", ACKNOWLEDGED, 2))
     assert ledger.check_view({"k": shown} if shown else {})
 
@@ -66,7 +66,7 @@ def test_definite_failure_that_is_shown_is_found():
 
 
 def test_unknown_write_may_be_shown_only_at_the_position_that_it_was_told():
-    """An unknown outcome leaves open whether, not where."""
+    """An unknown write may or may not be applied, but only at its reported position."""
     ledger = ledger_of(("k", "a", UNKNOWN, 4))
     assert ledger.check_view({}) == []
     assert ledger.check_view({"k": PromiseHolds("a", at(4))}) == []
@@ -129,7 +129,7 @@ def test_batch_that_is_shown_in_part_is_found():
 
 
 def test_replica_holds_a_write_only_with_all_of_its_changes():
-    """A batch is held by who holds every key of it, or something newer."""
+    """A replica holds a batch if it has that version, or a newer one, of every key."""
     ledger = Ledger()
     write = ledger.begin(Write({"a": "1", "b": "2"}))
     write.note(ACKNOWLEDGED, at(5))

@@ -7,7 +7,7 @@ import pytest
 
 from tests.campaigns.mutant_sites import sites_of
 
-# Of the places of each file one in so many is tried.
+# One in this many of each file's sites is tested.
 EVERY = 200
 ROOT = Path(__file__).parents[2]
 SOURCES = sorted(

@@ -11,7 +11,7 @@ from tests.campaigns.random_messages import damaged, encode, random_message
 
 @pytest.mark.parametrize("union", [LeaderMessage, FollowerMessage], ids=["leader", "follower"])
 def test_every_type_of_message_is_made_within_its_bounds_and_beyond(union):
-    """All types come up; who they are addressed to would decode most of them, and refuse some."""
+    """Every type occurs. The recipient would decode most messages and reject some."""
     random, seen, refused = Random(1), set(), 0
     for _ in range(1000):
         message = random_message(random, union)

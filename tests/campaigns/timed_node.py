@@ -95,7 +95,7 @@ class Turns:
 
 
 class TimedSelector(selectors.DefaultSelector):
-    """Notes when the wait of a turn is over."""
+    """Records when a turn's wait for I/O ends."""
 
     def __init__(self, turns: Turns) -> None:
         super().__init__()

@@ -26,7 +26,7 @@ MEMORIES = np.linspace(-0.9, 0.95, 186)
 
 
 def measured_noise(runs: Sequence[Run]) -> dict[int, dict[str, Noise]]:
-    """The noise of each figure at each k that enough runs of one scenario have."""
+    """The noise of each metric, at each k that enough runs of one scenario include."""
     cells = [trials_by_cell(run) for run in runs]
     noise_by_k: dict[int, dict[str, Noise]] = {}
     for key in cells[0]:

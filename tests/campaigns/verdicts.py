@@ -11,7 +11,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.mutations import Mutation
 from tests.campaigns.scratch_trees import broken, make_trees, run_python, try_each
 
@@ -143,7 +143,7 @@ def main() -> None:
     parser = parser_of("verdicts", __doc__ or "")
     names = dict.fromkeys(build.name for build in BUILDS)
     parser.add_argument("--only", choices=list(names), help="only this build")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

@@ -29,7 +29,7 @@ REFUSALS = frozenset({HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILAB
 
 
 @dataclass(frozen=True, slots=True)
-class Manners:
+class WriterOptions:
     """How clients write.
 
     Attributes:
@@ -51,12 +51,14 @@ class Writers:
         surprises: Answers that no client should get, one line each.
     """
 
-    def __init__(self, url: str, ledger: Ledger, random: Random, manners: Manners) -> None:
+    def __init__(
+        self, url: str, ledger: Ledger, random: Random, writer_options: WriterOptions
+    ) -> None:
         self.surprises: list[str] = []
         self.url = url
         self._ledger = ledger
         self._random = random
-        self._manners = manners
+        self._manners = writer_options
         self._is_stopping = False
         self._number = len(ledger.writes)
 

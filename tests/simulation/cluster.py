@@ -508,7 +508,7 @@ class Cluster:
             self.slow_down: 1,
         }
         if self.foreigners:
-            actions[self.squat] = 4
+            actions[self.take_over_port] = 4
         if self.shape.lies:
             actions[self.lie] = 4
         self.random.choices(list(actions), list(actions.values()))[0]()
@@ -669,7 +669,7 @@ class Cluster:
         else:
             self.network.congest_some(self.random.expovariate(1 / 0.3))
 
-    def squat(self) -> None:
+    def take_over_port(self) -> None:
         """Starts a follower of another cluster on the port of a node that is down."""
         down = [host for host in self.hosts if host.node is None]
         if down:

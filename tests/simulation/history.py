@@ -155,7 +155,7 @@ class History:
         for other in self.uses.get(key, ()):
             previous = self.acknowledged.get(other)
             if other > position and previous is not None and self.is_promised(other):
-                self._excuse(
+                self._tolerate_loss(
                     previous, f"I5: {key} means {position} again, {other} was acknowledged"
                 )
 
@@ -207,11 +207,13 @@ class History:
             self._check_order(other, opening)
         for position, write in self.acknowledged.items():
             if position[0] < leader.epoch and not opening.has(position):
-                self._excuse(write, f"I1: {position} is lost in epoch {leader.epoch}")
+                self._tolerate_loss(write, f"I1: {position} is lost in epoch {leader.epoch}")
         for write in self.settled.values():
             position = (write.entry.epoch, write.entry.seq)
             if position[0] < leader.epoch and not opening.has(position):
-                self._excuse(write, f"I11: {position} was settled, and {leader.epoch} lacks it")
+                self._tolerate_loss(
+                    write, f"I11: {position} was settled, and {leader.epoch} lacks it"
+                )
         self.openings.append(opening)
         self._check_keys(leader)
         self._check_versions(leader)
@@ -258,7 +260,7 @@ class History:
                 remembered is None or (remembered.epoch, remembered.seq) != position
             ):
                 where = remembered and (remembered.epoch, remembered.seq)
-                self._excuse(
+                self._tolerate_loss(
                     acknowledged,
                     f"I5: {node.settings.node_id} remembers {key} at {where}, it is at {position}",
                 )
@@ -275,7 +277,7 @@ class History:
             shown = (version.epoch, version.seq) if version is not None else NO_POSITION
             wanted = (write.entry.epoch, write.entry.seq)
             if shown < wanted and not (version is None and self.was_deleted(key, wanted)):
-                self._excuse(write, f"I1: {key} is at {shown}, acknowledged at {wanted}")
+                self._tolerate_loss(write, f"I1: {key} is at {shown}, acknowledged at {wanted}")
 
     def was_deleted(self, key: str, since: Position) -> bool:
         """Returns whether a missing key may have been deleted. Replicas purge old deletions."""
@@ -284,7 +286,7 @@ class History:
             for position, entry in self.entries.items()
         )
 
-    def _excuse(self, write: Acknowledged, description: str) -> None:
+    def _tolerate_loss(self, write: Acknowledged, description: str) -> None:
         """Tolerates a lost write if every node that held it has since lost its data."""
         if not write.holders <= self.lost_lives:
             raise Violation(description)
@@ -314,7 +316,9 @@ class History:
             if entry is None or (previous is not None and previous.entry == entry):
                 continue
             if previous is not None:
-                self._excuse(previous, f"I11: {entry} is settled, and so is {previous.entry}")
+                self._tolerate_loss(
+                    previous, f"I11: {entry} is settled, and so is {previous.entry}"
+                )
             self.settled[seq] = Acknowledged(
                 entry, {life_of(holder) for holder in nodes if holds(holder, entry)}
             )
@@ -327,7 +331,7 @@ class History:
         position = entry.epoch, entry.seq
         is_deleted = any(self.was_deleted(key, position) for key in keys_of(entry))
         if write is not None and not is_deleted:
-            self._excuse(write, f"{entry} is kept, and is dropped nevertheless")
+            self._tolerate_loss(write, f"{entry} is kept, and is dropped nevertheless")
 
     def check_node(self, node: Node) -> None:
         """Checks that a key's version on a node never decreases within an epoch (I6)."""

@@ -51,7 +51,7 @@ FALSE_ORDERS: tuple[LeaderMessage, ...] = (
 )
 
 
-def false_answers(held: int) -> list[FollowerMessage]:
+def invalid_responses(held: int) -> list[FollowerMessage]:
     """Returns messages that a correct follower would never send, or never repeat.
 
     Args:
@@ -253,7 +253,7 @@ class Channel:
         """Sends an invalid message from one end. The other end must not act on it."""
         if random.random() < 0.5:
             held = self.listener.progress.held.contiguous
-            self._deliver(_encode(random.choice(false_answers(held))))
+            self._deliver(_encode(random.choice(invalid_responses(held))))
         else:
             self._follower.take(_encode(random.choice(FALSE_ORDERS)))
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from rich.table import Table
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.truth.conditions import draw
 from tests.truth.instrument import is_quoted, load_plan_of, measure
 from tests.truth.judging import (
@@ -160,7 +160,7 @@ def main() -> None:
     parser.add_argument("--conditions", type=int, help=f"how many are tried: {CONDITIONS}")
     parser.add_argument("--only", type=int, metavar="N", help="try the condition N of a seed again")
     parser.add_argument("--out", type=Path, help="the file: reports/truth-SEED.jsonl")
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

@@ -75,11 +75,11 @@ class Finding:
     """The outcome of one condition.
 
     Attributes:
-        condition: which.
-        figures: by `PERCENTILES`.
-        stamp: the tool's own judgment, with its reason.
-        counted: how many answers the tool counted.
-        answered: how many there were.
+        condition: The condition.
+        figures: The results, in the order of `PERCENTILES`.
+        stamp: The status that the tool assigned, with its reason.
+        counted: The number of responses that the tool counted.
+        answered: The true number of responses.
     """
 
     condition: Condition

@@ -16,11 +16,11 @@ from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.campaigns.campaign import Stage, Violation, conduct, parser_of
+from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.power import journal
 from tests.campaigns.power.cuts import Cutter, again
 from tests.campaigns.power.disk import PAGE_BYTES
-from tests.campaigns.power.lives import Recording, storage_life, whole_life
+from tests.campaigns.power.lives import Recording, cluster_life, storage_life
 from tests.kv_app.support.disks import memory_folder
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ def live(stage: Stage, work: Path, kind: str, cutter: Cutter) -> Recording:
     if kind == "storage":
         is_new = stage.random.random() < 1 / GENERATIONS
         return storage_life(stage, work, None if is_new else cutter.heir)
-    return whole_life(stage, work, followers=2 if kind == "cluster" else 0)
+    return cluster_life(stage, work, followers=2 if kind == "cluster" else 0)
 
 
 def main() -> None:
@@ -95,7 +95,7 @@ def main() -> None:
     parser.add_argument(
         "--page", type=int, default=PAGE_BYTES, help="bytes that are written whole or not (4096)"
     )
-    conduct(parser, campaign)
+    run_campaign(parser, campaign)
 
 
 if __name__ == "__main__":

@@ -48,7 +48,7 @@ class Cutter:
         self._failed: set[int] = set()
 
     def cut(self, recording: Recording, cuts: int) -> None:
-        """Makes so many cuts of a life."""
+        """Tests the given number of power cuts in a life."""
         random = Random(self._stage.random.random())
         moments = sorted(recording.moment(random) for _ in range(cuts))
         disk, following = Disk(self._stage.options.page), random.randrange(cuts)
@@ -115,7 +115,7 @@ class Cutter:
         return self._fork(start)
 
     def _collect(self, recording: Recording) -> None:
-        """Waits for one of the cuts; if it has failed, looks for the smallest that does."""
+        """Waits for one cut to finish, and minimizes it if it failed."""
         child, status = os.wait()
         answer, number, cut = self._running.pop(child)
         result = _result_of(answer, status)

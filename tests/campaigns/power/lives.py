@@ -13,7 +13,7 @@ from tests.campaigns.campaign import Violation
 from tests.campaigns.nodes import wait_until
 from tests.campaigns.power.disk import STARTS, Disk
 from tests.campaigns.power.history import History
-from tests.campaigns.power.whole import Deeds, live
+from tests.campaigns.power.whole import ClientWrites, live
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,18 +30,18 @@ STARTING_SHARE = 0.2
 
 @dataclass
 class Recording:
-    """One life.
+    """The recording of one life.
 
     Attributes:
-        first: How many operations only made the folder that it began with.
-        operations: All of them, in order.
-        history: What was written, and what others were told.
-        is_new: True if it began without a disk.
+        first: The number of operations that only created the initial folder.
+        operations: All operations, in order.
+        history: What was written and what was acknowledged.
+        is_new: True if the life began without a disk.
     """
 
     first: int
     operations: list[Operation]
-    history: History | Deeds
+    history: History | ClientWrites
     is_new: bool
 
     def moment(self, random: Random) -> int:
@@ -56,7 +56,7 @@ class Recording:
         return random.randint(self.first, len(self.operations))
 
     def disk_at(self, moment: int, page_bytes: int) -> Disk:
-        """Returns the disk after so many operations."""
+        """Returns the disk after the given number of operations."""
         disk = Disk(page_bytes)
         for operation in self.operations[:moment]:
             disk.do(operation)
@@ -83,16 +83,16 @@ def storage_life(stage: Stage, work: Path, start: Path | None) -> Recording:
     return Recording(first, operations, History.of(did), start is None)
 
 
-def whole_life(stage: Stage, work: Path, followers: int) -> Recording:
+def cluster_life(stage: Stage, work: Path, followers: int) -> Recording:
     """Records a whole node and its clients, or a leader that a follower replaces."""
-    deeds = Deeds(free_ports(followers + 1), stage.options.factor)
+    client_writes = ClientWrites(free_ports(followers + 1), stage.options.factor)
 
     def part(mount: Path, _number: int) -> None:
         name = f"life-{len(list(stage.folder.iterdir()))}"
-        live(stage, name, mount, 2 * stage.options.actions, deeds)
+        live(stage, name, mount, 2 * stage.options.actions, client_writes)
 
     first, operations = record(work, 2, None, part)
-    return Recording(first, operations, deeds, is_new=True)
+    return Recording(first, operations, client_writes, is_new=True)
 
 
 def record(

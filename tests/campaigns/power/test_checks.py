@@ -12,7 +12,7 @@ from tests.campaigns.power import journal
 from tests.campaigns.power.cuts import smallest
 from tests.campaigns.power.disk import Cut
 from tests.campaigns.power.history import History
-from tests.campaigns.power.whole import Deeds
+from tests.campaigns.power.whole import ClientWrites
 
 BATCHES: list[list[journal.Change]] = [
     [("put", b"a", b"1"), ("put", b"b", b"1")],
@@ -79,9 +79,11 @@ def test_digest_after_each_batch_is_that_of_its_contents(batches):
 def test_nodes_show_of_each_key_what_its_client_was_told_last_or_wrote_later(
     recovered, acknowledged, fault
 ):
-    """Of the writes that were answered before the power went."""
-    deeds = Deeds([8100], 1, {"a": ["1", "2", "3"], "b": ["1"]}, [("a", 0), ("b", 0), ("a", 1)])
-    assert deeds.compare(recovered, acknowledged).fault == fault
+    """Only writes that were acknowledged before the power failed are required."""
+    client_writes = ClientWrites(
+        [8100], 1, {"a": ["1", "2", "3"], "b": ["1"]}, [("a", 0), ("b", 0), ("a", 1)]
+    )
+    assert client_writes.compare(recovered, acknowledged).fault == fault
 
 
 def test_smallest_cut_has_only_the_losses_that_matter():

@@ -41,14 +41,14 @@ SET_FLAGS, IS_UP = 0x8914, 1  # SIOCSIFFLAGS and IFF_UP of netdevice(7)
 
 
 @dataclass
-class Deeds:
+class ClientWrites:
     """The clients' writes. Each client has its own keys.
 
     Attributes:
-        ports: Of the leader and its followers; without followers k is 0, else 1.
-        factor: How much smaller their buffers are.
-        writes: All values of each key, in their order; None deletes it.
-        told: What was answered with 200: a key, and which of its writes.
+        ports: The ports of the leader and its followers. k is 1, or 0 without followers.
+        factor: The factor by which their buffers are shrunk.
+        writes: The values of each key, in order. None is a deletion.
+        told: The writes that returned 200, as a key and the index of its write.
     """
 
     ports: list[int]
@@ -93,19 +93,19 @@ class Deeds:
         return Result("", "")
 
 
-def live(stage: Stage, name: str, mount: Path, writes: int, deeds: Deeds) -> None:
+def live(stage: Stage, name: str, mount: Path, writes: int, client_writes: ClientWrites) -> None:
     """Lets clients write, and kills the nodes in the middle; one is promoted if there are some."""
     with (
         (mount / "marks").open("wb", buffering=0) as file,  # closed whatever happens, or no unmount
-        deeds.nodes_on(stage, name, mount) as cluster,
+        client_writes.nodes_on(stage, name, mount) as cluster,
     ):
         marks = file.fileno()
         cluster.start()
         cluster.find_leader()
         if cluster.followers:
             cluster.wait_counting()
-        os.write(marks, b"%d" % len(deeds.told))
-        clients = Clients(cluster, deeds, marks)
+        os.write(marks, b"%d" % len(client_writes.told))
+        clients = Clients(cluster, client_writes, marks)
         threads = [
             threading.Thread(target=clients.write, args=(number, stage.random.random(), writes))
             for number in range(CLIENTS)
@@ -132,23 +132,23 @@ def _replace_leader(cluster: Cluster, random: random.Random) -> None:
 class Clients:
     """Clients that record their writes and the responses."""
 
-    def __init__(self, cluster: Cluster, deeds: Deeds, marks: int) -> None:
-        self._cluster, self._deeds, self._marks = cluster, deeds, marks
+    def __init__(self, cluster: Cluster, client_writes: ClientWrites, marks: int) -> None:
+        self._cluster, self._deeds, self._marks = cluster, client_writes, marks
         self._lock = threading.Lock()
 
     def write(self, client: int, seed: float, writes: int) -> None:
         """Writes so often, each time to whichever node leads then."""
-        chance, deeds = random.Random(seed), self._deeds
+        chance, client_writes = random.Random(seed), self._deeds
         for _ in range(writes // CLIENTS):
             key = f"c{client}-{chance.randrange(KEYS)}"
             size = int(10 ** chance.uniform(0, 4.5))
             value = None if chance.random() < 0.15 else f"{secrets.token_hex(8)}{'x' * size}"
-            did = deeds.writes.setdefault(key, [])
+            did = client_writes.writes.setdefault(key, [])
             did.append(value)
             if self._is_acknowledged(key, value, is_once=chance.random() < 0.5):
                 with self._lock:
-                    deeds.told.append((key, len(did) - 1))
-                    os.write(self._marks, b"%d" % len(deeds.told))
+                    client_writes.told.append((key, len(did) - 1))
+                    os.write(self._marks, b"%d" % len(client_writes.told))
             else:  # the leader is gone, and perhaps this write with it
                 time.sleep(BACK_OFF_S)
 

@@ -13,7 +13,7 @@ from kv_app.replication.progress import Progress, common_prefix
 
 def welcome(**fields):
     """Returns the welcome of a follower that holds the first 20 entries of epoch 2, and no base."""
-    told: dict[str, Any] = {
+    all_fields: dict[str, Any] = {
         "node_id": "f1",
         "start_id": "s",
         "cluster_id": "c",
@@ -26,7 +26,7 @@ def welcome(**fields):
         "settled": 0,
         **fields,
     }
-    return Welcome(**told)
+    return Welcome(**all_fields)
 
 
 def base(position, forced=0):

@@ -162,7 +162,7 @@ def read_answers(sent: bytes) -> list[Answer]:
 
 
 class EchoSession:
-    """Ends a channel that does not begin with a hello, and notes how long the messages are."""
+    """Closes a channel that does not begin with a hello, and records message lengths."""
 
     def __init__(self, taken: list[int]) -> None:
         self.channel: OpenChannel

@@ -112,7 +112,7 @@ class FakeClient:
         await until(lambda: seq in self.seqs)
 
     def send(self, payload: bytes) -> None:
-        """Notes a message and lets the follower answer."""
+        """Records a message and lets the follower respond."""
         if self.closed.done():
             return
         message = decode(payload)
