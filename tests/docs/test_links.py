@@ -9,7 +9,7 @@ from tests.docs.pages import PAGES, anchors_of, links_of, name_of
 
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_every_relative_link_leads_somewhere(page):
-    """Who follows a link finds the file, and the heading that it names."""
+    """Every link leads to an existing file and heading."""
     broken: list[str] = []
     for link in links_of(page):
         path, _, anchor = link.partition("#")

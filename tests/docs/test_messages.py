@@ -24,7 +24,7 @@ from tests.docs.test_commands import (
 SOURCES = [
     path for folder in ("kv_app", "orchestration") for path in ROOT.glob(f"{folder}/**/*.py")
 ]
-# Stands for what a message puts in: a node's name, a number, an address.
+# A placeholder for a message's variable part: a node name, a number or an address.
 FILLED_IN = "7"
 # Words that follow "quorumeter" where a sentence talks about the program itself.
 PROSE = {"command", "did", "lacks", "on", "reads", "to"}

@@ -23,7 +23,7 @@ SYSTEM_ERRORS = ("No space left on device", "Input/output error")
 
 
 def metrics_of(role, data_dir):
-    """Returns the names of all that a node in a role tells."""
+    """Returns the names of all metrics that a node exports in a role."""
 
     async def collect():
         urls = ("http://f1:1",) if role is Role.LEADER else ()
@@ -63,7 +63,7 @@ def test_queries_and_alerts_ask_for_metrics_that_there_are(tmp_path):
 
 @pytest.mark.parametrize("code", [EXIT_USAGE, EXIT_STORAGE])
 def test_exit_codes_are_on_the_page(code):
-    """A supervisor is told what each means."""
+    """The page explains each one for a process supervisor."""
     assert re.search(rf"^\| {code} \| ", PAGE, re.MULTILINE)
 
 

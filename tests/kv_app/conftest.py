@@ -27,7 +27,7 @@ def folder():
 
 @pytest.fixture
 def make_network(monkeypatch):
-    """Makes a network of so many followers, through which all links connect from then on."""
+    """Creates a network of followers, through which all later links connect."""
 
     def make(followers):
         network = FakeNetwork(followers)

@@ -1,4 +1,4 @@
-"""Who may call a node: programs, and pages of its own; no other page, however it comes."""
+"""Access to a node: programs and its own pages are allowed, and all other pages are refused."""
 
 from __future__ import annotations
 
@@ -219,7 +219,7 @@ def test_name_that_is_none_of_the_nodes_is_refused_without_a_token(host):
 
 
 def test_names_that_an_operator_lists_are_held_to_with_a_token_too():
-    """Who lists names means that there are no others."""
+    """An explicit list of names excludes all others."""
     settings = Settings(cluster_token=SECRET, allowed_hosts=("store.example", ".cluster.local"))
     assert refused(settings, scope_of(("host", "store.example"))) is None
     for host in ("evil.example", "below.store.example", "cluster.local", "evil-cluster.local"):

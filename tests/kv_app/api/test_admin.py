@@ -182,7 +182,7 @@ def digest_of(body):
 
 
 def test_digest_of_a_follower_is_shown_as_it_is():
-    """What the leader tells of a follower is what the follower says."""
+    """The leader's report on a follower matches the follower's own."""
     answer = DigestAnswer(
         node_id="f1",
         role=Role.FOLLOWER,

@@ -381,7 +381,7 @@ async def test_misspelt_wish_for_a_promotion_is_malformed():
 
 
 async def test_health_and_readiness_of_a_leader_alone():
-    """Who it is, and that it can do its work."""
+    """The node's identity and readiness."""
     async with serving(node_id="n", start_id="s") as client:
         assert (await client.get("/health")).json() == {
             "status": "ok",

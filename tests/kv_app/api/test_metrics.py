@@ -1,4 +1,4 @@
-"""What a node counts, and what ``/metrics`` tells of it."""
+"""A node's counters, and how ``/metrics`` exposes them."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ async def test_writes_are_counted_by_their_outcome(make_network):
 
 
 async def test_write_that_a_follower_or_a_bug_refused_is_counted(monkeypatch):
-    """By the code that its client was told."""
+    """By the error code that the client received."""
 
     def fail(*_):
         raise RuntimeError
@@ -341,7 +341,7 @@ async def test_sync_that_failed_is_no_sync(tmp_path, monkeypatch):
 
 
 async def test_metrics_need_no_token_and_tell_nothing_of_the_data():
-    """Who scrapes them learns no key, no value and no token."""
+    """The metrics reveal no key, value or token."""
     async with serving(cluster_token="secret-token") as client:
         await client.put("/kv/secret-key", json=put_body("secret-value"))
         await client.put("/kv/x", json=put_body(), headers={"Idempotency-Key": "secret-id"})

@@ -1,4 +1,4 @@
-"""What a node tells of itself and of its data: everything, or a few numbers to compare it by."""
+"""A node's reports on itself and its data: in full, or as digests for comparison."""
 
 import json
 from types import SimpleNamespace

@@ -221,7 +221,7 @@ def test_schedule_of_a_fifo_link_keeps_the_order_of_the_pushes(due_ns):
 
 
 def test_schedule_cleared_forgets_its_items_and_its_order():
-    """A new channel starts anew: what waited on the old one holds nobody up."""
+    """A new channel starts empty, so messages queued on the old one delay nothing."""
     schedule: LinkSchedule[str] = LinkSchedule()
     schedule.push("old", 100, after_all_before=True)
     schedule.clear()

@@ -1,4 +1,4 @@
-"""Who has to agree that an epoch begins."""
+"""The electors: the nodes that must agree to begin an epoch."""
 
 from itertools import combinations
 

@@ -275,7 +275,7 @@ def test_log_has_room_exactly_when_a_trim_keeps_one_more_within_capacity(capacit
 
 
 def test_log_between_two_positions_is_all_that_is_there_ascending():
-    """Who catches up reads it part by part."""
+    """A follower that is catching up reads it in parts."""
     log = make_log(10, capacity=6)
     log.trim(10)
     assert [record.entry.seq for record in log.between(5, 8)] == [5, 6, 7, 8]
@@ -368,7 +368,7 @@ def test_entries_between_positions_far_apart_are_found_without_a_walk():
     keys=st.lists(st.integers(min_value=0, max_value=30), unique=True, max_size=12),
 )
 def test_idempotency_index_remembers_the_last_keys_and_no_others(capacity, keys):
-    """It forgets by count, oldest first; what it remembers it tells in full."""
+    """It evicts by count, oldest first, and returns complete records for the rest."""
     index = IdempotencyIndex(capacity)
     for seq, key in enumerate(keys, start=1):
         index.remember(make_record(seq, str(key)).entry)
@@ -384,7 +384,7 @@ def test_idempotency_index_remembers_the_last_keys_and_no_others(capacity, keys)
 
 
 def test_idempotency_index_keeps_the_acknowledgments_of_a_commit():
-    """A retry after the entry left the log is told what the first answer said."""
+    """A retry after the entry has left the log gets the original response."""
     index = IdempotencyIndex(1)
     index.remember(make_record(1, "a").entry)
     index.committed("a", 3)
@@ -549,7 +549,7 @@ def test_fingerprints_of_batches_are_equal_only_for_equal_changes(first, second)
 
 
 def test_garbage_collector_passes_over_what_a_full_log_holds():
-    """Else each full collection goes through all of it, and holds up every request meanwhile."""
+    """Otherwise every full garbage collection would scan all of it and stall all requests."""
     log = make_log(entries=3)
     record = log.get(1)
     assert record is not None

@@ -104,7 +104,7 @@ def test_founder_without_its_base_is_a_voter_with_an_empty_log_until_it_loses_it
 
 
 def test_strangers_count_nowhere():
-    """Who is no member was not asked for its acknowledgment."""
+    """A node that is not a member was never asked to acknowledge."""
     base = base_of(4, 3)
     some = answers(base, (1,)) | {f"http://x{index}": sealed(index, base) for index in (2, 3)}
     assert check_seal_quorum(members(4), some).voters == ("http://n1",)
@@ -153,7 +153,7 @@ def test_configuration_of_an_older_epoch_does_not_count():
     ],
 )
 def test_new_epoch_begins_with_no_more_than_who_was_sealed(wanted, asked, others, begins):
-    """Else the survivors could never write; what was wanted is not forgotten."""
+    """Otherwise the survivors could never write. The requested quorum is remembered."""
     old = Config(members(6), 1, 1, wanted)
     new = next_config(old, others, asked)
     assert (new.write_quorum, new.floor) == (begins, begins)

@@ -104,7 +104,7 @@ def test_hello_with_a_url_that_is_none_is_no_message(url):
     "url", ["http://127.0.0.1:8000", "http://[::1]:1", "http://bücher.example:80"]
 )
 def test_url_that_a_setting_may_have_is_taken_from_a_leader_too(url):
-    """What a node is told at its start it must be able to tell others."""
+    """Any setting that a node accepts at startup must be valid in messages to its peers."""
     assert base_url(url) == url
     sent = msgspec.structs.replace(hello(), leader_url=url)
     assert msgspec.msgpack.decode(encode(sent), type=LeaderMessage) == sent
@@ -221,7 +221,7 @@ def test_question_that_cannot_be_is_no_message(question):
     ids=["before", "twice", "descending", "between", "behind", "of a later epoch", "impossible"],
 )
 def test_entries_that_were_not_asked_for_are_refused(entries):
-    """A node that hands over others than it was asked for would be asked for ever."""
+    """A node that returns the wrong entries would otherwise be asked forever."""
     asked = [SeqRange(2, 4), SeqRange(8, 9)]
     check_fetched([put(2), put(4), put(8), put(9)], asked, 1)
     with pytest.raises(ProtocolViolationError, match="was not requested"):

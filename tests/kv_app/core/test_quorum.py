@@ -135,7 +135,7 @@ steps = st.one_of(
 def test_quorum_after_any_sequence_is_what_a_recount_says(
     capacity, write_quorum, sequence, *, has_disk
 ):
-    """Committed is exactly what is durable and has enough distinct followers, told once."""
+    """An entry commits, once, exactly when it is durable and on enough distinct followers."""
     pair = Pair(capacity, write_quorum, has_disk=has_disk)
     for name, *arguments in sequence:
         getattr(pair, str(name))(*arguments)
@@ -202,7 +202,7 @@ def test_entry_of_a_leader_with_a_disk_commits_when_it_is_durable_and_has_enough
 
 
 def test_lowering_k_commits_nothing_that_is_not_durable():
-    """A leader that crashed would have lost what it has told a client."""
+    """Otherwise a leader crash could lose an acknowledged write."""
     pair = Pair(NO_LIMIT, 2, has_disk=True)
     pair.append()
     pair.acknowledge(0, [(1, 1)])

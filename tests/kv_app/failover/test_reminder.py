@@ -1,4 +1,4 @@
-"""How a leader that has lost everything hears that it led: who tells it, and who acts on it."""
+"""How a leader that lost its data learns that it was the leader, and who acts on that."""
 
 from __future__ import annotations
 

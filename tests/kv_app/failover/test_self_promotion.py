@@ -71,7 +71,7 @@ async def promote_itself(node):
 
 
 def test_pauses_between_attempts_grow_and_are_never_those_of_another_node():
-    """Two nodes that try at once outbid each other; in step they would for ever."""
+    """Two concurrent attempts supersede each other, and would do so forever in lockstep."""
     first, other = FakeNode(), FakeNode()
 
     async def check():
@@ -113,7 +113,7 @@ def test_who_begins_anew_asks_whom_it_was_told_to_ask():
 
 
 def test_attempts_go_on_after_what_nobody_foresaw(caplog):
-    """A cluster would stay without a leader; the bug is in the log, and told to who asks."""
+    """The cluster would have no leader. The bug is logged and reported to the caller."""
     node = FakeNode()
     node.errors = [ValueError("a bug of the tests")]
 
@@ -144,7 +144,7 @@ def test_leader_without_data_tries_on_until_it_may_make_a_new_cluster():
 
 
 def test_follower_without_data_makes_no_new_cluster_and_tries_on():
-    """Only who was told to lead may found one."""
+    """Only a node configured as the leader may found a cluster."""
     node = FakeNode(Role.FOLLOWER)
     node.errors = [nobody_holds_data()]
 

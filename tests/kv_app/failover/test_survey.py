@@ -1,4 +1,4 @@
-"""What a promotion would come to is told by the same decision, and without a promise."""
+"""A dry run of a promotion uses the same decision logic, but makes no promise."""
 
 import pytest
 

@@ -35,7 +35,7 @@ def put(key, seq, epoch=1):
 
 
 class Shown:
-    """Stands for a replica: what it can show is what has arrived, nothing more."""
+    """Replaces a replica that can show exactly the entries that have arrived."""
 
     def __init__(self):
         self.entries: list[Entry] = []

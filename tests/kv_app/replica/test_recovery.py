@@ -255,7 +255,7 @@ async def test_leader_that_lost_its_disk_leaves_its_followers_as_they_are(make_c
 async def test_leader_with_other_followers_than_it_began_with_is_refused(
     urls, make_cluster, folder
 ):
-    """Who belongs to a cluster is in its record, and the settings do not silently change it."""
+    """Membership comes from the cluster's record, and settings do not silently change it."""
     cluster = make_cluster(2, write_quorum=0)
     leader = cluster.start()
     await until(lambda: leader.is_open)
@@ -392,7 +392,7 @@ def test_leader_that_lost_its_data_and_ended_as_a_learner_waits_and_leads_again(
 
 
 async def test_node_says_what_it_repaired_when_it_starts(folder, caplog):
-    """An unfinished write is gone, and whoever reads the log is told."""
+    """An incomplete write is discarded, and this is logged."""
     storage = open_storage(folder, "n1", Role.FOLLOWER)
     storage.notice = "incomplete 7-byte write"
     node = Node(Settings(node_id="n1", role=Role.FOLLOWER, data_dir=folder))

@@ -304,7 +304,7 @@ def test_state_that_took_a_snapshot_holds_it_and_what_is_newer(source_log, own_l
 
 
 def test_dropped_keys_are_named_and_other_buckets_left_alone():
-    """Who keeps the state on disk learns what to remove there."""
+    """The storage layer is notified of what to remove from disk."""
     state = filled([make_entry((1, 1), "a", "1"), make_entry((1, 2), NEIGHBOURS[0], None)])
     assert state.drop_missing(bucket_of(NEIGHBOURS[0]), set(), 2) == [NEIGHBOURS[0]]
     check_against(state, {"a": Version("1", 1, 1)})

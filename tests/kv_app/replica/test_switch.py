@@ -144,7 +144,7 @@ async def test_power_cut_at_any_step_leaves_the_old_log_or_the_new_base_whole(st
 @pytest.mark.parametrize("is_durable", [True, False])
 @pytest.mark.parametrize("stage", [entries_of_epoch_2, whole_of_epoch_2])
 async def test_idempotency_keys_of_what_a_base_began_without_are_forgotten(stage, *, is_durable):
-    """Else a retry would be told the position of a write that is nowhere any more."""
+    """Otherwise a retry would get the position of a write that no longer exists."""
     replica = voter_of_epoch_1(Disk())
     if not is_durable:
         replica.storage = replica.group_commit = None
@@ -162,7 +162,7 @@ async def test_idempotency_keys_of_what_a_base_began_without_are_forgotten(stage
 
 
 def quarantined_by(monkeypatch, replica, staged, record):
-    """Switches; returns position, key and value of what is kept aside."""
+    """Switches, and returns the position, key and value of each quarantined entry."""
     quarantined: list[Entry] = []
     monkeypatch.setattr(
         "kv_app.replica.rebase.quarantine", lambda *args: quarantined.extend(args[-1])

@@ -101,7 +101,7 @@ def test_others_come_between_two_long_messages():
 
 @pytest.mark.parametrize("error", [None, ConnectionResetError("reset by peer")])
 def test_connection_that_is_lost_ends_with_its_reason(error):
-    """Whoever waits for the end is told, and sending is no error any more."""
+    """Waiters are notified of the close, and sending is no longer an error."""
 
     async def check(ends):
         ends.channel.connection_lost(error)
@@ -164,7 +164,7 @@ def test_peer_gets_time_to_read_why_the_channel_was_closed(monkeypatch):
 
 
 def test_peer_that_does_not_read_is_cut_off_at_once():
-    """A farewell would wait for ever."""
+    """A closing handshake would block forever."""
 
     async def check(ends):
         ends.channel.pause_writing()

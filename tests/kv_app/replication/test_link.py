@@ -34,7 +34,7 @@ def versions_of(chunk):
 
 
 async def test_link_says_hello_with_the_token_and_the_position(make_network):
-    """The follower is told who leads what, from where; the token goes in a header."""
+    """The hello identifies the leader, its cluster and its address. The token is in a header."""
     network = make_network(1)
     network[1].is_reachable = False
     leader = network.make_leader(
@@ -241,7 +241,7 @@ async def test_snapshot_for_a_follower_that_is_lost_ends_with_the_channel(make_n
 
 
 async def test_silent_follower_is_dropped_and_tried_again(make_network):
-    """A node that hangs is as good as gone; heartbeats tell it from one with nothing to say."""
+    """A hung node counts as down. Heartbeats distinguish it from an idle one."""
     network = make_network(2)
     leader = await network.start_leader(write_quorum=0, heartbeat_timeout_s=0.04)
     network[1].is_silent = True

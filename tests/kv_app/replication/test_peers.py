@@ -70,7 +70,7 @@ async def test_epoch_that_can_not_be_is_not_promised(epoch):
 
 
 async def test_what_is_settled_is_handed_only_to_whom_it_was_promised():
-    """Who asks with another promise gets nothing, and no error that tells more."""
+    """A caller with a different promise gets no data, and an error that reveals nothing."""
     app = create_app(Settings(role=Role.FOLLOWER))
     async with started(app):
         stranger = FetchSnapshot(Promise(9, "x", "y"), app.node.replica.hard_state.incarnation)
@@ -105,7 +105,7 @@ def answering(answer):
 
 
 async def test_node_that_answers_drop_by_drop_is_waited_for_no_longer_than_one_that_is_silent():
-    """A promotion waits for all that it asks: one of them must not hold it up for ever."""
+    """A promotion waits for every node that it calls, so no node may block it forever."""
     with pytest.raises(PeerError, match=f"^{URL} did not respond within 0.01 s$"):
         await answering(Dripping()).call(URL, Probe(), 0.01)
 

@@ -23,7 +23,7 @@ async def end(leader, waiting):
 
 
 async def test_write_that_waits_has_an_unknown_outcome_at_the_end_of_its_leader(make_network):
-    """The new epoch may have it; to wait longer tells nobody anything."""
+    """The new epoch may contain the write, and waiting longer would not resolve that."""
     leader = await make_network(2).start_leader(write_quorum=2)
     record = leader.writes.append(Operation.PUT, "k", "v", None)
     waiting: asyncio.Task[object] = asyncio.create_task(leader.writes.wait_committed(record))

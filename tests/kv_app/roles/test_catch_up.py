@@ -182,7 +182,7 @@ async def test_follower_that_cannot_be_told_of_all_deletions_gets_the_whole_stat
 async def test_deletion_that_is_forgotten_while_what_changed_is_sent_makes_it_begin_anew(
     make_network, monkeypatch
 ):
-    """What is not all is never ended, so that nobody takes it for all."""
+    """An incomplete transfer is never finalized, so it cannot be mistaken for a complete one."""
     monkeypatch.setattr(catch_up, "BYTES_PER_STEP", 1)  # a message a turn
     network = make_network(1)
     leader = await network.start_leader(write_quorum=0, log_entries=4)

@@ -1,4 +1,4 @@
-"""Who waits for an entry: answers, deadlines, bounds, and those who give up."""
+"""Waiting for an entry to commit: responses, deadlines, limits and cancellation."""
 
 import asyncio
 
@@ -121,7 +121,7 @@ async def test_waits_that_are_over_make_room_for_others_behind_one_that_is_not()
 
 
 async def test_wait_past_the_limit_is_told_to_ask_again():
-    """So many wait and no more; its outcome is unknown, since the entry is in the log."""
+    """The number of waiters is limited. The outcome is unknown, since the entry is in the log."""
     waits = CommitWaits(5, 2, Clock())
     record = make_record(4)
     waiting = [start(waits, record) for _ in range(2)]
@@ -175,7 +175,7 @@ async def test_wait_that_is_cancelled_when_its_answer_is_there_is_forgotten_too(
 
 
 async def test_waits_of_a_node_that_stops_end_unknown():
-    """Each is told that the leader stopped; what was answered before keeps its answer."""
+    """Each waiter learns that the leader stopped. Earlier responses are unchanged."""
     waits = CommitWaits(5, 10, Clock())
     waiting = [start(waits, make_record(seq)) for seq in (1, 2, 3)]
     await until(lambda: len(waits) == 3)

@@ -79,7 +79,7 @@ async def test_hello_of_the_same_leader_again_is_told_what_is_held():
 
 
 async def test_hello_of_another_cluster_is_refused_and_the_data_kept():
-    """What it holds of a lost leader may be all that is left: it says so, and keeps it."""
+    """It may hold the only copy of a failed leader's data, so it reports and keeps it."""
     follower = make_follower()
     channel = await following(follower)
     await channel.ask(entries(put(1)))

@@ -157,7 +157,7 @@ async def test_channel_that_ended_before_the_sync_did_is_no_error(storage, monke
 
 
 def test_stop_makes_durable_all_that_was_taken(folder):
-    """Also what nobody was told of yet."""
+    """Including entries that were not acknowledged yet."""
 
     async def check():
         with opened(folder, node_id="f1") as storage:
@@ -338,7 +338,7 @@ async def test_key_that_was_deleted_long_before_a_snapshot_does_not_come_back_wi
 async def test_key_that_a_snapshot_has_no_more_goes_from_beneath_an_uncommitted_write_on_disk_too(
     folder, monkeypatch
 ):
-    """Else the deleted value is back after a restart, once that write is taken back."""
+    """Otherwise, once that write is rolled back, a restart would restore the deleted value."""
     monkeypatch.setattr("kv_app.storage.group_commit.CHECKPOINT_EVERY", 1)
     with opened(folder, node_id="f1") as storage:
         follower = make_follower(storage)
@@ -422,7 +422,7 @@ async def test_welcome_waits_for_the_disk_so_that_all_it_names_is_durable(storag
 async def test_channel_replaced_while_its_welcome_waits_for_the_disk_ends_like_any_other(
     storage, monkeypatch
 ):
-    """Nothing is raised into the server, and its leader is told why."""
+    """No exception reaches the server, and the leader receives the reason."""
     syncs = Syncs(storage, monkeypatch)
     follower = make_follower(storage)
     channel = Channel(follower)
@@ -445,7 +445,7 @@ async def test_channel_replaced_while_its_welcome_waits_for_the_disk_ends_like_a
 def test_channel_that_cannot_acknowledge_for_a_bug_ends_instead_of_staying_without_a_word(
     storage, monkeypatch, caplog
 ):
-    """Its heartbeats would go on, and the leader wait for ever; a new channel tries again."""
+    """Heartbeats would continue and the leader would wait forever. A new channel retries."""
     syncs = Syncs(storage, monkeypatch)
 
     def fail(_):

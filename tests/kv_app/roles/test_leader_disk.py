@@ -205,7 +205,7 @@ async def test_disk_that_fails_when_nobody_ends_the_process_is_an_error_that_is_
 
 
 def test_stop_makes_durable_all_that_was_appended(make_network, folder):
-    """Also what no follower had acknowledged: its client was told that it may commit later."""
+    """Including writes that no follower acknowledged, whose clients got an unknown outcome."""
 
     async def check():
         storage = open_storage(folder, "leader", Role.LEADER)

@@ -113,7 +113,7 @@ async def test_raise_that_is_asked_for_again_once_its_record_left_the_log_is_don
 
 
 async def test_k_that_came_back_by_itself_is_waited_for_as_if_it_were_asked_for(make_network):
-    """Who asks for what is wanted already must not be told so before it is recorded."""
+    """A request for the pending value must not succeed before that value is recorded."""
     network = make_network(3)
     leader = await start_promoted(network, Config((), 1, 1, 2))
     changes = leader.quorum_changes

@@ -15,7 +15,7 @@ LIMIT = 10
 
 
 async def test_reads_of_one_turn_share_a_round_and_later_ones_do_not():
-    """A question that was put before a read arrived tells it nothing."""
+    """A confirmation requested before a read arrived proves nothing for that read."""
     asked: list[int] = []
     confirmations = ReadIndex(asked.append, LIMIT)
     reads = [asyncio.create_task(confirmations.wait(1, LONG_S)) for _ in range(3)]

@@ -1,4 +1,4 @@
-"""Whom a leader lets in as a voter, and whose word tells it that it still leads."""
+"""Which followers a leader admits as voters, and which can confirm its leadership."""
 
 from __future__ import annotations
 

@@ -211,7 +211,7 @@ async def test_write_without_its_quorum_in_time_is_unknown_and_may_commit_later(
 
 
 async def test_waits_for_one_write_are_bounded(make_network):
-    """Retries wait beside their write, but not without end: one too many is told to ask again."""
+    """Retries wait with their write, up to a limit. Further retries are asked to try again."""
     network = make_network(1)
     leader = await network.start_leader(write_quorum=1, max_in_flight=2)
     record = put(leader, idempotency_key="once")

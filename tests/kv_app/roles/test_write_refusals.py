@@ -1,4 +1,4 @@
-"""Writes that a leader does not try: nothing is appended, and the reason is told."""
+"""Writes that a leader refuses without trying: nothing is appended, and a reason is given."""
 
 import pytest
 

@@ -183,7 +183,7 @@ async def test_refused_client_that_does_not_go_is_cut_off():
 
 
 async def test_connection_above_the_limit_is_refused_at_its_first_request():
-    """It is told that nothing was tried and which setting was exceeded; others go on."""
+    """The error says that nothing was attempted and names the limit. Other clients continue."""
     server = Server(max_connections=3)
     held = [server.connect() for _ in range(3)]
     above = server.connect()
@@ -376,7 +376,7 @@ async def test_requests_that_do_not_come_in_whole_are_bounded_together():
 
 
 async def test_stop_answers_only_the_requests_that_have_not_come_in_whole():
-    """Who was about to ask is told that nothing was tried; who waits is answered as usual."""
+    """New requests are refused as not attempted. Pending requests are answered as usual."""
     server = Server()
     half, waiting = server.connect(), server.connect()
     half.send(PUT_HEAD)

@@ -217,7 +217,7 @@ async def test_body_over_the_limit_is_refused_alike():
 
 @pytest.mark.parametrize("how", ["late", "stopped", "too many"])
 async def test_write_whose_outcome_is_unknown_is_told_alike(how, monkeypatch):
-    """The write is in the log; its client is told so, and not that it failed."""
+    """The write is in the log, so the response says that instead of reporting a failure."""
     if how == "too many":
         monkeypatch.setattr("kv_app.roles.write_path.MAX_WAITERS_PER_WRITE", 0)
     answers = []

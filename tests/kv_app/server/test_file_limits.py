@@ -12,7 +12,7 @@ UNLIMITED = -1
 
 
 class FakeSystem:
-    """Stands for the module ``resource``; grants no more than ``granted`` without saying so."""
+    """Replaces the ``resource`` module, and silently caps the limit at ``granted``."""
 
     RLIMIT_NOFILE = 7
     RLIM_INFINITY = UNLIMITED

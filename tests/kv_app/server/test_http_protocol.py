@@ -115,7 +115,7 @@ async def test_bytes_that_are_no_request_are_malformed_and_end_the_connection(da
 
 
 async def test_chunk_that_cannot_be_read_takes_its_request_from_the_application():
-    """The request was begun; its client is told, the application is not left waiting."""
+    """The request had begun, so the client gets an error and the application stops waiting."""
     server = Server()
     client = server.connect()
     client.send(CHUNKED + b"3\r\nabc\r\n")
@@ -138,7 +138,7 @@ async def test_nothing_comes_behind_a_refusal():
 
 @pytest.mark.parametrize("bad", [b"\x00\x01", CHUNKED + b"zz\r\n", PUT_HEAD[:20]])
 async def test_request_before_a_bad_one_gets_its_own_answer_first(bad):
-    """A client must never take the error of its second request for the outcome of its first."""
+    """A client must never mistake the error of its second request for the outcome of its first."""
     server = Server()
     client = server.connect()
     client.send(WAIT + bad)

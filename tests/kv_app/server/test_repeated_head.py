@@ -1,4 +1,4 @@
-"""Requests that are told by an earlier one: the parser would have found the same in them."""
+"""Requests recognized from an earlier request's head parse exactly as the parser would."""
 
 from __future__ import annotations
 
