@@ -46,35 +46,36 @@ def show(*, is_json: bool) -> int:
     if is_json:
         shown = [
             {
-                "name": story.name,
-                "engine": story.engine,
-                "title": story.title,
-                "source": story.source,
+                "name": failure.name,
+                "engine": failure.engine,
+                "title": failure.title,
+                "source": failure.source,
             }
-            for story in STORIES.values()
+            for failure in STORIES.values()
         ]
         print_json(to_json(shown).decode())
         return ExitCode.OK
     table = Table("name", "engine", "what happens", box=None, pad_edge=False)
-    for story in STORIES.values():
-        table.add_row(story.name, story.engine, story.title)
+    for failure in STORIES.values():
+        table.add_row(failure.name, failure.engine, failure.title)
     print_whole(make_console(), table)
     return ExitCode.OK
 
 
 def reproduce(names: Iterable[str], out: Path, *, is_quiet: bool, is_json: bool) -> int:
-    """Show failures one after the other, and return the worst exit code.
+    """Reproduce failures in sequence, and return the worst exit code.
 
-    A failure that cannot be shown here, such as without its engine, is skipped with a message.
+    A failure that cannot be reproduced, for example because its engine is not installed, is skipped
+    with a message.
     """
-    stories = [_find(name) for name in names]
+    failures = [_find(name) for name in names]
     codes: list[int] = []
     with SignalGuard(watch_parent=True) as guard:
-        for story in stories:
+        for failure in failures:
             try:
-                codes.append(_reproduce(story, out, guard, is_quiet=is_quiet, is_json=is_json))
+                codes.append(_reproduce(failure, out, guard, is_quiet=is_quiet, is_json=is_json))
             except ClusterError as problem:
-                tell(f"Could not reproduce {story.name}. {problem}")
+                tell(f"Could not reproduce {failure.name}. {problem}")
                 codes.append(problem.exit_code)
     return worst(codes)
 
@@ -88,25 +89,29 @@ def _find(name: str) -> Story:
 
 
 def _reproduce(
-    story: Story, out: Path, guard: SignalGuard, *, is_quiet: bool, is_json: bool
+    failure: Story, out: Path, guard: SignalGuard, *, is_quiet: bool, is_json: bool
 ) -> ExitCode:
-    if why_not := availability(find(story.engine)).why_not:
+    if why_not := availability(find(failure.engine)).why_not:
         raise ClusterError(why_not)
     run = create_run_folder(out.resolve(), GALLERY, datetime.now(UTC))
     with processes.no_child_left():
-        observation = story.play(Scene(run, guard, secrets.token_hex(16), is_quiet=is_quiet))
+        observation = failure.play(Scene(run, guard, secrets.token_hex(16), is_quiet=is_quiet))
     if observation.has_occurred:
         shutil.rmtree(run.path)
     if is_json:
-        shown = {"name": story.name, "as_told": observation.has_occurred, "seen": observation.seen}
+        shown = {
+            "name": failure.name,
+            "as_told": observation.has_occurred,
+            "seen": observation.seen,
+        }
         print_json(to_json(shown).decode())
     else:
         for text in (
-            story.title,
+            failure.title,
             *(f"  {sentence}" for sentence in observation.seen),
-            f"Documented behavior: {story.promise}",
-            f"Source: {story.source}",
-            f"How to avoid it: {story.instead}",
+            f"Documented behavior: {failure.promise}",
+            f"Source: {failure.source}",
+            f"How to avoid it: {failure.instead}",
         ):
             make_console().print(text, soft_wrap=True)
     if observation.has_occurred:
@@ -117,7 +122,7 @@ def _reproduce(
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """What a story gets to play in: a run folder, and a password for the servers."""
+    """The context of a reproduction: a run folder, and a password for the servers."""
 
     run: RunFolder
     guard: SignalGuard
@@ -129,8 +134,8 @@ class Scene:
 class Story:
     """A known failure, and what to do ``instead``.
 
-    ``promise`` is what the makers of the store say on the page ``source``. ``play`` starts a
-    cluster, and reproduces the failure.
+    ``promise`` is the behavior that the store documents on the page ``source``. ``play`` starts a
+    cluster and reproduces the failure.
     """
 
     name: str
@@ -143,7 +148,7 @@ class Story:
 
 
 # --------------------------------------------------------------------------------------------------
-# The gallery: failures that the makers of stores warn of, or that a common practice causes.
+# The gallery: failures that database vendors warn of, or that a common practice causes.
 
 FAULTS = 4
 _ASYNCHRONOUS = (
@@ -152,12 +157,12 @@ _ASYNCHRONOUS = (
 )
 
 
-# Long enough for some writes to be under way to every replica when the leader dies.
+# Long enough for some writes to be in transit to every replica when the leader fails.
 SLOW_MS = (100.0, 400.0)
 
 
 def _fail_over(
-    scene: Scene,
+    context: Scene,
     *,
     engine: str,
     k: int,
@@ -171,35 +176,37 @@ def _fail_over(
             engine=engine, followers=followers, quorums=str(k), links=same_links(1, delay_ms)
         ),
         kills=FAULTS,
-        faults="zone",  # else all that a leader had sent would arrive after its death
+        faults="zone",  # otherwise, writes in transit would still arrive after the leader fails
         rule=rule,
     )
     plan = make_plan(request, fresh_seed=secrets.randbelow(limits.SEED.high + 1))
-    outcome = run_plan(create_run(scene.run, plan), plan, scene.guard, is_quiet=scene.is_quiet)
+    outcome = run_plan(
+        create_run(context.run, plan), plan, context.guard, is_quiet=context.is_quiet
+    )
     if outcome.error is not None:
         raise outcome.error
-    (goods,) = summarise(chaos_results.read(scene.run.path)).goods
+    (durability,) = summarise(chaos_results.read(context.run.path)).goods
     seen = (
-        f"At k={k}, {goods.losing} of {count(goods.faults, 'failover')} lost data "
-        f"({goods.lost:,} of {count(goods.acknowledged, 'acknowledged write')})."
+        f"At k={k}, {durability.losing} of {count(durability.faults, 'failover')} lost data "
+        f"({durability.lost:,} of {count(durability.acknowledged, 'acknowledged write')})."
     )
-    return Observation(goods.losing > 0, [seen])
+    return Observation(durability.losing > 0, [seen])
 
 
 def _scripted(script: Callable[[ClusterContext], Observation]) -> Callable[[Scene], Observation]:
-    return lambda scene: script(
+    return lambda context: script(
         ClusterContext(
-            log_dir=scene.run.path / "nodes",
-            data_dir=scene.run.path / "data",
-            secret=scene.secret,
-            held=scene.guard.held,
+            log_dir=context.run.path / "nodes",
+            data_dir=context.run.path / "data",
+            secret=context.secret,
+            held=context.guard.held,
             say=tell,
         )
     )
 
 
 def _asynchronous(engine: str, title: str, promise: str, source: str) -> Story:
-    # One replica: of several, one would sometimes be quick enough to have all writes.
+    # With several replicas, one would sometimes be fast enough to have all writes.
     play = partial(
         _fail_over, engine=engine, k=0, rule="most-received", delay_ms=SLOW_MS, followers=1
     )

@@ -174,11 +174,13 @@ def _name_of(indexes: Sequence[int], links: Sequence[Link], noun: str) -> str:
     return f"{noun} {numbers}" + f" (zone {zones})" * bool(zones)
 
 
-def _more_than(some: int, followers: int, down: float) -> float:
-    """Return the probability that more than some followers are down, if they fail independently."""
+def _more_than(tolerated: int, followers: int, down_probability: float) -> float:
+    """Return the probability that more than `tolerated` independent followers are down."""
     return sum(
-        comb(followers, number) * down**number * (1 - down) ** (followers - number)
-        for number in range(some + 1, followers + 1)
+        comb(followers, number)
+        * down_probability**number
+        * (1 - down_probability) ** (followers - number)
+        for number in range(tolerated + 1, followers + 1)
     )
 
 
@@ -334,8 +336,8 @@ def _lost(writes: float | None, failure: str, guaranteed: Guarantees) -> str:
 def _availability_table(
     predictions: Sequence[Prediction], by_k: Mapping[int, Guarantees], assumed: Assumptions
 ) -> Table:
-    promised = [by_k[row.k] for row in predictions]
-    blocking = [[zone.zone for zone in row.zones if not zone.accepts_writes] for row in promised]
+    guaranteed = [by_k[row.k] for row in predictions]
+    blocking = [[zone.zone for zone in row.zones if not zone.accepts_writes] for row in guaranteed]
     zones = words("blocked by failure of zone", [", ".join(row) or "none" for row in blocking])
     engine, followers = assumed.engine, plural(assumed.engine.follower_noun)
     majority = " or no majority of all nodes" * engine.needs_majority
@@ -354,9 +356,9 @@ def _availability_table(
             _quorums(predictions),
             Column(
                 f"{followers} that can fail",
-                [str(row.failures_without_blocking) for row in promised],
+                [str(row.failures_without_blocking) for row in guaranteed],
             ),
-            *[zones] * bool(promised[0].zones),
+            *[zones] * bool(guaranteed[0].zones),
             Column("downtime, min/year", [estimated(row.blocked_minutes) for row in predictions]),
         ],
         caption=lambda _: caption,
@@ -367,7 +369,7 @@ def _durability(by_k: Mapping[int, Guarantees], assumed: Assumptions) -> list[st
     failures = {1: "the {leader}", 2: "the {leader} and one {follower}"}
     clauses = []
     for nodes, template in failures.items():
-        safe = [k for k, promised in by_k.items() if promised.failures_without_loss >= nodes]
+        safe = [k for k, guaranteed in by_k.items() if guaranteed.failures_without_loss >= nodes]
         failure = assumed.worded(template)
         clauses += [f"of {failure} with k={k}{' or more' * (len(safe) > 1)}" for k in safe[:1]]
     if not clauses:
@@ -384,7 +386,7 @@ def _zone_failures(by_k: Mapping[int, Guarantees], assumed: Assumptions) -> list
     home, leader = largest.zones[0].zone, engine.leader_noun
     if not largest.zones[0].keeps_writes:
         return [f"No k protects against the failure of zone {home}, which contains every node."]
-    k = next((k for k, promised in by_k.items() if promised.zones[0].keeps_writes), None)
+    k = next((k for k, guaranteed in by_k.items() if guaranteed.zones[0].keeps_writes), None)
     if k is None:
         limit = f"a write waits for at most {count(max(by_k), engine.follower_noun)}"
         return [f"The failure of zone {home} can lose acknowledged writes, because {limit}."]

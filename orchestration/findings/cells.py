@@ -1,6 +1,6 @@
 """The results of each configuration of a run, with confidence intervals and predictions.
 
-A configuration (`Cell`) is one combination of scenario, ack, rate, users and k.
+A configuration is one combination of scenario, ack, rate, users and k.
 docs/reference/run-files.md explains its fields. A result that is not valid is null, and ``remarks``
 has the reasons.
 """
@@ -49,18 +49,18 @@ RunVerdict = Literal["valid", "violated", "unknown"]
 
 
 class Latency(TrialLatency, frozen=True):
-    """One quantity in ms over trials, with their 95% intervals."""
+    """The statistics of one quantity in ms, averaged over trials, with 95% intervals."""
 
     ci95: dict[str, tuple[float, float] | None] = msgspec.field(default_factory=dict)
 
     def estimate(self, statistic: str) -> Estimate | None:
-        """Return mean, p50, p95 or p99 with its interval; None if the figure is not valid."""
+        """Return mean, p50, p95 or p99 with its interval; None if it is not valid."""
         value = getattr(self, statistic)
         return None if value is None else Estimate(value, self.ci95.get(statistic))
 
 
 class Difference(Latency, frozen=True):
-    """Paired differences to another cell, over the blocks that have a trial of both."""
+    """Paired differences from a baseline, over the blocks that have a trial of both."""
 
     against: int = 0
     blocks: int = 0
@@ -120,15 +120,15 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def cells_of(rows: Sequence[TrialRow], ack: str) -> list[Cell]:
-    """Return the cells of all trials; rows without an `ack` get this one."""
+    """Group trials into configurations. `ack` is the default for rows that have none."""
     grouped: dict[CellKey, list[TrialRow]] = {}
     for row in rows:
         grouped.setdefault(row.key, []).append(row)
-    keys = sorted(grouped, key=_order)
+    keys = sorted(grouped, key=_sort_key)
     return [
-        _cell(
+        _summarize_trials(
             grouped[key],
-            base=grouped[min((other for other in keys if other.at(key.k) == key), key=_order)],
+            base=grouped[min((other for other in keys if other.at(key.k) == key), key=_sort_key)],
             in_memory=grouped.get(replace(key, ack="memory"), []),
             ack=key.ack or ack,
         )
@@ -136,21 +136,21 @@ def cells_of(rows: Sequence[TrialRow], ack: str) -> list[Cell]:
     ]
 
 
-def _order(key: CellKey) -> tuple[object, ...]:
+def _sort_key(key: CellKey) -> tuple[object, ...]:
     """Sort key: memory before disk, then by k."""
     ack = ACKS.index(key.ack) if key.ack in ACKS else len(ACKS)
     return key.scenario, ack, key.ack, key.rate or 0.0, key.users or 0, key.k
 
 
-def _cell(
+def _summarize_trials(
     trials: list[TrialRow], *, base: list[TrialRow], in_memory: list[TrialRow], ack: str
 ) -> Cell:
     first = trials[0]
-    stamp = worst_stamp(trials)
+    status = worst_stamp(trials)
     timed = {name for name in STATISTICS if has_service_time(trials, name)}
     response = _response(trials)
     others = sorted({name for row in trials for name in row.operations} - {first.operation})
-    theory, error_ms = _theory(trials)
+    predicted, error_ms = _predict_latency(trials)
     notes = notes_on(trials)
     fewest_uncorrected = min(row.uncorrected_samples for row in trials)
     return Cell(
@@ -160,8 +160,8 @@ def _cell(
         operation=first.operation,
         rate=first.rate,
         users=first.users,
-        stamp=stamp,
-        reason="; ".join(reason.describe(first.engine) for reason in reasons_of(trials, stamp)),
+        stamp=status,
+        reason="; ".join(reason.describe(first.engine) for reason in reasons_of(trials, status)),
         trials=len(trials),
         samples=sum(row.samples for row in trials),
         headline_ok=sum(row.headline_ok for row in trials),
@@ -178,9 +178,9 @@ def _cell(
             [row.uncorrected_ms for row in trials],
             {name for name in timed if fewest_uncorrected >= samples_needed(trials)[name]},
         ),
-        theory_ms=theory,
+        theory_ms=predicted,
         theory_mean_error_ms=error_ms,
-        residual_ms=_residual(response, theory),
+        residual_ms=_overhead(response, predicted),
         cost_ms=_difference(trials, base),
         disk_cost_ms=_difference(trials, in_memory) if in_memory else None,
         operations={name: _operation(trials, name) for name in others},
@@ -189,40 +189,40 @@ def _cell(
     )
 
 
-def _latency(figures: Sequence[TrialLatency], valid: set[str]) -> Latency:
-    estimates = {name: _over_trials(figures, name) for name in STATISTICS if name in valid}
-    largest = [f.max for f in figures if f.max is not None]
+def _latency(latencies: Sequence[TrialLatency], valid: set[str]) -> Latency:
+    estimates = {name: _over_trials(latencies, name) for name in STATISTICS if name in valid}
+    largest = [trial.max for trial in latencies if trial.max is not None]
     return Latency(**_fields(estimates), max=max(largest) if valid and largest else None)
 
 
 def _fields(estimates: dict[str, Estimate | None]) -> dict[str, Any]:
     """Return the fields of a `Latency` for these estimates."""
-    known = {name: found for name, found in estimates.items() if found}
-    intervals = {name: known[name].interval if name in known else None for name in STATISTICS}
-    return {name: found.value for name, found in known.items()} | {"ci95": intervals}
+    valid = {name: statistic for name, statistic in estimates.items() if statistic}
+    intervals = {name: valid[name].interval if name in valid else None for name in STATISTICS}
+    return {name: statistic.value for name, statistic in valid.items()} | {"ci95": intervals}
 
 
-def _over_trials(figures: Sequence[TrialLatency], name: str) -> Estimate | None:
-    values = [getattr(f, name) for f in figures]
+def _over_trials(latencies: Sequence[TrialLatency], name: str) -> Estimate | None:
+    values = [getattr(trial, name) for trial in latencies]
     # An interval by Student's t may reach below 0, but a latency cannot.
     return None if None in values else estimate(values).not_below(0.0)
 
 
 def _mean_rate(rates: Sequence[float | None]) -> float | None:
-    known = [rate for rate in rates if rate is not None]
-    return sum(known) / len(known) if known else None
+    recorded = [rate for rate in rates if rate is not None]
+    return sum(recorded) / len(recorded) if recorded else None
 
 
-def _theory(trials: Sequence[TrialRow]) -> tuple[Latency, float | None]:
+def _predict_latency(trials: Sequence[TrialRow]) -> tuple[Latency, float | None]:
     """Return the predicted latency and the sampling error of its mean, if a model applies."""
     first = trials[0]
     wait = model_of(first)
     if isinstance(wait, str):
         return Latency(ci95=dict.fromkeys(STATISTICS)), None
     p50, p95, p99 = wait.percentiles_ms([50, 95, 99])
-    found = Latency(wait.mean_ms, p50, p95, p99, wait.max_ms, dict.fromkeys(STATISTICS))
+    predicted = Latency(wait.mean_ms, p50, p95, p99, wait.max_ms, dict.fromkeys(STATISTICS))
     headline_ok = sum(row.headline_ok for row in trials)
-    return found, wait.mean_error_ms(headline_ok) if headline_ok else None
+    return predicted, wait.mean_error_ms(headline_ok) if headline_ok else None
 
 
 def _response(trials: Sequence[TrialRow]) -> Latency:
@@ -231,7 +231,7 @@ def _response(trials: Sequence[TrialRow]) -> Latency:
 
 
 def _operation(trials: Sequence[TrialRow], name: str) -> Operation:
-    """Return the figures of another operation than the headline, by the same rules."""
+    """Return the results of a secondary operation, under the headline operation's rules."""
     rows = [_with_headline(row, name) for row in trials]
     errors = (Counter(row.operations[name].errors) for row in rows if name in row.operations)
     return Operation(
@@ -253,19 +253,19 @@ def _with_headline(row: TrialRow, name: str) -> TrialRow:
     )
 
 
-def _residual(response: Latency, theory: Latency) -> Latency:
-    found: dict[str, Estimate | None] = {}
+def _overhead(response: Latency, predicted: Latency) -> Latency:
+    overheads: dict[str, Estimate | None] = {}
     for name in STATISTICS:
-        measured, model = response.estimate(name), getattr(theory, name)
-        found[name] = measured.shifted(-model) if measured and model is not None else None
-    return Latency(**_fields(found))
+        measured, model = response.estimate(name), getattr(predicted, name)
+        overheads[name] = measured.shifted(-model) if measured and model is not None else None
+    return Latency(**_fields(overheads))
 
 
 def _difference(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> Difference | None:
-    """Return the paired difference to the base cell; None for that cell, or without valid figures.
+    """Return the paired difference from the baseline; None for the baseline, or if invalid.
 
-    Only blocks with a trial of both cells count. The trials of a block ran one after the other with
-    the same arrivals, so that slow changes of the machine cancel out.
+    Only blocks with a trial of both configurations count. The trials of a block ran consecutively
+    with the same arrivals, so slow drift of the machine cancels out.
     """
     if trials[0].key == base[0].key:
         return None
@@ -294,28 +294,28 @@ def _is_due_to_store(
     On a busy machine 1 ms at k=0 is invalid, but 50 ms at k=3 still cost about 49 ms more: the
     machine added at most that 1 ms.
     """
-    refusals = [found for cell in (trials, base) if (found := refusal(cell, name))]
-    if not all(found.because == "generator" or found.is_due_to_machine for found in refusals):
+    refusals = [refused for group in (trials, base) if (refused := refusal(group, name))]
+    if not all(refused.because == "generator" or refused.is_due_to_machine for refused in refusals):
         return False
-    apart_ms = sum(
+    difference_ms = sum(
         getattr(new.response_ms, name) - getattr(old.response_ms, name) for new, old in pairs
     )
-    others_ms = sum(_others_ms(new, name) - _others_ms(old, name) for new, old in pairs)
-    return not refusals or abs(others_ms) <= FOREIGN_SHARE * abs(apart_ms)
+    distortion_ms = sum(_distortion_ms(new, name) - _distortion_ms(old, name) for new, old in pairs)
+    return not refusals or abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
 
 
-def _others_ms(trial: TrialRow, name: str) -> float:
+def _distortion_ms(trial: TrialRow, name: str) -> float:
     """An upper bound of what the generator and the machine added to a response time."""
     if trial.stamp == "machine-bound":
         return getattr(trial.response_ms, name) or 0.0
     return generator_ms(trial, name)
 
 
-def response_times(rows: Sequence[TrialRow], cell: Cell) -> HdrHistogram:
-    """Return the merged response times of a cell's operation in all its trials, in ns."""
+def response_times(rows: Sequence[TrialRow], configuration: Cell) -> HdrHistogram:
+    """Return the response times of a configuration's operation over all its trials, in ns."""
     parts = [
-        row.operations[cell.operation]
+        row.operations[configuration.operation]
         for row in rows
-        if cell.has(row) and cell.operation in row.operations
+        if configuration.has(row) and configuration.operation in row.operations
     ]
     return stats.merge_histograms(response_histogram(part) for part in parts)

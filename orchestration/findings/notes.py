@@ -52,15 +52,15 @@ class Note(msgspec.Struct, frozen=True):
 
 def notes_on(trials: Sequence[TrialRow]) -> list[Note]:
     """Return the notes on the trials of one configuration."""
-    doubts = [
+    caveats = [
         *_few_samples(trials),
         *_send_lag(trials),
         *_unknown_contention(trials),
         *_replica_problems(trials),
     ]
     if isinstance(why := model_of(trials[0]), str):
-        doubts.append(Reason(Code.NO_MODEL, {"text": why}))
-    return [*_missing(trials), *(Note(reason, trials[0].engine) for reason in doubts)]
+        caveats.append(Reason(Code.NO_MODEL, {"text": why}))
+    return [*_missing(trials), *(Note(reason, trials[0].engine) for reason in caveats)]
 
 
 def why_missing(notes: Iterable[Note], statistic: str) -> str:
@@ -90,7 +90,7 @@ def merge_notes(notes: Iterable[tuple[Note, T]]) -> dict[str, list[T]]:
 
 
 def _missing(trials: Sequence[TrialRow]) -> list[Note]:
-    refusals = {name: found for name in STATISTICS if (found := refusal(trials, name))}
+    refusals = {name: refused for name in STATISTICS if (refused := refusal(trials, name))}
     mean, engine = refusals.get("mean"), trials[0].engine
     if mean is not None and mean.because not in {"generator", "absent"}:
         return [Note(reason, engine, tuple(FIGURES)) for reason in mean.reasons(trials)]
@@ -102,7 +102,7 @@ def _missing(trials: Sequence[TrialRow]) -> list[Note]:
 
 
 def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
-    """Yield a doubt about results of the first version, which needed fewer samples."""
+    """Yield a caveat on results of the first version, which required fewer samples."""
     fewest, needed_then = min(row.headline_ok for row in trials), samples_needed(trials)
     doubtful = [
         name
@@ -123,7 +123,7 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
 
 
 def _send_lag(trials: Sequence[TrialRow]) -> list[Reason]:
-    """Return a doubt about ok trials with a long lag: after a stall, or from an old version."""
+    """Return caveats on ok trials with a long lag: after a stall, or from an old version."""
     if worst_stamp(trials) != "ok":
         return []
     model = model_of(trials[0])

@@ -1,4 +1,4 @@
-"""Evaluates thresholds on a run's figures, and warns of those that a planned run cannot answer."""
+"""Evaluates thresholds on a run's results, and warns of those that a plan cannot decide."""
 
 from __future__ import annotations
 
@@ -80,34 +80,35 @@ class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def evaluate_all(
-    texts: Sequence[str], cells: Sequence[Cell], rows: Sequence[TrialRow]
+    texts: Sequence[str], configurations: Sequence[Cell], rows: Sequence[TrialRow]
 ) -> list[ThresholdResult]:
     return [
-        evaluate(threshold, cells, rows)
+        evaluate(threshold, configurations, rows)
         for threshold in parse_thresholds(texts, "A threshold of the run")
     ]
 
 
 def evaluate(
-    threshold: Threshold, cells: Sequence[Cell], rows: Sequence[TrialRow]
+    threshold: Threshold, configurations: Sequence[Cell], rows: Sequence[TrialRow]
 ) -> ThresholdResult:
     """Evaluate one threshold.
 
-    ``unknown``: a cell that it names has no valid figure. ``unclear``: the limit lies within the
-    95% interval, so the next run of the same store might be on the other side. A saturated cell
-    breaches every upper bound of a response time, since its queue grows and grows.
+    The status is ``unknown`` if a selected configuration has no valid result. It is ``unclear`` if
+    the limit lies within the 95% interval, so that another run might fall on the other side. A
+    saturated configuration breaches every upper bound on latency, because its queue grows without
+    limit.
     """
     wanted = threshold.quorums
     checks = [
-        _check(threshold, cell, [row for row in rows if cell.has(row)])
-        for cell in cells
-        if wanted is None or cell.k in wanted
+        _check(threshold, configuration, [row for row in rows if configuration.has(row)])
+        for configuration in configurations
+        if wanted is None or configuration.k in wanted
     ]
-    reason = _why_absent(wanted, {cell.k for cell in cells})
-    found: set[ThresholdStatus] = {check.status for check in checks}
+    reason = _why_absent(wanted, {configuration.k for configuration in configurations})
+    statuses: set[ThresholdStatus] = {check.status for check in checks}
     return ThresholdResult(
         text=threshold.text,
-        status=_worst(found | {"unknown"} if reason else found),
+        status=_worst(statuses | {"unknown"} if reason else statuses),
         limit=threshold.limit,
         unit=threshold.unit,
         reason=reason,
@@ -128,8 +129,8 @@ def exit_code(outcomes: Iterable[ThresholdResult]) -> ExitCode:
     return OF_THRESHOLD[_worst({outcome.status for outcome in outcomes})]
 
 
-def _worst(found: set[ThresholdStatus]) -> ThresholdStatus:
-    return next((status for status in _WORST_FIRST if status in found), "passed")
+def _worst(statuses: set[ThresholdStatus]) -> ThresholdStatus:
+    return next((status for status in _WORST_FIRST if status in statuses), "passed")
 
 
 def _why_absent(wanted: Sequence[int] | None, measured: set[int]) -> str:
@@ -139,19 +140,21 @@ def _why_absent(wanted: Sequence[int] | None, measured: set[int]) -> str:
     return "" if measured else "nothing was measured"
 
 
-def _check(threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]) -> Check:
-    value = _measure(threshold, cell, trials)
+def _check(threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]) -> Check:
+    value = _measure(threshold, configuration, trials)
     if isinstance(value, _Unmeasured):
         is_latency_limit = threshold.is_response_time and threshold.is_upper_bound
         return Check(
-            **asdict(cell.key),
-            status="breached" if is_latency_limit and cell.stamp == "saturated" else "unknown",
+            **asdict(configuration.key),
+            status="breached"
+            if is_latency_limit and configuration.stamp == "saturated"
+            else "unknown",
             reason=f"{value.obstacle}: {value.details}",
             obstacle=value.obstacle,
         )
     answers = {threshold.is_met_by(end) for end in (value.value, *(value.interval or ()))}
     return Check(
-        **asdict(cell.key),
+        **asdict(configuration.key),
         status="unclear" if len(answers) > 1 else "passed" if answers.pop() else "breached",
         measured=value.value,
         ci95=value.interval,
@@ -159,61 +162,65 @@ def _check(threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]) -> Chec
 
 
 def _measure(
-    threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]
+    threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
     """Return the configuration's result in the threshold's unit, or why there is none."""
     if threshold.is_response_time:
-        return _response_time(threshold, cell, trials)
-    value = _rate(cell, trials) if threshold.quantity == "rate" else _error_percent(trials)
-    if not _is_valid(threshold, cell, value):
-        return _Unmeasured(cell.stamp, cell.reason)
+        return _response_time(threshold, configuration, trials)
+    value = _rate(configuration, trials) if threshold.quantity == "rate" else _error_percent(trials)
+    if not _is_valid(threshold, configuration, value):
+        return _Unmeasured(configuration.stamp, configuration.reason)
     return value or _Unmeasured("no data", Reason(Code.NONE_FINISHED).describe())
 
 
-def _is_valid(threshold: Threshold, cell: Cell, found: Estimate | None) -> bool:
-    """Whether a rate or a share of errors is valid, for which the cell need not be ok.
+def _is_valid(threshold: Threshold, configuration: Cell, measured: Estimate | None) -> bool:
+    """Whether a throughput or an error rate is valid, which does not require the status ok.
 
-    Both are valid if the store was overloaded or the machine busy. The errors of an invalid cell
-    can breach a threshold but not pass it, since there may have been more than were counted.
+    Both are valid if the store was overloaded or the machine was busy. The errors of an invalid
+    configuration can breach a threshold but not pass it, because some may not have been counted.
     """
-    if cell.stamp == "invalid" and threshold.quantity == "errors" and found is not None:
-        return not threshold.is_met_by(found.value)
-    return cell.stamp in {"ok", "saturated", "machine-bound"}
+    if configuration.stamp == "invalid" and threshold.quantity == "errors" and measured is not None:
+        return not threshold.is_met_by(measured.value)
+    return configuration.stamp in {"ok", "saturated", "machine-bound"}
 
 
 def _error_percent(trials: Sequence[TrialRow]) -> Estimate | None:
-    """The share of due requests that failed."""
-    good = sum(row.samples for row in trials)
-    bad = sum(sum(row.errors.values()) + row.dropped + row.unfinished for row in trials)
-    return Estimate(100 * bad / (good + bad), None) if good + bad else None
+    """Return the percentage of scheduled requests that failed."""
+    succeeded = sum(row.samples for row in trials)
+    failed = sum(sum(row.errors.values()) + row.dropped + row.unfinished for row in trials)
+    return Estimate(100 * failed / (succeeded + failed), None) if succeeded + failed else None
 
 
-def _rate(cell: Cell, trials: Sequence[TrialRow]) -> Estimate | None:
-    """The achieved rate.
+def _rate(configuration: Cell, trials: Sequence[TrialRow]) -> Estimate | None:
+    """Return the achieved rate.
 
-    If the store kept up with an open loop, that is the planned rate less failures. The number of
-    answers in the window varies with the requests in flight at its ends: at a planned rate of
-    100/s, chance would decide "rate >= 100/s".
+    If the store kept up with an open loop, this is the planned rate minus failures. The number of
+    responses in the window varies with the requests in flight at its ends, so at a planned rate of
+    100/s, noise would decide "rate >= 100/s".
     """
-    if cell.rate is not None and cell.stamp == "ok" and all(row.offered for row in trials):
-        return estimate([cell.rate * row.samples / row.offered for row in trials])
+    if (
+        configuration.rate is not None
+        and configuration.stamp == "ok"
+        and all(row.offered for row in trials)
+    ):
+        return estimate([configuration.rate * row.samples / row.offered for row in trials])
     rates = [row.achieved_rate for row in trials if row.achieved_rate is not None]
     return estimate(rates) if len(rates) == len(trials) else None
 
 
 def _response_time(
-    threshold: Threshold, cell: Cell, trials: Sequence[TrialRow]
+    threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
-    name, operation = threshold.quantity, threshold.operation or cell.operation
-    if cell.stamp != "ok":
-        return _Unmeasured(cell.stamp, cell.reason)
-    if operation == cell.operation:
+    name, operation = threshold.quantity, threshold.operation or configuration.operation
+    if configuration.stamp != "ok":
+        return _Unmeasured(configuration.stamp, configuration.reason)
+    if operation == configuration.operation:
         reported = name if name in FIGURES else _next_lower(name)
-        value: float | None = getattr(cell.response_ms, reported)
+        value: float | None = getattr(configuration.response_ms, reported)
         if value is None:
-            return _Unmeasured(f"no {reported}", why_missing(cell.remarks, reported))
+            return _Unmeasured(f"no {reported}", why_missing(configuration.remarks, reported))
         if reported == name:
-            return Estimate(value, cell.response_ms.ci95.get(name))
+            return Estimate(value, configuration.response_ms.ci95.get(name))
     parts = [row.operations.get(operation) or OperationRow() for row in trials]
     fewest, needed = min(part.ok for part in parts), samples_needed(name)
     if fewest < needed:
@@ -230,14 +237,16 @@ def samples_needed(quantity: str) -> int:
 
 
 def level_of(quantity: str) -> Decimal | None:
-    """99.9 for p99.9; None for a quantity that is no percentile."""
+    """99.9 for p99.9; None for a quantity that is not a percentile."""
     return Decimal(quantity[1:]) if quantity[1:2].isdigit() else None
 
 
 def _next_lower(percentile: str) -> str:
     """The nearest reported statistic below a percentile, p99 for p99.9; it has to be valid too."""
     level = level_of(percentile) or 0
-    lower = [name for name in STATISTICS if (known := level_of(name)) and known <= level]
+    lower = [
+        name for name in STATISTICS if (other_level := level_of(name)) and other_level <= level
+    ]
     return lower[-1] if lower else STATISTICS[0]
 
 
@@ -258,26 +267,26 @@ def result_line(outcomes: Sequence[ThresholdResult]) -> str:
     result = result_of(outcomes)
     if result is None:
         return ""
-    found = Counter(outcome.status for outcome in outcomes)
-    first, *others = [(found[status], status) for status in _WORST_FIRST if found[status]]
+    totals = Counter(outcome.status for outcome in outcomes)
+    first, *others = [(totals[status], status) for status in _WORST_FIRST if totals[status]]
     rest = "".join(f", {number} {status}" for number, status in others)
     word = "FAILED" if result == "failed" else result
     return f"{word}, {count(first[0], 'threshold')} {first[1]}{rest}"
 
 
 def finding(outcome: ThresholdResult) -> str:
-    """Return the cells that did not pass, or else the one that is closest to the limit."""
+    """Describe the configurations that did not pass, or else the one closest to the limit."""
     named = list(zip(labels(outcome.checks), outcome.checks, strict=True))
     if outcome.status == "passed":
         name, check = min(named, key=lambda pair: abs((pair[1].measured or 0.0) - outcome.limit))
         rest = (
             f" (of {len(named)} configurations, the closest to the limit)" if len(named) > 1 else ""
         )
-        return f"{_figure_in_words(check, outcome)} at {name}{rest}"
+        return f"{_describe_value(check, outcome)} at {name}{rest}"
     decisive = [
         f"no result at {name} ({check.obstacle})"
         if check.measured is None
-        else f"{_figure_in_words(check, outcome)} at {name}"
+        else f"{_describe_value(check, outcome)} at {name}"
         for status in ("breached", "unknown", "unclear")
         for name, check in named
         if check.status == status
@@ -286,48 +295,48 @@ def finding(outcome: ThresholdResult) -> str:
 
 
 def details(outcome: ThresholdResult) -> str:
-    """Return a line for each cell of the threshold: its status with the figure or the reason."""
+    """Return a line per configuration: its status, and the measured value or the reason."""
     lines = [
         f"{name}: {check.status}, "
-        f"{check.reason if check.measured is None else _figure_in_words(check, outcome)}"
+        f"{check.reason if check.measured is None else _describe_value(check, outcome)}"
         for name, check in zip(labels(outcome.checks), outcome.checks, strict=True)
     ]
     return "\n".join([*lines, *filter(None, [outcome.reason])])
 
 
-def _figure_in_words(check: Check, outcome: ThresholdResult) -> str:
+def _describe_value(check: Check, outcome: ThresholdResult) -> str:
     """Return "45.2 ±1.3 ms", and whether the limit lies within that interval."""
-    found = Estimate(check.measured or 0.0, check.ci95)
+    measured = Estimate(check.measured or 0.0, check.ci95)
     unit = " ms" if outcome.unit == "ms" else outcome.unit
-    text = with_interval(found, _decimals(found.value, outcome)) + unit
+    text = with_interval(measured, _decimals(measured.value, outcome)) + unit
     return f"{text} (the 95% CI includes the limit)" if check.status == "unclear" else text
 
 
-def _decimals(figure: float, outcome: ThresholdResult) -> int:
-    """Return how many decimals show on which side of the limit the figure lies."""
+def _decimals(measured: float, outcome: ThresholdResult) -> int:
+    """Return how many decimals show on which side of the limit the value lies."""
     limit = outcome.limit
-    least = latency_decimals([figure]) if outcome.unit == "ms" else decimals_for([figure])
+    least = latency_decimals([measured]) if outcome.unit == "ms" else decimals_for([measured])
     for decimals in range(least, MOST_DECIMALS):
-        shown = round(figure, decimals)
-        if (shown > limit, shown < limit) == (figure > limit, figure < limit):
+        shown = round(measured, decimals)
+        if (shown > limit, shown < limit) == (measured > limit, measured < limit):
             return decimals
     return MOST_DECIMALS
 
 
 # --------------------------------------------------------------------------------------------------
-# Warnings before a run: figures that it cannot measure, and limits that it cannot meet.
+# Warnings before a run: statistics that it cannot measure, and limits that it cannot meet.
 
 # Stands for all latencies: a mean needs the fewest samples, one per trial.
 ANY_LATENCY: Final = Threshold("mean", "<", math.inf, "s")
 
 
 def foreseen(scenario: Scenario) -> list[str]:
-    """Return sentences on what a run cannot find out, each with a remedy."""
+    """Return warnings on what a planned run cannot determine, each with a remedy."""
     return [*_too_slow(scenario), *_too_short(scenario)]
 
 
 def _too_short(scenario: Scenario) -> Iterator[str]:
-    """Yield the figures for which trials may have too few requests."""
+    """Yield a warning for each statistic for which trials may have too few requests."""
     if scenario.rate_per_s is None or scenario.duration_s is None:
         return  # the number of requests is not known
     shares = scenario.shares
@@ -342,9 +351,9 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
         needed = samples_needed(threshold.quantity)
         requests = requests_needed(needed, shares[operation], scenario.arrivals)
         if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
-            what = OPERATIONS[operation].plural if needed > 1 else OPERATIONS[operation].singular
+            noun = OPERATIONS[operation].plural if needed > 1 else OPERATIONS[operation].singular
             yield (
-                f"{risk}, because the {threshold.quantity} requires {needed:,} {what} per trial. "
+                f"{risk}, because the {threshold.quantity} requires {needed:,} {noun} per trial. "
                 f"Pass --duration {math.ceil(needed_s)}s or more."
             )
 
@@ -359,7 +368,7 @@ def _too_slow(scenario: Scenario) -> Iterator[str]:
         QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
         for k in scenario.quorums
     ]
-    for what, limit, remedy in _limits(scenario):
+    for consequence, limit, remedy in _limits(scenario):
         late = [
             wait.write_quorum
             for wait in waits
@@ -367,7 +376,7 @@ def _too_slow(scenario: Scenario) -> Iterator[str]:
         ]
         if late:
             yield (
-                f"At k={format_quorums(late)}, {what}, because the link delays alone exceed "
+                f"At k={format_quorums(late)}, {consequence}, because the link delays alone exceed "
                 f"{exact(limit.value)} {limit.written_unit}. Use a smaller --delay{remedy}."
             )
 
@@ -377,8 +386,8 @@ def _limits(scenario: Scenario) -> Iterator[tuple[str, Threshold, str]]:
     yield "writes will time out", Threshold("p99", "<=", STORE_TIMEOUT_S, "s"), ""
     if scenario.users and scenario.warmup_s and scenario.duration_s:
         trial_s = scenario.warmup_s + scenario.duration_s
-        what = "trials will end before clients receive their first response"
-        yield what, Threshold("mean", "<", trial_s, "s"), " or a longer --duration"
+        consequence = "trials will end before clients receive their first response"
+        yield consequence, Threshold("mean", "<", trial_s, "s"), " or a longer --duration"
     for limit in parse_thresholds(scenario.thresholds, "--threshold"):
         if limit.is_response_time and limit.is_upper_bound and limit.operation in {"", "write"}:
             yield f"the threshold {limit.text} is unlikely to be met", limit, " or a higher limit"

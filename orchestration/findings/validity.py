@@ -41,14 +41,14 @@ STAMPS_OF_RATES: frozenset[Stamp] = frozenset({"ok", "machine-bound"})
 
 
 class Refusal(NamedTuple):
-    """Why a figure is not valid.
+    """Why a statistic is not valid.
 
     Attributes:
-        because: A trial was not ok; had too few samples; did not record the figure; too much of it
-            is due to the load generator; or trials are of different operations, which have no
-            common latency.
-        fewest: The samples of the trial that had fewest.
-        late: The share of the figure that the load generator has added.
+        because: A trial was not ok, had too few samples, or did not record the statistic; the load
+            generator caused too much of it; or the trials measured different operations, whose
+            latencies cannot be combined.
+        fewest: The smallest number of samples in any trial.
+        late: The fraction of the statistic that the load generator added.
     """
 
     because: Because
@@ -89,14 +89,14 @@ def worst_stamp(trials: Sequence[TrialRow]) -> Stamp:
 
 
 def figure_of(row: TrialRow, name: str) -> float | None:
-    """Return one of a trial's figures: a response time in ms, or its `RATE`."""
-    figures = row if name == RATE else row.response_ms
-    value: float | None = getattr(figures, name)
+    """Return one metric of a trial: a response time in ms, or its `RATE`."""
+    source = row if name == RATE else row.response_ms
+    value: float | None = getattr(source, name)
     return value
 
 
 def samples_needed(trials: Sequence[TrialRow]) -> Mapping[str, int]:
-    """Return the samples per trial that each statistic of a cell needs.
+    """Return the samples per trial that each statistic of a configuration requires.
 
     Trials of the first version keep its smaller numbers, so that published results stay valid.
     """
@@ -105,39 +105,39 @@ def samples_needed(trials: Sequence[TrialRow]) -> Mapping[str, int]:
 
 
 def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
-    """Return why a figure of a cell is not valid; None if it is.
+    """Return why a metric of a configuration is not valid; None if it is.
 
     Args:
-        trials: Of one cell, at least one.
+        trials: The trials of one configuration; at least one.
         name: A response time's statistic, or `RATE`.
     """
-    stamp, fewest = worst_stamp(trials), min(row.headline_ok for row in trials)
+    status, fewest = worst_stamp(trials), min(row.headline_ok for row in trials)
     needed, is_rate = samples_needed(trials).get(name, 1), name == RATE
     late = 0.0 if is_rate else generator_share(trials, name)
-    found: dict[Because, bool] = {
-        "stamp": stamp not in (STAMPS_OF_RATES if is_rate else {"ok"}),
+    applies: dict[Because, bool] = {
+        "stamp": status not in (STAMPS_OF_RATES if is_rate else {"ok"}),
         "operations": not is_rate and len({row.operation for row in trials}) > 1,
         "samples": fewest < needed,
         "generator": late > FOREIGN_SHARE,
         "absent": any(figure_of(row, name) is None for row in trials),
     }
-    because = next((why for why, is_true in found.items() if is_true), None)
-    return because and Refusal(because, stamp, fewest, needed, late)
+    because = next((why for why, is_true in applies.items() if is_true), None)
+    return because and Refusal(because, status, fewest, needed, late)
 
 
 def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
-    """Return whether a cell's service time is valid; late sending does not affect it."""
-    found = refusal(trials, name)
-    if found is not None and found.because != "generator":
+    """Return whether a configuration's service time is valid; send delay does not affect it."""
+    refused = refusal(trials, name)
+    if refused is not None and refused.because != "generator":
         return False
     service_ms = sum(getattr(row.service_ms, name) or 0.0 for row in trials)
     late_ms = sum(getattr(row.receive_delay_ms, name) or 0.0 for row in trials)
     return late_ms <= FOREIGN_SHARE * service_ms
 
 
-def reasons_of(trials: Sequence[TrialRow], stamp: Stamp) -> list[Reason]:
+def reasons_of(trials: Sequence[TrialRow], status: Stamp) -> list[Reason]:
     """Return the distinct reasons of the trials with this status; none if it is ok."""
-    causes = [row.cause for row in trials if row.stamp == stamp != "ok"]
+    causes = [row.cause for row in trials if row.stamp == status != "ok"]
     recorded = [cause for cause in causes if cause.code != Code.UNRECORDED] or causes
     return [reason for reason, _ in merge_reasons((cause, None) for cause in recorded)]
 
@@ -150,24 +150,25 @@ _NOT_ABOUT_THE_STORE = frozenset({Code.ENDED_EARLY, Code.WRITES_MISSING, Code.OT
 
 
 def judge_answers(row: TrialRow, objective: Threshold) -> Answer:
-    """Return whether a trial met an objective for the response time; void if that is unknown.
+    """Return whether a trial met a latency SLO, or "void" if that is unknown.
 
-    A late generator and a busy machine only make figures worse, so an objective that was met in
-    spite of them is met. The store missed the others, unless the generator caused more than a fifth
-    of the figure, or was late while requests failed or queued: it may have caused that, too.
+    Generator lag and a busy machine can only increase latency, so an SLO that was met despite them
+    counts as met. A miss is attributed to the store, with two exceptions: the generator caused more
+    than a fifth of the latency, or it lagged while requests failed or queued, which it may have
+    caused.
     """
     name, is_late = objective.quantity, row.stamp == "generator-bound"
     if is_late and not _has_kept_up(row):
         return "generator-bound"
     if row.stamp == "saturated" or has_failed(row):
         return "missed"
-    judged = row if row.stamp == "invalid" else replace(row, stamp="ok")
-    why = refusal([judged], name)
-    if why is not None and why.because != "generator":
+    checked = row if row.stamp == "invalid" else replace(row, stamp="ok")
+    refused = refusal([checked], name)
+    if refused is not None and refused.because != "generator":
         return "void"
     if objective.is_met_by(getattr(row.response_ms, name)):
         return "met"
-    return "generator-bound" if is_late or why is not None else "missed"
+    return "generator-bound" if is_late or refused is not None else "missed"
 
 
 def _has_kept_up(row: TrialRow) -> bool:
@@ -183,8 +184,8 @@ def has_failed(row: TrialRow) -> bool:
     if not has_many_errors(failed, row.samples):
         return False
     is_differing = row.parity.status in {"error", "mismatch"}
-    is_spoilt = row.cause.code in _NOT_ABOUT_THE_STORE or is_differing
-    return row.stamp in {"ok", "machine-bound"} or (row.stamp == "invalid" and not is_spoilt)
+    has_other_cause = row.cause.code in _NOT_ABOUT_THE_STORE or is_differing
+    return row.stamp in {"ok", "machine-bound"} or (row.stamp == "invalid" and not has_other_cause)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -204,7 +205,7 @@ def model_of(row: TrialRow) -> QuorumWait | str:
             "There is no predicted latency, because the model assumes one message per write, and "
             f"the links carried {messages:.2f} messages per write."
         )
-    # Evenly spaced are only the writes of one process. Old runs do not name their workload ("").
+    # Only the writes of a single process are evenly spaced. Old runs have the workload "".
     rate = row.rate if row.workload in {"", "writes"} and row.processes == 1 else None
     links = row.links or (row.delay_ms and same_links(row.followers, row.delay_ms))
     if links:

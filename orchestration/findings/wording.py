@@ -54,15 +54,15 @@ def load(row: TrialRow) -> str:
     return "closed loop"
 
 
-def delays(of: TrialRow | ClusterSpec) -> str:
+def delays(source: TrialRow | ClusterSpec) -> str:
     """Return the link delays: "simulated link delays of 0 to 100 ms"."""
-    if of.delay_ms is None:
+    if source.delay_ms is None:
         return "the cluster's own link delays"
-    low, high = (exact(round(end, 3)) for end in of.delay_ms)
-    if not of.delay_ms[1]:
+    low, high = (exact(round(end, 3)) for end in source.delay_ms)
+    if not source.delay_ms[1]:
         return "no link delays"
-    varies = ", depending on the link" * (len({*of.links}) > 1)
-    order = " (FIFO)" * (of.delay_model == "fifo")
+    varies = ", depending on the link" * (len({*source.links}) > 1)
+    order = " (FIFO)" * (source.delay_model == "fifo")
     return (
         f"simulated link delays of {low if low == high else f'{low} to {high}'} ms{varies}{order}"
     )
@@ -115,8 +115,8 @@ def cores(manifest: Manifest) -> str:
 
 def trials(rows: Sequence[TrialRow]) -> str:
     """Return "3 trials of 4 s per k", or "3 trials per k" if a number of writes ended them."""
-    per_cell = Counter(row.key for row in rows).values()
-    fewest, most = min(per_cell), max(per_cell)
+    trial_counts = Counter(row.key for row in rows).values()
+    fewest, most = min(trial_counts), max(trial_counts)
     number = count(most, "trial") if fewest == most else f"{fewest} to {most} trials"
     length = f" of {exact(duration_s)} s" if (duration_s := rows[0].duration_s) else ""
     return f"{number}{length} per k"
@@ -142,16 +142,16 @@ def measured_again(run: Run) -> list[str]:
     return [" ".join([total, *details])]
 
 
-def machine_line(known: Mapping[str, Any]) -> str:
-    """Return processor, cores, memory and kernel in a line; empty if unknown."""
-    cores = known.get("cores")
-    memory = known.get("memory_gib")
+def machine_line(machine: Mapping[str, Any]) -> str:
+    """Return the CPU, cores, memory and kernel on one line; empty if unknown."""
+    cores = machine.get("cores")
+    memory = machine.get("memory_gib")
     parts = [
-        str(known.get("cpu") or ""),
+        str(machine.get("cpu") or ""),
         count(int(cores), "core") if cores else "",
-        f"CPU limit {exact(quota)}" if (quota := known.get("cpu_quota")) else "",
+        f"CPU limit {exact(quota)}" if (quota := machine.get("cpu_quota")) else "",
         f"{memory:.0f} GiB" if memory else "",
-        str(known.get("kernel") or ""),
+        str(machine.get("kernel") or ""),
     ]
     return ", ".join(part for part in parts if part)
 
@@ -178,7 +178,7 @@ def _progress(run: Run) -> str:
 
 
 def footnote(run: Run, how: str = "") -> str:
-    """Return the conditions for below a chart; ``how`` replaces the words on load and trials."""
+    """Return a chart's footnote on the conditions; ``how`` replaces the load and the trials."""
     manifest = run.manifest
     sentences = [] if manifest.status == "complete" else [f"{_progress(run)}."]
     if run.rows:
@@ -197,13 +197,13 @@ def footnote(run: Run, how: str = "") -> str:
 
 
 def differing(
-    one: Mapping[str, Any], other: Mapping[str, Any], free: Collection[str] = ()
+    first: Mapping[str, Any], other: Mapping[str, Any], free: Collection[str] = ()
 ) -> dict[str, tuple[str, str]]:
     """Return the settings that differ, {"delay_ms": ("0:50", "0:100")}, but not those in ``free``.
 
     A setting that only one of them has does not count.
     """
-    both = {name: (_text(one[name]), _text(other[name])) for name in one if name in other}
+    both = {name: (_text(first[name]), _text(other[name])) for name in first if name in other}
     return {name: texts for name, texts in both.items() if name not in free and len({*texts}) > 1}
 
 
@@ -216,47 +216,47 @@ def _text(value: Any) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# Names of cells, as short as possible within one run.
+# Names of configurations, as short as possible within one run.
 
 
-def labels(cells: Sequence[CellKey]) -> list[str]:
-    """Return "k=3" for each cell, or "k=3, fsync" where they differ in more than k."""
+def labels(keys: Sequence[CellKey]) -> list[str]:
+    """Return "k=3" for each configuration, or "k=3, fsync" if they differ in more than k."""
     parts = [
-        [f"k={cell.k}" for cell in cells],
-        [cell.scenario for cell in cells],
-        [cell.ack for cell in cells],
-        ["" if cell.rate is None else f"{exact(cell.rate)}/s" for cell in cells],
-        ["" if cell.users is None else count(cell.users, "client") for cell in cells],
+        [f"k={key.k}" for key in keys],
+        [key.scenario for key in keys],
+        [key.ack for key in keys],
+        ["" if key.rate is None else f"{exact(key.rate)}/s" for key in keys],
+        ["" if key.users is None else count(key.users, "client") for key in keys],
     ]
     distinct = [texts for index, texts in enumerate(parts) if not index or len(set(texts)) > 1]
     return [", ".join(filter(None, texts)) for texts in zip(*distinct, strict=True)]
 
 
 def listed(named: Collection[CellKey], *, among: Sequence[CellKey]) -> str:
-    """Return some of the cells of a run: "k=1, 2", or "k=1, memory; k=2, fsync"."""
-    if len({(cell.scenario, cell.ack, cell.rate, cell.users) for cell in among}) == 1:
-        return f"k={', '.join(str(cell.k) for cell in among if cell in named)}"
+    """Name some configurations of a run: "k=1, 2", or "k=1, memory; k=2, fsync"."""
+    if len({(key.scenario, key.ack, key.rate, key.users) for key in among}) == 1:
+        return f"k={', '.join(str(key.k) for key in among if key in named)}"
     names = zip(among, labels(among), strict=True)
-    return "; ".join(name for cell, name in names if cell in named)
+    return "; ".join(name for key, name in names if key in named)
 
 
 # --------------------------------------------------------------------------------------------------
-# Numbers as people read them: as many digits as carry meaning.
+# Formats estimates with their confidence intervals.
 
 
-def with_interval(found: Estimate | None, decimals: int, *, sign: bool = False) -> str:
+def with_interval(estimate: Estimate | None, decimals: int, *, sign: bool = False) -> str:
     """Return "50.2 ±1.3"; without the interval for one trial, a dash for None.
 
     An interval that was cut off at 0 is not symmetric: "23.7 (0.0 to 59.8)".
     """
-    if found is None:
+    if estimate is None:
         return ABSENT
-    text = fixed(found.value, decimals, sign=sign)
-    half = found.half_width
-    if found.interval is None or half is None:
+    text = fixed(estimate.value, decimals, sign=sign)
+    half = estimate.half_width
+    if estimate.interval is None or half is None:
         return text
-    low, high = found.interval
-    if low == 0.0 and found.value < half:
+    low, high = estimate.interval
+    if low == 0.0 and estimate.value < half:
         return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
     # A margin that is rounded to 0 would claim that there is no uncertainty.
     return f"{text} ±{fixed(half and max(half, 10.0**-decimals), decimals)}"

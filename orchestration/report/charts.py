@@ -3,8 +3,8 @@
 Figures are made and saved without pyplot, which keeps global state. Blue and vermillion come from
 Okabe and Ito's palette for color-blind readers; vermillion is darker here, so that it suits text.
 
-matplotlib takes half a second to import, so only functions that draw do so. Before any of them,
-`new_figure` or `style` has to import it: these leave out the user's settings.
+matplotlib takes half a second to import, so it is imported only in functions that draw. The first
+import must be that of `new_figure` or `style`, which ignore the user's settings.
 """
 # ruff: noqa: PLC0415 - see above
 
@@ -93,9 +93,9 @@ def _import_matplotlib() -> None:
     if "matplotlib" in sys.modules:
         return
     backend = os.environ.pop("MPLBACKEND", None)
-    found = find_spec("matplotlib")
+    module_spec = find_spec("matplotlib")
     try:
-        with chdir(Path(found.origin or "").parent / "mpl-data" if found else Path()):
+        with chdir(Path(module_spec.origin or "").parent / "mpl-data" if module_spec else Path()):
             import matplotlib as mpl  # noqa: F401
     finally:
         if backend is not None:
@@ -133,10 +133,10 @@ def style() -> Iterator[None]:
 
 def to_png(figure: Figure) -> bytes:
     with style():
-        _, whole = _arrange(figure)
-        about = {"Software": MADE_BY}
+        _, image = _arrange(figure)
+        metadata = {"Software": MADE_BY}
         return _saved(
-            figure, format="png", bbox_inches=whole, dpi=PNG_DOTS_PER_INCH, metadata=about
+            figure, format="png", bbox_inches=image, dpi=PNG_DOTS_PER_INCH, metadata=metadata
         )
 
 
@@ -146,10 +146,10 @@ def to_svg(figure: Figure) -> bytes:
     The attribute ``data-plot`` is the view box without title, subtitle and footnote.
     """
     with style():
-        plot, whole = _arrange(figure)
-        about = {"Date": None, "Creator": None}
-        svg = _saved(figure, format="svg", bbox_inches=whole, metadata=about).decode()
-    inches = (plot.x0 - whole.x0, whole.y1 - plot.y1, plot.width, plot.height)
+        plot, image = _arrange(figure)
+        metadata = {"Date": None, "Creator": None}
+        svg = _saved(figure, format="svg", bbox_inches=image, metadata=metadata).decode()
+    inches = (plot.x0 - image.x0, image.y1 - plot.y1, plot.width, plot.height)
     box = " ".join(f"{length * POINTS_PER_INCH:.1f}" for length in inches)
     # Tick labels are created while the figure is drawn, so `_arrange` cannot clean them.
     return printable(svg).replace("<svg ", f'<svg data-plot="{box}" ', 1).encode()
@@ -332,13 +332,13 @@ TICK_PERCENTS = (0, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 99.999)
 
 
 def curve_of(histogram: HdrHistogram) -> tuple[np.ndarray, np.ndarray]:
-    """Return shares of all writes, and the latencies in ms that these do not exceed."""
+    """Return cumulative fractions of all writes, and the latency in ms at each."""
     lowest, width, counts = stats.filled_buckets(histogram)
     below = np.cumsum(counts)
     total = below[-1] if len(below) else 0
-    kept = below <= total - SAMPLES_BEYOND
+    is_drawn = below <= total - SAMPLES_BEYOND
     latency_ms = (lowest + width - 1) / stats.NS_PER_MS
-    return below[kept] / max(total, 1), latency_ms[kept]
+    return below[is_drawn] / max(total, 1), latency_ms[is_drawn]
 
 
 def set_percent_axis(axes: Axes, furthest: float, ticks: Sequence[float] = TICK_PERCENTS) -> None:

@@ -34,10 +34,10 @@ class Column:
 
     Attributes:
         is_number: Numbers line up on the right.
-        rank: A narrow terminal leaves out columns of the highest rank first, and never rank 0.
+        rank: A narrow terminal omits columns of the highest rank first, and never rank 0.
         plain: True if the caption says the same in words, such as "No errors".
         is_key: Whether the column names the row.
-        tones: The colours of some of its texts.
+        tones: The colors of some of its texts.
         short: Its texts on a narrow terminal, for example without intervals.
         spares_at: The step of narrowing, 1 to 3, at which `short` replaces `texts`.
     """
@@ -72,10 +72,10 @@ class Table:
         caption: What the shown columns mean.
         brief: The caption in a few words, beside the heading of a Markdown table.
         look: ``main`` takes the whole width, ``words`` has sentences in its cells.
-        leads: Whether the table stands right below the document's sentence.
+        leads: Whether the table is directly below the document's sentence.
         is_detail: Whether a terminal leaves the table out.
         is_grouped: Whether rows with the same first text belong together.
-        folded: The line to click on a page to open the table; other media leave the table out.
+        folded: The text that expands the table in HTML; other media omit the table.
     """
 
     kind: ClassVar = "table"
@@ -122,12 +122,12 @@ Point: TypeAlias = tuple[float, float | None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Curves:
-    """A chart that the browser draws, with hover and switches; only a page has it.
+    """A chart that the browser draws, with hover and switches; it appears only in HTML.
 
     Attributes:
         views: The lines by name, for each position of the switch, such as "p99". A line has a gap
             where a point has no value.
-        x_label: What the horizontal axis counts.
+        x_label: The label of the horizontal axis.
         shades: Ranges of that axis that are shaded.
         colours: The color of each line by name, so that it matches the page's other charts.
         dashed: The names of the lines that are dashed.
@@ -218,11 +218,10 @@ class Document:
         label: The run's ``--label``, shown verbatim.
         index_url: The relative address of the list of all runs, if there is one.
         sentence: The main result.
-        next_command: What to type next, on lines of its own for pasting: the command that would
-            find out more.
+        next_command: A suggested follow-up command, shown on its own lines for pasting.
         warnings: Sentences above everything else.
         missing: A sentence on trials that were planned and did not run.
-        notes: Sentences on single figures.
+        notes: Sentences on individual results.
         blocks: In the order of a page.
         footnote: The run's conditions on several lines, shown verbatim.
     """

@@ -29,7 +29,7 @@ def to_hgrm(histogram: HdrHistogram) -> bytes:
     if not histogram.get_total_count():
         raise ValueError("The histogram is empty, so it has no percentile distribution.")
     lines = [_line(*step) for step in percentile_steps(histogram)]
-    return (HEADING + "".join(lines) + _foot(histogram)).encode("ascii")
+    return (HEADING + "".join(lines) + _footer(histogram)).encode("ascii")
 
 
 def percentile_steps(histogram: HdrHistogram) -> Iterator[tuple[float, float, int]]:
@@ -62,7 +62,7 @@ def _line(value_ms: float, percentile: float, count: int) -> str:
     return f"{value_ms:12.3f} {share:2.12f} {count:10d}{last}\n"
 
 
-def _foot(histogram: HdrHistogram) -> str:
+def _footer(histogram: HdrHistogram) -> str:
     lowest_ns, width_ns, counts = filled_buckets(histogram)
     middle_ms = (lowest_ns + (width_ns >> 1)) / NS_PER_MS
     mean_ms = float(np.average(middle_ms, weights=counts))

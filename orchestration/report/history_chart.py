@@ -37,7 +37,7 @@ OPEN = {Outcome.UNKNOWN, Outcome.UNDER_ACKNOWLEDGED}
 
 
 class Span(NamedTuple):
-    """A shaded time, such as a fault."""
+    """A shaded period, such as a fault."""
 
     name: str
     start_ns: int
@@ -103,7 +103,7 @@ def _cut_words(text: str) -> str:
 
 
 class _Picture:
-    """Draws the bars. All starts and ends are one step apart, whatever time lay between them."""
+    """Draws the bars. All starts and ends are one step apart, regardless of the elapsed time."""
 
     def __init__(
         self, axes: Axes, operations: Sequence[Operation], witness: Sequence[Operation]
@@ -111,11 +111,11 @@ class _Picture:
         self._axes = axes
         self._operations = operations
         self._witness = set(witness)
-        self._keys = {one.key for one in witness or operations}
-        ends = (one.end_ns for one in operations if one.end_ns is not None)
-        self._events_ns = np.unique([*(one.start_ns for one in operations), *ends])
+        self._keys = {operation.key for operation in witness or operations}
+        ends = (operation.end_ns for operation in operations if operation.end_ns is not None)
+        self._events_ns = np.unique([*(operation.start_ns for operation in operations), *ends])
         self._right = float(len(self._events_ns))
-        processes = dict.fromkeys(one.process for one in operations)
+        processes = dict.fromkeys(operation.process for operation in operations)
         self._lines = {process: number for number, process in enumerate(processes)}
         self._height = BAR * min(1.0, len(self._lines) / MANY_LINES)
         # The labels so far, and the edges for further ones, in pixels.
@@ -143,15 +143,17 @@ class _Picture:
         ticks = np.unique(np.linspace(0, self._right - 1, MOST_TICKS).astype(int))
         times_ms = ((self._events_ns[ticks] - self._events_ns[0]) / NS_PER_MS).tolist()
         decimals = decimals_apart(times_ms, least=1)
-        axes.set_xticks(ticks, [fixed(one, decimals) for one in times_ms], size=10)
+        axes.set_xticks(ticks, [fixed(time_ms, decimals) for time_ms in times_ms], size=10)
         axes.set_xlabel("Time in ms (not to scale: starts and ends are evenly spaced)")
         for span in spans:
             self._shade(span)
-        for one in self._operations:
-            self._draw_bar(one)
+        for operation in self._operations:
+            self._draw_bar(operation)
         # Contradicting operations get their labels first, while there is room.
-        for one in sorted(self._operations, key=lambda one: one not in self._witness):
-            self._label(one)
+        for operation in sorted(
+            self._operations, key=lambda operation: operation not in self._witness
+        ):
+            self._label(operation)
 
     def _step(self, moment_ns: int) -> float:
         return float(np.interp(moment_ns, self._events_ns, range(len(self._events_ns))))
@@ -177,37 +179,43 @@ class _Picture:
         else:
             self._taken.append(name.get_window_extent())
 
-    def _draw_bar(self, one: Operation) -> None:
-        is_same_key = one.key in self._keys
-        rank = "witness" if one in self._witness else "key" if is_same_key else "other"
-        full = (VERMILLION if one.is_write else BLUE) if is_same_key else GREY
+    def _draw_bar(self, operation: Operation) -> None:
+        is_same_key = operation.key in self._keys
+        rank = "witness" if operation in self._witness else "key" if is_same_key else "other"
+        full = (VERMILLION if operation.is_write else BLUE) if is_same_key else GREY
         colour = charts.faded(full, FADED[rank])
-        line, left = self._lines[one.process], self._step(one.start_ns)
-        right = self._right if one.end_ns is None else max(self._step(one.end_ns), left + 0.3)
-        face = "white" if one.outcome is Outcome.FAILED else colour
+        line, left = self._lines[operation.process], self._step(operation.start_ns)
+        right = (
+            self._right
+            if operation.end_ns is None
+            else max(self._step(operation.end_ns), left + 0.3)
+        )
+        face = "white" if operation.outcome is Outcome.FAILED else colour
         self._axes.barh(
             line, right - left, self._height, left, color=face, edgecolor=colour, lw=1, zorder=2
         )
-        if one.outcome in OPEN:
+        if operation.outcome in OPEN:
             self._axes.plot([right, self._right], [line, line], color=colour, ls=":", lw=2)
 
-    def _label(self, one: Operation) -> None:
+    def _label(self, operation: Operation) -> None:
         """Write the operation beside its bar, or only its value if there is no room."""
-        if one in self._witness:
-            self._write(one, [did(one), shown(one.value)], PLACES, size=10, colour=INK)
-        elif one.key in self._keys:
-            self._write(one, [shown(one.value)], PLACES[:2], size=8, colour=GREY)
+        if operation in self._witness:
+            self._write(
+                operation, [did(operation), shown(operation.value)], PLACES, size=10, colour=INK
+            )
+        elif operation.key in self._keys:
+            self._write(operation, [shown(operation.value)], PLACES[:2], size=8, colour=GREY)
 
     def _write(
         self,
-        one: Operation,
+        operation: Operation,
         texts: Sequence[str],
         places: Sequence[int],
         *,
         size: float,
         colour: str,
     ) -> None:
-        line, x = self._lines[one.process], self._step(one.start_ns)
+        line, x = self._lines[operation.process], self._step(operation.start_ns)
         for text, points, side in product(texts, places, ("left", "right")):
             label = self._axes.annotate(
                 _cut_words(text),

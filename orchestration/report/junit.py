@@ -75,7 +75,7 @@ def render(suite: Suite) -> bytes:
         "time": f"{sum(case.time_s for case in suite.cases):.3f}",
     }
     root = ET.Element("testsuites", {"name": "quorumeter", **totals})
-    about = {
+    attributes = {
         "name": _clean(suite.name),
         "package": "quorumeter",
         "id": "0",
@@ -83,7 +83,7 @@ def render(suite: Suite) -> bytes:
         "timestamp": suite.started_at[:19],
         "skipped": str(faults.count("skipped")),
     }
-    element = ET.SubElement(root, "testsuite", about | totals)
+    element = ET.SubElement(root, "testsuite", attributes | totals)
     properties = ET.SubElement(element, "properties")
     chosen = sorted(differing(suite.settings, suite.usual).items())
     settings = ", ".join(f"{name}={value}" for name, (value, _) in chosen)
@@ -108,8 +108,8 @@ def _append(suite: ET.Element, case: Case, classes: str) -> None:
     if case.fault == "skipped":
         ET.SubElement(element, "skipped", message=_clean(case.message))
     elif case.fault is not None:
-        about = {"type": _clean(case.kind), "message": _clean(case.message)}
-        fault = ET.SubElement(element, case.fault, about)
+        attributes = {"type": _clean(case.kind), "message": _clean(case.message)}
+        fault = ET.SubElement(element, case.fault, attributes)
         fault.text = _clean(case.text or case.message)
 
 

@@ -43,7 +43,7 @@ def pages(document: Document) -> dict[str, bytes]:
 
 def charts(document: Document) -> dict[str, bytes]:
     """Return each chart as PNG and as SVG, by file name."""
-    # Not at the top: the list of runs draws none, and numpy takes a quarter of a second.
+    # Imported late: the list of runs has no charts, and importing numpy takes 0.25 s.
     from orchestration.report import charts as report_charts  # noqa: PLC0415
 
     files = {}
@@ -63,7 +63,7 @@ STYLES: Mapping[Tone, str] = {
     "doubtful": "yellow",
     "absent": "dim",
 }
-# Characters, more than any table needs.
+# A width in characters that exceeds that of any table.
 UNBOUNDED = 1_000
 
 
@@ -363,7 +363,7 @@ def _split_title(sentence: str) -> tuple[str, str]:
 
 def render_template(template: str, **values: object) -> str:
     """Return a page of ``templates``; it needs a ``name``. Values are escaped."""
-    from jinja2 import Environment, PackageLoader, StrictUndefined  # noqa: PLC0415 - takes long
+    from jinja2 import Environment, PackageLoader, StrictUndefined  # noqa: PLC0415 - slow import
 
     environment = Environment(
         loader=PackageLoader("orchestration.report"),

@@ -43,7 +43,7 @@ VERDICTS: Mapping[str, tuple[str, Tone]] = {
 }
 
 
-def measured(verdict: str, status: str, stamps: Sequence[str] = ()) -> Judgement:
+def measured(verdict: str, status: str, statuses: Sequence[str] = ()) -> Judgement:
     """Return "valid", or for example "valid, but incomplete (interrupted)".
 
     Thresholds do not matter here: a valid measurement can show that a threshold was breached.
@@ -52,8 +52,8 @@ def measured(verdict: str, status: str, stamps: Sequence[str] = ()) -> Judgement
     if status != "complete":
         text += f"{', but' if verdict == 'valid' else ','} incomplete ({status})"
         tone = "doubtful"
-    elif verdict == "valid" and (gaps := sum(stamp != "ok" for stamp in stamps)):
-        total = count(len(stamps), "configuration")
+    elif verdict == "valid" and (gaps := sum(other != "ok" for other in statuses)):
+        total = count(len(statuses), "configuration")
         text, tone = f"partly valid (no valid latency for {gaps} of {total})", "doubtful"
     return Judgement("Measurement", text, tone)
 
@@ -155,10 +155,10 @@ PARITY_TONES: Mapping[str, Tone] = {
 }
 
 
-def errors(cell: Cell) -> str:
+def errors(configuration: Cell) -> str:
     """Return "5 dropped, 2 outcome_unknown", or 0."""
-    dropped = {"dropped": cell.dropped} if cell.dropped else {}
-    return counted(cell.errors | dropped)
+    dropped = {"dropped": configuration.dropped} if configuration.dropped else {}
+    return counted(configuration.errors | dropped)
 
 
 def counted(errors: Mapping[str, int]) -> str:
@@ -191,7 +191,7 @@ def threshold_columns(outcomes: Sequence[ThresholdResult]) -> list[Column]:
 # Response times second by second.
 
 PERCENTILES = ("p50", "p95", "p99")
-# Of one line, so that the page of a run of hours stays small.
+# The limit per line, which keeps the page of a long run small.
 MOST_POINTS = 600
 
 
@@ -206,29 +206,34 @@ def over_time(run: Run) -> Curves:
         colours[name] = quorum_colour(second.k, run.manifest.followers)
         if second.ack in acks[1:]:
             dashed.add(name)
-    # All trials get the same room, so that those of one block lie over each other.
-    room_s = math.ceil(max((second.t_s for second in run.timeline), default=0))
+    # All trials get the same width, so that the trials of one block are aligned.
+    slot_s = math.ceil(max((second.t_s for second in run.timeline), default=0))
     warmup_s = max((row.warmup_s for row in run.rows), default=0)
 
-    def line(of_k: Mapping[str, Sequence[TrialSecond]], percentile: str) -> list[Point]:
+    def line(seconds_by_trial: Mapping[str, Sequence[TrialSecond]], percentile: str) -> list[Point]:
         points: list[Point] = []
-        for index, seconds in enumerate(of_k.values()):
-            points.append((index * room_s, None))
+        for index, seconds in enumerate(seconds_by_trial.values()):
+            points.append((index * slot_s, None))
             # The last row has only the requests that were open at the end: the slow ones.
             for second in seconds[:-1] or seconds:
-                found = getattr(second, f"response_{percentile}_ms")
-                is_known = second.ok and not math.isnan(found)
-                points.append((round(index * room_s + second.t_s, 1), found if is_known else None))
+                latency_ms = getattr(second, f"response_{percentile}_ms")
+                is_known = second.ok and not math.isnan(latency_ms)
+                points.append(
+                    (round(index * slot_s + second.t_s, 1), latency_ms if is_known else None)
+                )
         return _thinned(points)
 
-    starts = [index * room_s for index in range(max(map(len, trials.values()), default=0))]
+    starts = [index * slot_s for index in range(max(map(len, trials.values()), default=0))]
     return Curves(
         heading="Latency over time",
         caption="Each point is one second of `timeline.csv`, so a stall appears as a peak. The "
         "trials of each k are drawn one after another, including those that are not valid. Shaded "
         "areas are warm-up periods.",
         views={
-            percentile: {name: line(of_k, percentile) for name, of_k in trials.items()}
+            percentile: {
+                name: line(seconds_by_trial, percentile)
+                for name, seconds_by_trial in trials.items()
+            }
             for percentile in PERCENTILES
         },
         x_label="seconds",

@@ -74,7 +74,7 @@ def exit_code(comparison: Comparison) -> ExitCode:
 
 
 def read(run_dir: Path) -> Run:
-    """The run in a folder; refuses kinds that cannot be compared."""
+    """Read the run in a folder, and reject run types that cannot be compared."""
     if why := run_type_of(run_dir).why_incomparable:
         raise UsageError(f"{run_dir} is {why}.")
     try:
@@ -87,11 +87,11 @@ def _calibration(
     named: Path | None, folders: tuple[Path, Path], base: Run, new: Run
 ) -> tuple[NoiseFloor | None, list[str]]:
     """The noise floor of the machine of both runs, with notes for the reader."""
-    path = named or _find(folders)
+    path = named or _find_noise_floor(folders)
     if path is None:
         return None, []
     try:
-        floor = _measured_again(read_noise_floor(path), path)
+        floor = _recompute_if_old(read_noise_floor(path), path)
     except UnreadableRunError as problem:
         if named is not None:
             raise UsageError(f"{problem}.") from problem
@@ -105,7 +105,7 @@ def _calibration(
     return None, [f"The noise floor in {code(path)} was not used, because {reason}. {remedy}"]
 
 
-def _measured_again(floor: NoiseFloor, path: Path) -> NoiseFloor:
+def _recompute_if_old(floor: NoiseFloor, path: Path) -> NoiseFloor:
     """Return an old noise floor recomputed from its runs."""
     if floor.schema != FIRST_SCHEMA:
         return floor
@@ -113,11 +113,11 @@ def _measured_again(floor: NoiseFloor, path: Path) -> NoiseFloor:
         runs = [read_run(path.parent / CALIBRATION_FOLDER / name) for name in floor.runs]
     except UnreadableRunError:
         return floor
-    found = noise_floor_of(runs, floor.seed)
-    return msgspec.structs.replace(found, created_at=floor.created_at, machine=floor.machine)
+    recomputed = noise_floor_of(runs, floor.seed)
+    return msgspec.structs.replace(recomputed, created_at=floor.created_at, machine=floor.machine)
 
 
-def _find(folders: tuple[Path, Path]) -> Path | None:
+def _find_noise_floor(folders: tuple[Path, Path]) -> Path | None:
     """The noise floor file: in the root of NEW, else of BASE, else in the default folder."""
     roots = [root for folder in reversed(folders) for root in folder.resolve().parents[:2]]
     paths = [root / FILE_NAME for root in (*roots, DEFAULT_OUT)]
@@ -146,8 +146,8 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
 def _to_json(comparison: Comparison) -> bytes:
     """Return the file's content. Programs for version 0.2.0 read each verdict as ``finding``."""
     content = msgspec.to_builtins(comparison)
-    for cell in content["cells"]:
-        for metric in cell["figures"].values():
+    for configuration in content["cells"]:
+        for metric in configuration["figures"].values():
             metric["finding"] = metric["verdict"]
     return to_json(content)
 

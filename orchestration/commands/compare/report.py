@@ -102,15 +102,15 @@ def _curves(comparison: Comparison) -> Curves:
     variants = [label.partition(",")[1:] for label in labels(comparison.cells)]
     colours: dict[str, str] = {}
     dashed: set[str] = set()
-    for cell, variant in zip(comparison.cells, variants, strict=True):
+    for configuration, variant in zip(comparison.cells, variants, strict=True):
         lines = {run: run + "".join(variant) for run in RUN_COLOURS}
         colours |= {line: RUN_COLOURS[run] for run, line in lines.items()}
         if variant != variants[0]:
             dashed.update(lines.values())
-        for name in views.keys() & cell.figures.keys():
-            figure = cell.figures[name]
-            views[name].setdefault(lines["BASE"], []).append((cell.k, figure.base))
-            views[name].setdefault(lines["NEW"], []).append((cell.k, figure.new))
+        for name in views.keys() & configuration.figures.keys():
+            metric = configuration.figures[name]
+            views[name].setdefault(lines["BASE"], []).append((configuration.k, metric.base))
+            views[name].setdefault(lines["NEW"], []).append((configuration.k, metric.new))
     return Curves(
         heading="Latency by write quorum",
         caption="The table above shows which of these differences are larger than the noise.",
@@ -138,11 +138,11 @@ def columns(comparison: Comparison) -> list[Column]:
     rows = list(_rows(comparison))
     if not rows:
         return []
-    cells, metrics, base, new, changes, intervals, floors, verdicts = map(
+    row_labels, metrics, base, new, changes, intervals, floors, verdicts = map(
         list, zip(*rows, strict=True)
     )
     return [
-        words("quorum", cells, is_key=True),
+        words("quorum", row_labels, is_key=True),
         words("metric", metrics),
         Column("BASE", base, rank=2),
         Column("NEW", new, rank=2),
@@ -168,9 +168,11 @@ def caption(comparison: Comparison) -> str:
 def notes(comparison: Comparison) -> list[str]:
     """Return why verdicts are unknown, and which configurations only one run has."""
     alone = {"BASE": comparison.only_in_base, "NEW": comparison.only_in_new}
-    keys = [*(cell.key for cell in comparison.cells), *comparison.only_in_base]
+    keys = [*(configuration.key for configuration in comparison.cells), *comparison.only_in_base]
     keys += comparison.only_in_new
-    has_few_trials = any(min(cell.trials) == TRIALS_NEEDED for cell in comparison.cells)
+    has_few_trials = any(
+        min(configuration.trials) == TRIALS_NEEDED for configuration in comparison.cells
+    )
     advice = (
         f"With only {TRIALS_NEEDED} trials, even a large difference can be noise. Repeat the "
         "sweeps with `--trials 5`."
@@ -179,35 +181,35 @@ def notes(comparison: Comparison) -> list[str]:
         *[advice] * has_few_trials,
         *_unknown(comparison),
         *(
-            f"Only {run} measured {listed(cells, among=keys)}."
-            for run, cells in alone.items()
-            if cells
+            f"Only {run} measured {listed(configurations, among=keys)}."
+            for run, configurations in alone.items()
+            if configurations
         ),
         *comparison.notes,
     ]
 
 
 def _rows(comparison: Comparison) -> Iterator[tuple[str, ...]]:
-    means = [figure for _, name, figure in comparison.figures() if name == "mean"]
+    means = [metric for _, name, metric in comparison.figures() if name == "mean"]
     decimals = latency_decimals(value for mean in means for value in (mean.base, mean.new))
-    for cell, label in zip(comparison.cells, labels(comparison.cells), strict=True):
-        for name, figure in cell.figures.items():
+    for configuration, label in zip(comparison.cells, labels(comparison.cells), strict=True):
+        for name, metric in configuration.figures.items():
             places = {RATE: 1, **dict.fromkeys(SHAPES, 2)}.get(name, decimals)
             yield (
                 label,
                 figure_name(name),
-                fixed(figure.base, places),
-                fixed(figure.new, places),
-                *_change(figure),
-                figure.verdict,
+                fixed(metric.base, places),
+                fixed(metric.new, places),
+                *_change(metric),
+                metric.verdict,
             )
 
 
-def _change(figure: FigureChange) -> tuple[str, str, str]:
-    if figure.change_percent is None or figure.floor_percent is None:
+def _change(metric: FigureChange) -> tuple[str, str, str]:
+    if metric.change_percent is None or metric.floor_percent is None:
         return ABSENT, ABSENT, ABSENT
-    low, estimate, high = figure.change_percent
-    lowest, highest = both_ways(figure.floor_percent)
+    low, estimate, high = metric.change_percent
+    lowest, highest = both_ways(metric.floor_percent)
     return percent(estimate), _span(low, high), _span(lowest, highest)
 
 
@@ -223,18 +225,18 @@ def _end(value: float) -> str:
 def _unknown(comparison: Comparison) -> list[str]:
     """Return a sentence for each reason why metrics could not be compared."""
     affected: dict[tuple[str, str], list[CellComparison]] = {}
-    for cell in comparison.cells:
+    for configuration in comparison.cells:
         names_by_reason: dict[str, list[str]] = {}
-        for name, figure in cell.figures.items():
-            if figure.reason:
-                names_by_reason.setdefault(figure.reason, []).append(figure_name(name))
+        for name, metric in configuration.figures.items():
+            if metric.reason:
+                names_by_reason.setdefault(metric.reason, []).append(figure_name(name))
         for reason, names in names_by_reason.items():
-            metrics = "the metrics" if len(names) == len(cell.figures) else series(names)
-            affected.setdefault((metrics, reason), []).append(cell)
+            metrics = "the metrics" if len(names) == len(configuration.figures) else series(names)
+            affected.setdefault((metrics, reason), []).append(configuration)
     return [
-        f"At {listed(cells, among=comparison.cells)}, {metrics} cannot be compared, because "
-        f"{reason}."
-        for (metrics, reason), cells in affected.items()
+        f"At {listed(configurations, among=comparison.cells)}, {metrics} cannot be compared, "
+        f"because {reason}."
+        for (metrics, reason), configurations in affected.items()
     ]
 
 
@@ -242,7 +244,7 @@ def _unknown(comparison: Comparison) -> list[str]:
 # The chart of a comparison: each metric's change with its interval, over its noise floor.
 
 # With more configurations than this there is no room for numbers beside the points.
-MANY_CELLS = 12
+MANY_CONFIGURATIONS = 12
 # An axis reaches to this multiple of the largest estimate or floor. If that is an outlier, so more
 # than OUTLIER_RATIO times the median, the axis is shorter, and an arrow at its end shows that.
 AXIS_REACH = 1.9
@@ -269,8 +271,8 @@ def draw_changes(comparison: Comparison, new: Run) -> Figure:
             )
             return figure
         names = [name for name in FIGURES if any(name in c.figures for c in comparison.cells)]
-        cell_labels = labels(comparison.cells)
-        left = 0.035 + 0.0105 * max(map(len, cell_labels))
+        row_labels = labels(comparison.cells)
+        left = 0.035 + 0.0105 * max(map(len, row_labels))
         grid = figure.add_gridspec(
             1, len(names), left=left, right=0.98, top=0.8, bottom=0.22, wspace=0.12
         )
@@ -279,7 +281,7 @@ def draw_changes(comparison: Comparison, new: Run) -> Figure:
             axes = figure.add_subplot(grid[column])
             axes.set_xlim(*limits)
             _draw_panel(axes, comparison.cells, name)
-            axes.set_yticks(range(len(cell_labels)), cell_labels if column == 0 else [])
+            axes.set_yticks(range(len(row_labels)), row_labels if column == 0 else [])
             axes.tick_params(axis="y", length=0, pad=9)
             axes.tick_params(axis="x", labelsize=10)
     return figure
@@ -295,32 +297,32 @@ def _footnote(comparison: Comparison, new: Run) -> str:
     return "\n".join([" ".join([*names, *differences]), wording.footnote(new)])
 
 
-def _draw_panel(axes: Axes, cells: Sequence[CellComparison], name: str) -> None:
-    figures = [cell.figures.get(name, FigureChange()) for cell in cells]
+def _draw_panel(axes: Axes, configurations: Sequence[CellComparison], name: str) -> None:
+    metrics = [configuration.figures.get(name, FigureChange()) for configuration in configurations]
     axes.set_title(figure_name(name), size=12, color=INK)
-    axes.set_ylim(len(cells) - 0.4, -0.6)
+    axes.set_ylim(len(configurations) - 0.4, -0.6)
     axes.grid(visible=False)
     axes.spines["left"].set_visible(False)
     axes.axvline(0, color=GREY, lw=0.8)
     left, right = axes.get_xlim()
     axes.set_xticks([tick for tick in _ticks(right) if tick >= FARTHEST_TICK * left])
     axes.xaxis.set_major_formatter(lambda value, _: "+" * int(value > 0) + exact(value))
-    for row, figure in enumerate(figures):
-        change, floor_percent = figure.change_percent, figure.floor_percent
+    for row, metric in enumerate(metrics):
+        change, floor_percent = metric.change_percent, metric.floor_percent
         if change is None or floor_percent is None:
-            _mark_unknown(axes, row, size=11 if len(cells) <= MANY_CELLS else 8)
+            _mark_unknown(axes, row, size=11 if len(configurations) <= MANY_CONFIGURATIONS else 8)
             continue
-        _draw_change(axes, row, change, floor_percent, figure.verdict)
-        if len(cells) <= MANY_CELLS:
-            _label(axes, row, change[1], figure.verdict)
+        _draw_change(axes, row, change, floor_percent, metric.verdict)
+        if len(configurations) <= MANY_CONFIGURATIONS:
+            _label(axes, row, change[1], metric.verdict)
 
 
-def _reach(figures: Sequence[FigureChange]) -> tuple[float, float]:
+def _reach(metrics: Sequence[FigureChange]) -> tuple[float, float]:
     """Return the limits of all panels, so that equal changes are equally far from zero."""
     sizes = [
-        max(abs(figure.change_percent[1]), figure.floor_percent)
-        for figure in figures
-        if figure.change_percent is not None and figure.floor_percent is not None
+        max(abs(metric.change_percent[1]), metric.floor_percent)
+        for metric in metrics
+        if metric.change_percent is not None and metric.floor_percent is not None
     ]
     typical = statistics.median(sizes) if sizes else 1.0
     reach = AXIS_REACH * min(max(sizes, default=typical), OUTLIER_RATIO * typical)
@@ -406,11 +408,11 @@ def draw_spectra(comparison: Comparison, base: Run, new: Run) -> Figure:
     """Return the chart of the configurations that both runs have, at most `MOST_PANELS`."""
     names = labels(comparison.cells)
     runs = [trials_by_cell(run) for run in (base, new)]
-    cells = [
-        (name, [_curve(trials[cell.key]) for trials in runs])
-        for name, cell in zip(names, comparison.cells, strict=True)
+    panels = [
+        (name, [_curve(trials[configuration.key]) for trials in runs])
+        for name, configuration in zip(names, comparison.cells, strict=True)
     ]
-    drawn = [(name, curves) for name, curves in cells if all(len(x) for x, _ in curves)]
+    drawn = [(name, curves) for name, curves in panels if all(len(x) for x, _ in curves)]
     shown = drawn[:MOST_PANELS]
     left_out = f" Only the first {MOST_PANELS} of {len(drawn)} configurations are shown."
     with report_charts.style():

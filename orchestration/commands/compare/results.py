@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run, TrialRow
 
 
-# Two each for latencies, shapes and rates; the others are for all figures.
+# Two each for latencies, shapes and rates; the others apply to all metrics.
 ChangeVerdict = Literal[
     "slower",
     "faster",
@@ -107,13 +107,13 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     only_in_new: list[CellKey]
 
     def figures(self) -> Iterator[tuple[CellComparison, str, FigureChange]]:
-        for cell in self.cells:
-            for name, figure in cell.figures.items():
-                yield cell, name, figure
+        for configuration in self.cells:
+            for name, metric in configuration.figures.items():
+                yield configuration, name, metric
 
     @property
     def has_regression(self) -> bool:
-        return any(figure.verdict in WORSE for _, _, figure in self.figures())
+        return any(metric.verdict in WORSE for _, _, metric in self.figures())
 
     @property
     def has_unjudged_figures(self) -> bool:
@@ -121,11 +121,13 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
 
         For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
         """
-        if self.only_in_base or any(cell.stamps[0] != "ok" for cell in self.cells):
+        if self.only_in_base or any(
+            configuration.stamps[0] != "ok" for configuration in self.cells
+        ):
             return True
-        figures = [figure for _, _, figure in self.figures()]
-        return all(figure.verdict == "unknown" for figure in figures) or any(
-            figure.base is not None and figure.verdict == "unknown" for figure in figures
+        metrics = [metric for _, _, metric in self.figures()]
+        return all(metric.verdict == "unknown" for metric in metrics) or any(
+            metric.base is not None and metric.verdict == "unknown" for metric in metrics
         )
 
 
@@ -148,55 +150,55 @@ def compare(
         margin_percent: The largest change that the user would ignore.
         notes: Further sentences for the reader.
     """
-    old_cells, new_cells = trials_by_cell(base), trials_by_cell(new)
-    cells = [
-        _compare_cell(key, old_cells[key], new_cells[key], calibration, margin_percent)
-        for key in sorted(old_cells.keys() & new_cells.keys(), key=_order)
+    base_trials, new_trials = trials_by_cell(base), trials_by_cell(new)
+    configurations = [
+        _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
+        for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
     ]
-    found = Comparison(
+    comparison = Comparison(
         base=base.manifest.run,
         new=new.manifest.run,
         base_label=base.manifest.label,
         new_label=new.manifest.label,
-        sentence="{}. {}".format(*headline(cells, margin_percent)).rstrip(),
+        sentence="{}. {}".format(*headline(configurations, margin_percent)).rstrip(),
         margin_percent=margin_percent,
         differences=differences(base, new),
         notes=[],
-        cells=cells,
-        only_in_base=sorted(old_cells.keys() - new_cells.keys(), key=_order),
-        only_in_new=sorted(new_cells.keys() - old_cells.keys(), key=_order),
+        cells=configurations,
+        only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
+        only_in_new=sorted(new_trials.keys() - base_trials.keys(), key=_sort_key),
     )
-    notes = [*notes, *_notes_on_machines(base, new), *_notes_on_noise(found, calibration)]
-    return replace(found, notes=notes)
+    notes = [*notes, *_notes_on_machines(base, new), *_notes_on_noise(comparison, calibration)]
+    return replace(comparison, notes=notes)
 
 
-def _compare_cell(
+def _compare_configuration(
     key: CellKey,
     base: Sequence[TrialRow],
     new: Sequence[TrialRow],
     calibration: NoiseFloor | None,
     margin_percent: float | None,
 ) -> CellComparison:
-    figures = {}
+    metrics = {}
     for name in FIGURES:
-        if not (has_figure(base, name) and has_figure(new, name)):
+        if not (has_metric(base, name) and has_metric(new, name)):
             continue
         restarts = calibration.of(key.k, key.ack, name) if calibration else None
-        figures[name] = _compare_figure(
+        metrics[name] = _compare_metric(
             name, values_of(base, name), values_of(new, name), restarts, margin_percent
         )
     return CellComparison(
         **asdict(key),
         trials=(len(base), len(new)),
         stamps=(worst_stamp(base), worst_stamp(new)),
-        figures=figures,
+        figures=metrics,
     )
 
 
-def _compare_figure(
+def _compare_metric(
     name: str,
-    base: FigureValues,
-    new: FigureValues,
+    base: MetricValues,
+    new: MetricValues,
     restarts: Calibrated | None,
     margin_percent: float | None,
 ) -> FigureChange:
@@ -205,17 +207,17 @@ def _compare_figure(
     if reasons:
         return FigureChange(base=base.mean, new=new.mean, reason=", and ".join(reasons))
     trials = len(base.values), len(new.values)
-    found = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
+    measured = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
     floor = noise_floor(base.values, new.values, restarts)
-    # Without a calibration a restart may change a figure by more than the margin.
+    # Without a calibration a restart may change a metric by more than the margin.
     margin_percent = margin_percent if restarts else None
     return FigureChange(
         base=base.mean,
         new=new.mean,
-        change_percent=(found.low, found.estimate, found.high),
+        change_percent=(measured.low, measured.estimate, measured.high),
         floor_percent=floor.percent,
         floor_source=floor.source,
-        verdict=_verdict(name, judge(found, floor.percent, margin_percent)),
+        verdict=_verdict(name, judge(measured, floor.percent, margin_percent)),
     )
 
 
@@ -242,7 +244,7 @@ def _notes_on_machines(base: Run, new: Run) -> list[str]:
 
 def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> list[str]:
     notes = []
-    acks = {cell.ack for cell in comparison.cells}
+    acks = {configuration.ack for configuration in comparison.cells}
     if calibration and (lacking := sorted(ack for ack in acks if not calibration.is_for(ack))):
         notes.append(
             f"There is no noise floor for {series(lacking)} acknowledgments, because the "
@@ -252,7 +254,7 @@ def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> l
         notes.append(
             "`--margin` has no effect without a calibration, so no metric is reported as unchanged."
         )
-    if any(figure.floor_source == "assumed" for _, _, figure in comparison.figures()):
+    if any(metric.floor_source == "assumed" for _, _, metric in comparison.figures()):
         notes.append(
             f"Identical runs are assumed to differ by up to {exact(ASSUMED_PERCENT)}%, so smaller "
             "changes cannot be detected. Run `quorumeter calibrate` to measure the actual noise of "
@@ -261,7 +263,7 @@ def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> l
     return notes
 
 
-def _order(key: CellKey) -> tuple[str | float, ...]:
+def _sort_key(key: CellKey) -> tuple[str | float, ...]:
     return key.scenario, key.ack, key.rate or 0.0, key.users or 0, key.k
 
 
@@ -273,12 +275,12 @@ PERCENTILES_OF: Mapping[str, tuple[str, ...]] = {TAIL: ("p50", "p99"), SPREAD: (
 # Ten samples must lie beyond a percentile: p99 needs 1,000, p90 100. With fewer it is too low, and
 # scatters so much that a change of the shape does not show.
 SHAPE_SAMPLES: Mapping[str, int] = {TAIL: 1_000, SPREAD: 100}
-# Shapes scatter more than their percentiles: with three trials a run, no change would show.
+# Shapes scatter more than their percentiles: with three trials per run, no change would show.
 SHAPE_TRIALS = 4
 
 
 @dataclass(frozen=True, slots=True)
-class FigureValues:
+class MetricValues:
     values: list[float]
     reason: str = ""
 
@@ -289,34 +291,34 @@ class FigureValues:
 
 
 def trials_by_cell(run: Run) -> dict[CellKey, list[TrialRow]]:
-    """Return the trials of each cell, by block; each key names its acknowledgments."""
-    cells: dict[CellKey, list[TrialRow]] = {}
+    """Return the trials of each configuration in block order; every key includes its ack."""
+    by_key: dict[CellKey, list[TrialRow]] = {}
     for row in sorted(run.rows, key=lambda row: row.block):
-        cells.setdefault(row.key.or_ack(run.manifest.ack), []).append(row)
-    return cells
+        by_key.setdefault(row.key.or_ack(run.manifest.ack), []).append(row)
+    return by_key
 
 
-def has_figure(trials: Sequence[TrialRow], name: str) -> bool:
-    """Whether a figure is compared: shapes need several trials and enough samples."""
+def has_metric(trials: Sequence[TrialRow], name: str) -> bool:
+    """Whether a metric is compared: shapes need several trials and enough samples."""
     fewest = min(row.headline_ok for row in trials)
     return name not in SHAPES or (len(trials) >= SHAPE_TRIALS and fewest >= SHAPE_SAMPLES[name])
 
 
-def values_of(trials: Sequence[TrialRow], name: str) -> FigureValues:
-    """Return the values of a figure in the trials of a cell, or why it is not valid."""
+def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
+    """Return a metric's value in each trial of a configuration, or why it is not valid."""
     for part in PERCENTILES_OF.get(name, (name,)):
-        if found := refusal(trials, part):
-            why = found.why(trials)
-            if found.because == "stamp":
-                return FigureValues([], f"has the status {found.stamp} ({why})")
-            return FigureValues([], f"has no valid {figure_name(part)} ({why})")
+        if refused := refusal(trials, part):
+            why = refused.why(trials)
+            if refused.because == "stamp":
+                return MetricValues([], f"has the status {refused.stamp} ({why})")
+            return MetricValues([], f"has no valid {figure_name(part)} ({why})")
     values = [value for row in trials if (value := _value_of(row, name))]
     if len(values) < len(trials):
-        return FigureValues([], f"has no valid {figure_name(name)} (one trial did not record it)")
+        return MetricValues([], f"has no valid {figure_name(name)} (one trial did not record it)")
     if len(values) < TRIALS_NEEDED:
         reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
-        return FigureValues(values, reason)
-    return FigureValues(values)
+        return MetricValues(values, reason)
+    return MetricValues(values)
 
 
 def _value_of(row: TrialRow, name: str) -> float | None:
@@ -335,7 +337,7 @@ def _value_of(row: TrialRow, name: str) -> float | None:
 # The noise floor of a machine: how much the runs of one scenario scatter.
 
 FILE_NAME = "noise_floor.json"
-# Has the runs of the calibration.
+# The folder with the runs of the calibration.
 CALIBRATION_FOLDER = "calibration"
 FLOOR_SCHEMA = 3
 FIRST_SCHEMA = 1
@@ -344,8 +346,8 @@ REMEDY = "Run quorumeter calibrate again"
 HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
 
 
-# By k, then by figure: {3: {"p99": 0.04}}.
-ByFigure: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
+# By k, then by metric: {3: {"p99": 0.04}}.
+ByMetric: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
 
 
 class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
@@ -355,15 +357,17 @@ class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     runs: list[str]
     conditions: dict[str, Any]
-    deviation: ByFigure
+    deviation: ByMetric
 
     def of(self, k: int, ack: str, statistic: str) -> Calibrated | None:
-        """Return how much runs scatter at k; if k was not measured, the most of all k.
+        """Return how much runs scatter at k; if k was not measured, the maximum over all k.
 
-        None if the calibration lacks the statistic, or acknowledged in another way.
+        None if the calibration lacks the statistic, or used a different acknowledgment mode.
         """
         by_k = self.deviation.values() if k not in self.deviation else [self.deviation[k]]
-        deviation = max((by[statistic] for by in by_k if statistic in by), default=None)
+        deviation = max(
+            (by_metric[statistic] for by_metric in by_k if statistic in by_metric), default=None
+        )
         if deviation is None or not self.is_for(ack):
             return None
         return Calibrated(deviation, len(self.runs), self.conditions["trials"])
@@ -374,8 +378,8 @@ class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
 
     def is_of(self, machine: Mapping[str, Any]) -> bool:
         """Whether the floor was measured on this hardware, as far as both are known."""
-        known = [part for part in HARDWARE if part in self.machine and part in machine]
-        return all(self.machine[part] == machine[part] for part in known)
+        shared = [part for part in HARDWARE if part in self.machine and part in machine]
+        return all(self.machine[part] == machine[part] for part in shared)
 
 
 class _Conditions(msgspec.Struct):
@@ -386,19 +390,19 @@ class _Conditions(msgspec.Struct):
 
 
 def read_noise_floor(path: Path) -> NoiseFloor:
-    """Return the noise floor in a file; `schema` is the file's, also if that is the first."""
+    """Return the noise floor in a file; `schema` keeps the file's value, even the oldest."""
     try:
-        known = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        schema = known.get("schema")
+        content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        schema = content.get("schema")
         if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
             raise UnreadableRunError(
                 f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "
                 f"requires schema {FLOOR_SCHEMA}. {REMEDY}"
             )
         if schema == FIRST_SCHEMA:
-            known |= _from_first_schema(known)
-        found = msgspec.convert(known, NoiseFloor, str_keys=True)
-        msgspec.convert(found.conditions, _Conditions)
+            content |= _from_first_schema(content)
+        floor = msgspec.convert(content, NoiseFloor, str_keys=True)
+        msgspec.convert(floor.conditions, _Conditions)
     except OSError as error:
         raise UnreadableRunError(
             f"Cannot read {path}: {error.strerror}. Run quorumeter calibrate to create the file"
@@ -407,21 +411,24 @@ def read_noise_floor(path: Path) -> NoiseFloor:
         raise UnreadableRunError(
             f"Cannot read {path}: it is not a noise floor file ({error}). {REMEDY}"
         ) from error
-    return found
+    return floor
 
 
-def _from_first_schema(known: Mapping[str, Any]) -> dict[str, Any]:
-    """Return conditions and deviation of a file that says by how many % runs differed at most.
+def _from_first_schema(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a file that stores the largest difference between runs, in percent.
 
     Two runs that differ by d have a standard deviation of d / √2. With more runs it is smaller.
     """
-    percent = msgspec.convert(known.get("percent"), ByFigure, str_keys=True)
-    settings = msgspec.convert(known.get("conditions"), dict[str, Any])
+    percent = msgspec.convert(content.get("percent"), ByMetric, str_keys=True)
+    settings = msgspec.convert(content.get("conditions"), dict[str, Any])
     return {
         "conditions": renamed.manifest({"scenario": settings})["scenario"],
         "deviation": {
-            k: {name: math.log1p(apart / 100) / math.sqrt(2) for name, apart in by.items()}
-            for k, by in percent.items()
+            k: {
+                name: math.log1p(difference / 100) / math.sqrt(2)
+                for name, difference in by_metric.items()
+            }
+            for k, by_metric in percent.items()
         },
     }
 
@@ -431,12 +438,16 @@ def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:
     by_run = [trials_by_cell(run) for run in runs]
     deviation: dict[int, dict[str, float]] = {}
     for key in by_run[0]:
-        trials = [cells[key] for cells in by_run]
-        names = [name for name in FIGURES if all(has_figure(each, name) for each in trials)]
-        values = {name: [values_of(each, name).values for each in trials] for name in names}
-        known = {name: calibrated(per_run) for name, per_run in values.items() if all(per_run)}
-        if known:
-            deviation[key.k] = {name: found.deviation for name, found in known.items()}
+        trials = [by_key[key] for by_key in by_run]
+        names = [
+            name for name in FIGURES if all(has_metric(run_trials, name) for run_trials in trials)
+        ]
+        values = {
+            name: [values_of(run_trials, name).values for run_trials in trials] for name in names
+        }
+        noise = {name: calibrated(per_run) for name, per_run in values.items() if all(per_run)}
+        if noise:
+            deviation[key.k] = {name: scatter.deviation for name, scatter in noise.items()}
     return NoiseFloor(
         created_at=timestamp(datetime.now(UTC)),
         machine=machine(),
@@ -450,7 +461,7 @@ def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:
 # --------------------------------------------------------------------------------------------------
 # Settings and conditions that differ between two runs, and should not.
 
-# Settings that may differ: names, seeds, and those that only add or remove trials and cells.
+# Settings that may differ: names, seeds, and those that only change which trials are run.
 FREE_SETTINGS = frozenset({"name", "seed", "trials", "quorums", "acks", "thresholds"})
 # Settings that may differ from a calibration's: a noise floor depends on trials, k and ack.
 FREE_OF_CALIBRATION = FREE_SETTINGS - {"trials", "quorums", "acks"}
@@ -493,15 +504,15 @@ def settings_that_differ(
 
 def _conditions(run: Run) -> dict[str, Any]:
     manifest = run.manifest
-    found: dict[str, Any] = dict(manifest.scenario)
+    conditions: dict[str, Any] = dict(manifest.scenario)
     if run.rows:
-        found |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
-    found |= _known(manifest.machine, MACHINE_PARTS)
-    found |= _known(manifest.versions, GENERATOR_PACKAGES)
-    return found | {"ack": " and ".join(sorted({row.ack or manifest.ack for row in run.rows}))}
+        conditions |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
+    conditions |= _select(manifest.machine, MACHINE_PARTS)
+    conditions |= _select(manifest.versions, GENERATOR_PACKAGES)
+    return conditions | {"ack": " and ".join(sorted({row.ack or manifest.ack for row in run.rows}))}
 
 
-def _known(values: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
+def _select(values: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
     return {name: values[name] for name in names if name in values}
 
 
@@ -523,23 +534,31 @@ def figure_name(name: str) -> str:
     return {RATE: "throughput", TAIL: "p99/p50"}.get(name, name)
 
 
-def headline(cells: Sequence[CellComparison], margin_percent: float | None) -> tuple[str, str]:
+def headline(
+    configurations: Sequence[CellComparison], margin_percent: float | None
+) -> tuple[str, str]:
     """Return the main finding without a period, as for a chart's title, and further sentences."""
-    figures = [figure for cell in cells for figure in cell.figures.values()]
-    known = [figure for figure in figures if figure.verdict != "unknown"]
-    if not cells:
+    metrics = [
+        metric for configuration in configurations for metric in configuration.figures.values()
+    ]
+    comparable = [metric for metric in metrics if metric.verdict != "unknown"]
+    if not configurations:
         return "BASE and NEW have no configuration in common", "Nothing was compared."
-    if not known:
+    if not comparable:
         return "No metric of NEW can be compared with BASE", "Whether anything changed is unknown."
-    compared = f"{count(len(known), 'metric')} {'was' if len(known) == 1 else 'were'} compared"
-    worse, better = (_number(figures, verdicts) for verdicts in (WORSE, BETTER))
+    compared = (
+        f"{count(len(comparable), 'metric')} {'was' if len(comparable) == 1 else 'were'} compared"
+    )
+    worse, better = (_count_verdicts(metrics, verdicts) for verdicts in (WORSE, BETTER))
     if worse or better:
-        finding, details = _largest(cells, WORSE if worse else BETTER)
+        finding, details = _largest(configurations, WORSE if worse else BETTER)
         totals = f"{compared}: {worse or 'none'} got worse, and {better or 'none'} improved."
         return finding, " ".join(filter(None, [details, totals]))
-    if margin_percent is not None and _number(known, ("no change",)) == len(known):
+    if margin_percent is not None and _count_verdicts(comparable, ("no change",)) == len(
+        comparable
+    ):
         return f"Nothing changed by more than {exact(margin_percent)}%", f"{compared}."
-    if unclear := _number(figures, ("unclear",)):
+    if unclear := _count_verdicts(metrics, ("unclear",)):
         return "No change is confirmed", (
             f"{compared}. The result is unclear for {unclear} of them, where the difference is "
             "statistically significant but smaller than the noise floor."
@@ -547,55 +566,64 @@ def headline(cells: Sequence[CellComparison], margin_percent: float | None) -> t
     return "No change was detected", f"{compared}, and every difference is within the noise."
 
 
-def _largest(cells: Sequence[CellComparison], verdicts: Sequence[ChangeVerdict]) -> tuple[str, str]:
+def _largest(
+    configurations: Sequence[CellComparison], verdicts: Sequence[ChangeVerdict]
+) -> tuple[str, str]:
     """Describe the largest change with one of these verdicts, in the form of `headline`.
 
     Latencies come first, then shapes, then throughput.
     """
     changes = [
-        (name in STATISTICS, name in SHAPES, abs(figure.change_percent[1]), name, label, cell)
-        for cell, label in zip(cells, labels(cells), strict=True)
-        for name, figure in cell.figures.items()
-        if figure.verdict in verdicts and figure.change_percent is not None
+        (
+            name in STATISTICS,
+            name in SHAPES,
+            abs(metric.change_percent[1]),
+            name,
+            label,
+            configuration,
+        )
+        for configuration, label in zip(configurations, labels(configurations), strict=True)
+        for name, metric in configuration.figures.items()
+        if metric.verdict in verdicts and metric.change_percent is not None
     ]
-    *_, name, label, cell = max(changes, key=lambda candidate: candidate[:3])
-    name = _subject(cell, name, verdicts)
+    *_, name, label, configuration = max(changes, key=lambda candidate: candidate[:3])
+    name = _subject(configuration, name, verdicts)
     is_worse = verdicts is WORSE
     if name in SHAPES:
         return f"Latency varies {'more' if is_worse else 'less'} in NEW at {label}", _shape(
-            cell, name
+            configuration, name
         )
-    low, estimate, high = cell.figures[name].change_percent or (0.0, 0.0, 0.0)
+    low, estimate, high = configuration.figures[name].change_percent or (0.0, 0.0, 0.0)
     interval = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
-    metric = "Throughput" if name == RATE else f"The {name} latency"
+    subject = "Throughput" if name == RATE else f"The {name} latency"
     size = f"{percent(abs(estimate), sign=False)} {'higher' if estimate > 0 else 'lower'}"
-    return f"{metric} at {label} is {size} in NEW (95% CI: {interval})", ""
+    return f"{subject} at {label} is {size} in NEW (95% CI: {interval})", ""
 
 
-def _subject(cell: CellComparison, name: str, verdicts: Sequence[ChangeVerdict]) -> str:
-    """Return the figure to name: p99/p50 if a latency changed without the median.
+def _subject(configuration: CellComparison, name: str, verdicts: Sequence[ChangeVerdict]) -> str:
+    """Return the metric to name: p99/p50 if a latency changed without the median.
 
     A store whose p99 alone doubled is not slower as a whole: its response times vary more.
     """
-    tail = cell.figures.get(TAIL)
-    has_moved = cell.figures["p50"].verdict in WORSE + BETTER
+    tail = configuration.figures.get(TAIL)
+    has_moved = configuration.figures["p50"].verdict in WORSE + BETTER
     is_tail = tail is not None and tail.verdict in verdicts
     return TAIL if name in STATISTICS and is_tail and not has_moved else name
 
 
-def _shape(cell: CellComparison, name: str) -> str:
+def _shape(configuration: CellComparison, name: str) -> str:
     """Return how a shape changed, and the median if that is known to be the same."""
-    figure = cell.figures[name]
-    base, new = figure.base or 0.0, figure.new or 0.0
-    low, _, high = figure.change_percent or (0.0, 0.0, 0.0)
+    metric = configuration.figures[name]
+    base, new = metric.base or 0.0, metric.new or 0.0
+    low, _, high = metric.change_percent or (0.0, 0.0, 0.0)
     values = (base, new, *(base * (1 + end / 100) for end in (low, high)))
     from_, to, least, most = (fixed(value, 2) for value in values)
     moved = "rose" if new > base else "fell"
     subject = "The ratio of p99 to p50" if name == TAIL else "The spread"
     sentence = f"{subject} {moved} from {from_} to {to} (95% CI: {least} to {most})."
-    is_median_same = cell.figures["p50"].verdict in UNCHANGED
+    is_median_same = configuration.figures["p50"].verdict in UNCHANGED
     return sentence + " The median stayed within the noise." * is_median_same
 
 
-def _number(figures: Sequence[FigureChange], verdicts: Sequence[ChangeVerdict]) -> int:
-    return sum(figure.verdict in verdicts for figure in figures)
+def _count_verdicts(metrics: Sequence[FigureChange], verdicts: Sequence[ChangeVerdict]) -> int:
+    return sum(metric.verdict in verdicts for metric in metrics)

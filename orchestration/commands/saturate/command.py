@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from orchestration.runner.output import OutputOptions
 
 
-# A search tells how long it takes to find this rate, as an example.
+# The announcement estimates how long it takes to find this rate, as an example.
 EXAMPLE_RATE_PER_S = 5_000.0
 
 
@@ -46,8 +46,8 @@ class SaturateRequest:
 
     Attributes:
         sweep: the options that ``sweep`` has as well; the search begins at their rate.
-        precision: the share by which neighboring rates differ at most.
-        confirm: further trials at the found rate.
+        precision: the largest relative difference between neighboring rates.
+        confirm: the number of confirmation trials at the resulting rate.
     """
 
     sweep: SweepRequest
@@ -95,7 +95,7 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
     scenario, goal = plan_run(request, fresh_seed=fresh_seed)
     most = goal.search.most_trials
     longest_s = _duration_s(scenario, goal, confirming=most)
-    found = {
+    plan = {
         "scenario": scenario.as_dict(),
         "saturation": msgspec.to_builtins(goal),
         "most_trials": most * len(goal.quorums),
@@ -115,7 +115,7 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
         f"It runs at most {count(most, 'trial')} per k, including {rates.confirm} to confirm the "
         f"result, and takes up to {limits.format_duration(longest_s)}. {_example(scenario, goal)}"
     )
-    return print_plan(found, text, is_json=is_json)
+    return print_plan(plan, text, is_json=is_json)
 
 
 def _example(scenario: Scenario, goal: Goal) -> str:
@@ -130,10 +130,10 @@ def _example(scenario: Scenario, goal: Goal) -> str:
 
 def _duration_s(scenario: Scenario, goal: Goal, *, confirming: int, searching: int = 0) -> float:
     """About how long this many trials per k take, from the cluster's start to the report."""
-    beside_s = (confirming + searching) * (scenario.warmup_s + TRIAL_OVERHEAD_S)
+    overhead_s = (confirming + searching) * (scenario.warmup_s + TRIAL_OVERHEAD_S)
     measured_s = confirming * (scenario.duration_s or 0.0)
     measured_s += searching * goal.search_duration_s(scenario, EXAMPLE_RATE_PER_S)
-    return scenario.start_s + (beside_s + measured_s) * len(goal.quorums) + REPORT_S
+    return scenario.start_s + (overhead_s + measured_s) * len(goal.quorums) + REPORT_S
 
 
 # --------------------------------------------------------------------------------------------------
@@ -144,8 +144,8 @@ def search(goal: Goal, measurement: Measurement) -> None:
     """Find the highest rate of one k after the other, then confirm all of them in blocks.
 
     A block has one trial of each k, in shuffled order: a machine that slows down meanwhile affects
-    all k alike. If a rate is not confirmed, the search for its k goes on at lower rates, and the
-    rate found there has to be confirmed in its place.
+    all k alike. If a rate is not confirmed, the search for its k continues at lower rates, and the
+    new result must be confirmed as well.
     """
     attempts: dict[int, list[Attempt]] = {k: [] for k in goal.quorums}
     shuffler = random.Random(measurement.scenario.seed)  # noqa: S311 - reproducible, no secret
@@ -160,7 +160,7 @@ def search(goal: Goal, measurement: Measurement) -> None:
 
 
 def _find(goal: Goal, measurement: Measurement, attempts: Mapping[int, list[Attempt]]) -> list[int]:
-    """Search on until each k has a rate to confirm or is done; return those that have one.
+    """Search until each k has a rate to confirm or is done; return those that have one.
 
     Each search begins at the result of the k before, since their results are mostly close.
     """
@@ -183,8 +183,8 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
     answer = judge_answers(row, goal.threshold)
     attempts.append(Attempt(step.rung, step.purpose, answer))
     measurement.progress.say(describe(row, goal, answer), is_result=True)
-    if isinstance(found := next_step(goal.search, attempts), Finding):
-        measurement.progress.say(_describe_finding(k, found, goal), is_result=True)
+    if isinstance(finding := next_step(goal.search, attempts), Finding):
+        measurement.progress.say(_describe_finding(k, finding, goal), is_result=True)
 
 
 def _planned(goal: Goal, scenario: Scenario, k: int, index: int, step: Next) -> PlannedTrial:

@@ -94,7 +94,7 @@ def columns(summary: SaturationSummary, objective: Threshold) -> list[Column]:
         Column("k", [str(result.k) for result in results], is_key=True),
         Column(
             "max rate",
-            [saturate_results.sustained_in_words(each.found, each.rate) for each in results],
+            [saturate_results.sustained_in_words(result.found, result.rate) for result in results],
         ),
         *_shares(results),
         Column("SLO met", [saturate_results.votes_in_words(result) for result in results]),
@@ -194,7 +194,7 @@ def _latencies(summary: SaturationSummary, name: str) -> list[str]:
 # --------------------------------------------------------------------------------------------------
 # Throughput against latency, all k on one chart: a store sustains what lies left of the bend.
 
-# They mark the highest rate that met the objective.
+# The markers for the highest rate that met the SLO.
 MARKERS = {"sustained": "D", "at-least": ">"}
 ROOM = 1.35
 
@@ -244,15 +244,15 @@ def _subtitle(summary: SaturationSummary) -> str:
 
 
 def _spots(run: Run, result: QuorumResult, name: str) -> list[Spot]:
-    found = []
+    spots = []
     for point in result.points:
         rows = [row for row in run.rows if (row.k, row.rate) == (result.k, point.rate)]
-        figures = [getattr(row.response_ms, name) for row in rows]
-        known = [figure for figure in figures if figure]
-        if known and point.achieved_rate:
+        latencies_ms = [getattr(row.response_ms, name) for row in rows]
+        recorded_ms = [latency_ms for latency_ms in latencies_ms if latency_ms]
+        if recorded_ms and point.achieved_rate:
             is_quotable = getattr(point.response_ms, name) is not None
-            found.append(Spot(point.achieved_rate, median(known), is_quotable))
-    return found
+            spots.append(Spot(point.achieved_rate, median(recorded_ms), is_quotable))
+    return spots
 
 
 def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: QuorumResult) -> None:
@@ -417,8 +417,8 @@ def limits(run: Run) -> Prose:
 def read(run_dir: Path) -> SearchRun:
     run = read_run(run_dir)
     try:
-        found = read_manifest(run_dir).get("saturation")
-        goal = None if found is None else msgspec.convert(found, Goal)
+        stored_goal = read_manifest(run_dir).get("saturation")
+        goal = None if stored_goal is None else msgspec.convert(stored_goal, Goal)
     except msgspec.MsgspecError as error:
         raise UnreadableRunError(f"{run_dir / 'manifest.json'} is damaged: {error}") from error
     if goal is None:
@@ -431,8 +431,8 @@ def read(run_dir: Path) -> SearchRun:
 def _stored(run_dir: Path, run: Run) -> dict[int, QuorumResult]:
     """Return `SearchRun.stored`."""
     try:
-        found = msgspec.json.decode((run_dir / "saturation.json").read_bytes(), type=dict)
-        results = msgspec.convert(found["results"], list[QuorumResult])
+        content = msgspec.json.decode((run_dir / "saturation.json").read_bytes(), type=dict)
+        results = msgspec.convert(content["results"], list[QuorumResult])
     except (OSError, LookupError, msgspec.MsgspecError):
         return {}  # then results are computed from the trials
 

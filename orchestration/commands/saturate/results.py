@@ -106,9 +106,12 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
 def summarise(search_run: SearchRun) -> SaturationSummary:
     run, goal, stored = search_run
     manifest = run.manifest
-    cells = cells_of(search_run.counted.rows, manifest.ack)
+    configurations = cells_of(search_run.counted.rows, manifest.ack)
     results = _with_shares(
-        [stored.get(trace.k) or _result(trace, cells, search_run) for trace in search_run.traces]
+        [
+            stored.get(trace.k) or _result(trace, configurations, search_run)
+            for trace in search_run.traces
+        ]
     )
     unknown = series(f"k={result.k}" for result in results if result.found == "unknown")
     summary = SaturationSummary(
@@ -134,9 +137,9 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
     return replace(summary, sentence=_sentence(summary), headline=_headline(summary, manifest))
 
 
-def _result(trace: Trace, cells: Sequence[Cell], search_run: SearchRun) -> QuorumResult:
+def _result(trace: Trace, configurations: Sequence[Cell], search_run: SearchRun) -> QuorumResult:
     goal, finding = search_run.goal, trace.finding
-    points = _points(trace, cells, goal)
+    points = _points(trace, configurations, goal)
     above = None if finding.above is None else points[finding.above]
     here = None if finding.rung is None else points[finding.rung]
     return QuorumResult(
@@ -156,17 +159,21 @@ def _result(trace: Trace, cells: Sequence[Cell], search_run: SearchRun) -> Quoru
     )
 
 
-def _points(trace: Trace, cells: Sequence[Cell], goal: Goal) -> Mapping[int, Point]:
+def _points(trace: Trace, configurations: Sequence[Cell], goal: Goal) -> Mapping[int, Point]:
     answers = search.answers_of(goal.search, trace.attempts)
-    by_rate = {cell.rate: cell for cell in cells if cell.k == trace.k}
+    by_rate = {
+        configuration.rate: configuration
+        for configuration in configurations
+        if configuration.k == trace.k
+    }
     return {
         rung: _point(by_rate[goal.search.rate_per_s(rung)], trace.counted, answer)
         for rung, answer in answers.items()
     }
 
 
-def _point(cell: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
-    trials = [row for row in rows if cell.has(row)]
+def _point(configuration: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
+    trials = [row for row in rows if configuration.has(row)]
     # CPU contention invalidates no latency here: it may be the limit that the search looks for.
     valid = [replace(row, stamp="ok") if row.stamp == "machine-bound" else row for row in trials]
     medians = {
@@ -175,13 +182,13 @@ def _point(cell: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
         if refusal(valid, name) is None
     }
     return Point(
-        rate=cell.rate or 0.0,
-        achieved_rate=cell.achieved_rate,
+        rate=configuration.rate or 0.0,
+        achieved_rate=configuration.achieved_rate,
         answer=answer,
-        trials=cell.trials,
-        stamp=cell.stamp,
-        reason=cell.reason,
-        errors=cell.errors,
+        trials=configuration.trials,
+        stamp=configuration.stamp,
+        reason=configuration.reason,
+        errors=configuration.errors,
         store_cpu_us=_median(row.machine.store_cpu_us for row in trials),
         busy=_median(row.machine.busy for row in trials),
         response_ms=TrialLatency(**medians),
@@ -189,8 +196,8 @@ def _point(cell: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
 
 
 def _median(values: Iterable[float | None]) -> float | None:
-    known = [value for value in values if value is not None]
-    return median(known) if known else None
+    recorded = [value for value in values if value is not None]
+    return median(recorded) if recorded else None
 
 
 def _with_shares(results: Sequence[QuorumResult]) -> list[QuorumResult]:
@@ -236,10 +243,10 @@ class Trace(NamedTuple):
 
     @property
     def counted(self) -> list[TrialRow]:
-        """The trials that figures are computed from.
+        """The trials that results are computed from.
 
-        At the sustained rate these are the valid confirming trials: the one that led the search
-        there may have been lucky.
+        At the sustained rate, these are the valid confirmation trials. The trial that led the
+        search to that rate is excluded, because it may have been lucky.
         """
         confirming = self.finding.votes[1]
         return [
@@ -269,7 +276,7 @@ class SearchRun(NamedTuple):
 
     @property
     def counted(self) -> Run:
-        rows = [row for each in self.traces for row in each.counted]
+        rows = [row for trace in self.traces for row in trace.counted]
         return Run(self.run.manifest, rows, self.run.lost_line)
 
 
@@ -282,15 +289,15 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
     Raises:
         UnreadableRunError: a trial is missing, or its rate is not one that the search tries.
     """
-    mine = [row for row in rows if row.k == k]
+    trials = [row for row in rows if row.k == k]
     tried = [
         (_rung_of(row, number, goal), judge_answers(row, goal.threshold))
-        for number, row in enumerate(mine)
+        for number, row in enumerate(trials)
     ]
     attempts = search.follow(goal.search, tried)
     step = search.next_step(goal.search, attempts)
     finding = step if isinstance(step, Finding) else search.partial_result(goal.search, attempts)
-    return Trace(k, mine, attempts, finding)
+    return Trace(k, trials, attempts, finding)
 
 
 def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
@@ -313,7 +320,7 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
 # --------------------------------------------------------------------------------------------------
 # The results in words.
 
-# The cores count as busy from this share of their time on: processes then wait for a free core.
+# The cores count as busy at this utilization or above: processes then wait for a free core.
 BUSY = 0.9
 MARKS = {"at-least": "≥ ", "at-most": "≤ "}
 SHARES = {"exact": "", "at-least": "at least ", "at-most": "at most "}
@@ -332,16 +339,16 @@ def of_operation(workload: str, operation: str) -> str:
     return f" of {OPERATIONS[operation].plural.removeprefix('acknowledged ')}"
 
 
-def objective_of(objective: str, quantity: str, of: str) -> str:
+def objective_of(objective: str, quantity: str, operation_suffix: str) -> str:
     """Return the objective with its operation: "p99 of writes < 50ms"."""
-    return objective.replace(quantity, f"{quantity}{of}", 1)
+    return objective.replace(quantity, f"{quantity}{operation_suffix}", 1)
 
 
 def _subject(summary: SaturationSummary) -> QuorumResult | None:
     """Return the result of the majority quorum, or else that of the largest k that has one."""
-    known = [result for result in summary.results if result.found != "unknown"]
-    majority = [result for result in known if result.k == _majority(summary)]
-    return next(iter(majority or reversed(known)), None)
+    decided = [result for result in summary.results if result.found != "unknown"]
+    majority = [result for result in decided if result.k == _majority(summary)]
+    return next(iter(majority or reversed(decided)), None)
 
 
 def _majority(summary: SaturationSummary) -> int:
@@ -350,8 +357,8 @@ def _majority(summary: SaturationSummary) -> int:
 
 def title(summary: SaturationSummary) -> str:
     """Return the main finding without a period."""
-    of = of_operation(summary.workload, summary.operation)
-    objective = objective_of(summary.objective, summary.quantity, of)
+    operation_suffix = of_operation(summary.workload, summary.operation)
+    objective = objective_of(summary.objective, summary.quantity, operation_suffix)
     noun = "writes" if summary.workload == "writes" else "requests"
     result = _subject(summary)
     if result is None:
@@ -464,15 +471,15 @@ def rate_in_words(value: float | None) -> str:
     return ABSENT if value is None else fixed(value, decimals_for([value]))
 
 
-def sustained_in_words(found: Found, rate_per_s: float | None) -> str:
+def sustained_in_words(outcome: Found, rate_per_s: float | None) -> str:
     """Return 1,838, ≥ 1,838, none, or a dash."""
-    if found in {"none", "unknown"}:
-        return "none" if found == "none" else ABSENT
-    return f"{MARKS.get(found, '')}{rate_in_words(rate_per_s)}"
+    if outcome in {"none", "unknown"}:
+        return "none" if outcome == "none" else ABSENT
+    return f"{MARKS.get(outcome, '')}{rate_in_words(rate_per_s)}"
 
 
 def share_in_words(result: QuorumResult) -> str:
-    """Return the share of the smallest k's rate: 71%, ≤ 71%, or a dash."""
+    """Return the rate relative to that of the smallest k: 71%, ≤ 71%, or a dash."""
     if result.share is None:
         return ABSENT
     return f"{MARKS.get(result.share_is or '', '')}{result.share:.0%}"

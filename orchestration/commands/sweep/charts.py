@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 SERIES = (("mean", BLUE, "o"), ("p99", VERMILLION, "s"))
 # The fraction of sweeps in which noise alone leaves the overhead at every k within its gray band.
-BANDS_HOLD = 0.95
+BAND_COVERAGE = 0.95
 # The axis is logarithmic if the largest value is more than this many times the largest mean.
 LOG_RATIO = 20.0
 # The width of a character in a label. A phone enlarges labels to 14 points.
@@ -64,46 +64,50 @@ def draw_quorums(run: Run, summary: Summary) -> Figure:
             height_ratios=(3.2, 1),
             gridspec_kw=place,
         )
-        for index, (title, cells) in enumerate(panels):
+        for index, (title, configurations) in enumerate(panels):
             main, below = grid[:, index]
             main.set_title(title, size=12, loc="left", pad=26)
             _set_ks(below, run, is_narrow=len(panels) > 1)
             _shade_zone(main, run, has_label=not index)
-            _draw_column(main, below, cells, run.rows, scale=summary.cells, panels=len(panels))
+            _draw_column(
+                main, below, configurations, run.rows, scale=summary.cells, panels=len(panels)
+            )
             for axes in (main, below) if index else ():
                 axes.set_ylabel("")
                 axes.tick_params(left=False, labelleft=False)
                 axes.spines["left"].set_visible(False)
             if index == len(panels) - 1:
-                _label_series(main, cells)
+                _label_series(main, configurations)
     return figure
 
 
-def _panels(cells: Sequence[Cell]) -> list[tuple[str, list[Cell]]]:
-    """Return the cells of each ack (memory, fsync), with a title if there are several."""
-    found: dict[str, list[Cell]] = {}
-    for cell in cells:
-        found.setdefault(cell.ack, []).append(cell)
+def _panels(configurations: Sequence[Cell]) -> list[tuple[str, list[Cell]]]:
+    """Group configurations by ack (memory, fsync), with titles if there are several groups."""
+    by_ack: dict[str, list[Cell]] = {}
+    for configuration in configurations:
+        by_ack.setdefault(configuration.ack, []).append(configuration)
     titles = {"memory": "acknowledged from memory", "fsync": "acknowledged from disk"}
-    return [(titles.get(ack, ack) if len(found) > 1 else "", group) for ack, group in found.items()]
+    return [
+        (titles.get(ack, ack) if len(by_ack) > 1 else "", group) for ack, group in by_ack.items()
+    ]
 
 
 def _draw_column(
     main: Axes,
     below: Axes,
-    cells: Sequence[Cell],
+    configurations: Sequence[Cell],
     rows: Sequence[TrialRow],
     *,
     scale: Sequence[Cell],
     panels: int,
 ) -> None:
-    """Draw the cells of one ack; `scale` has the cells of all panels, which share their y-axes."""
-    _set_scale(main, [cell for cell in scale if cell.is_quotable])
+    """Draw one ack; `scale` has the configurations of all panels, which share their y-axes."""
+    _set_scale(main, [configuration for configuration in scale if configuration.is_quotable])
     decimals = page_decimals(scale)
-    _draw_response(main, cells, rows, decimals)
-    bands = sum(1 for cell in scale if cell.theory_mean_error_ms)
-    errors = standard_errors(tail_of(max(1, bands), BANDS_HOLD))
-    _draw_residual(below, cells, errors=errors, decimals=decimals)
+    _draw_response(main, configurations, rows, decimals)
+    bands = sum(1 for configuration in scale if configuration.theory_mean_error_ms)
+    errors = standard_errors(tail_of(max(1, bands), BAND_COVERAGE))
+    _draw_overhead(below, configurations, errors=errors, decimals=decimals)
     main.set_ylabel("latency (ms)")
     below.set_ylabel("overhead\n(ms)")
     for axes in (main, below):
@@ -113,57 +117,75 @@ def _draw_column(
     main.spines["bottom"].set_visible(False)
 
 
-def _label_series(main: Axes, cells: Sequence[Cell]) -> None:
+def _label_series(main: Axes, configurations: Sequence[Cell]) -> None:
     ends = []
     for name, colour, _ in SERIES:
-        shown = [value for cell in cells if (value := getattr(cell.response_ms, name)) is not None]
+        shown = [
+            value
+            for configuration in configurations
+            if (value := getattr(configuration.response_ms, name)) is not None
+        ]
         if shown:
             ends.append((main.get_xlim()[1], shown[-1], name, colour))
     report_charts.label_line_ends(main, ends, size=13)
 
 
-def _subtitle(cells: Sequence[Cell]) -> str:
-    what = OPERATIONS[cells[0].operation].plural if cells else "writes"
-    sentences = [f"Latency of {what} at each write quorum k. Small dots are single trials."]
-    if any(cell.response_ms.ci95.get("mean") for cell in cells):
+def _subtitle(configurations: Sequence[Cell]) -> str:
+    operations = OPERATIONS[configurations[0].operation].plural if configurations else "writes"
+    sentences = [f"Latency of {operations} at each write quorum k. Small dots are single trials."]
+    if any(configuration.response_ms.ci95.get("mean") for configuration in configurations):
         sentences.append("Vertical bars are 95% confidence intervals.")
-    without_p99 = [cell.key for cell in cells if cell.is_quotable and cell.response_ms.p99 is None]
-    if without_p99 and any(cell.response_ms.p99 for cell in cells):
-        where = wording.listed(without_p99, among=[cell.key for cell in cells])
+    without_p99 = [
+        configuration.key
+        for configuration in configurations
+        if configuration.is_quotable and configuration.response_ms.p99 is None
+    ]
+    if without_p99 and any(configuration.response_ms.p99 for configuration in configurations):
+        where = wording.listed(
+            without_p99, among=[configuration.key for configuration in configurations]
+        )
         sentences.append(f"At {where}, this run measured p99 too imprecisely to show it.")
-    if any(cell.theory_ms.max for cell in cells):
+    if any(configuration.theory_ms.max for configuration in configurations):
         sentences.append("Dashed lines show the latency predicted from the link delays.")
-    if any(cell.residual_ms.mean is not None for cell in cells):
+    if any(configuration.residual_ms.mean is not None for configuration in configurations):
         sentences.append("Overhead is the measured mean minus the prediction.")
-        if any(_has_visible_band(cell) for cell in cells):
+        if any(_has_visible_band(configuration) for configuration in configurations):
             sentences.append("In the lower panel, values within a gray band can be noise.")
     return " ".join(sentences)
 
 
-def _has_visible_band(cell: Cell) -> bool:
-    overhead_ms = cell.residual_ms.mean
-    return overhead_ms is not None and abs(overhead_ms) < 10 * (cell.theory_mean_error_ms or 0.0)
+def _has_visible_band(configuration: Cell) -> bool:
+    overhead_ms = configuration.residual_ms.mean
+    return overhead_ms is not None and abs(overhead_ms) < 10 * (
+        configuration.theory_mean_error_ms or 0.0
+    )
 
 
 def _draw_response(
-    axes: Axes, cells: Sequence[Cell], rows: Sequence[TrialRow], decimals: int
+    axes: Axes, configurations: Sequence[Cell], rows: Sequence[TrialRow], decimals: int
 ) -> None:
-    valid = [cell for cell in cells if cell.is_quotable]
+    valid = [configuration for configuration in configurations if configuration.is_quotable]
     for name, colour, marker in SERIES:
-        shown = [cell for cell in valid if getattr(cell.response_ms, name) is not None]
+        shown = [
+            configuration
+            for configuration in valid
+            if getattr(configuration.response_ms, name) is not None
+        ]
         if not shown:
             continue
-        _draw_theory(axes, cells, name, colour)
+        _draw_prediction(axes, configurations, name, colour)
         _draw_measured(axes, shown, name, colour, marker)
         _label_values(axes, shown, name, colour, decimals)
         _draw_trials(axes, shown, rows, name, colour)
-    for cell in cells:
-        if not cell.is_quotable:
-            text = "no valid latency" if cell.stamp == "ok" else cell.stamp
-            report_charts.mark_missing(axes, cell.k, text, size=11 if _room(axes) > 1 else 8)
+    for configuration in configurations:
+        if not configuration.is_quotable:
+            text = "no valid latency" if configuration.stamp == "ok" else configuration.stamp
+            report_charts.mark_missing(
+                axes, configuration.k, text, size=11 if _characters_per_k(axes) > 1 else 8
+            )
 
 
-def _room(axes: Axes) -> int:
+def _characters_per_k(axes: Axes) -> int:
     """Return how many characters fit between two neighboring values of k."""
     left, right = axes.get_xlim()
     inches = axes.get_window_extent().width / axes.figure.dpi / (right - left)
@@ -174,12 +196,17 @@ def _set_scale(axes: Axes, valid: Sequence[Cell]) -> None:
     """Choose limits that leave room for labels, and a log axis where p99 dwarfs every mean."""
     from matplotlib.ticker import FixedLocator, MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
-    means = [cell.response_ms.mean for cell in valid if cell.response_ms.mean]
+    means = [
+        configuration.response_ms.mean for configuration in valid if configuration.response_ms.mean
+    ]
     tops = [
         high
-        for cell in valid
+        for configuration in valid
         for name, _, _ in SERIES
-        for high in (getattr(cell.response_ms, name), *(cell.response_ms.ci95.get(name) or ()))
+        for high in (
+            getattr(configuration.response_ms, name),
+            *(configuration.response_ms.ci95.get(name) or ()),
+        )
         if high
     ]
     top = max(tops, default=1.0)
@@ -195,38 +222,45 @@ def _set_scale(axes: Axes, valid: Sequence[Cell]) -> None:
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))
 
 
-def _draw_theory(axes: Axes, cells: Sequence[Cell], name: str, colour: str) -> None:
-    points = [(cell.k, getattr(cell.theory_ms, name)) for cell in cells]
-    known = [(k, value) for k, value in points if value is not None]
-    if any(value for _, value in known):
+def _draw_prediction(axes: Axes, configurations: Sequence[Cell], name: str, colour: str) -> None:
+    points = [
+        (configuration.k, getattr(configuration.theory_ms, name))
+        for configuration in configurations
+    ]
+    predicted = [(k, value) for k, value in points if value is not None]
+    if any(value for _, value in predicted):
         # A line through one point would not show.
-        marker = "_" if len(known) == 1 else ""
-        ks, values = zip(*known, strict=True)
+        marker = "_" if len(predicted) == 1 else ""
+        ks, values = zip(*predicted, strict=True)
         style = (0, (4, 3))
         axes.plot(ks, values, marker=marker, ls=style, lw=1.6, ms=24, color=colour, alpha=0.65)
 
 
-def _draw_measured(axes: Axes, cells: Sequence[Cell], name: str, colour: str, marker: str) -> None:
-    for cell in cells:
-        if interval := cell.response_ms.ci95.get(name):
-            axes.plot([cell.k] * 2, interval, color=colour, lw=2, solid_capstyle="butt")
-    values = [getattr(cell.response_ms, name) for cell in cells]
-    ks = [cell.k for cell in cells]
+def _draw_measured(
+    axes: Axes, configurations: Sequence[Cell], name: str, colour: str, marker: str
+) -> None:
+    for configuration in configurations:
+        if interval := configuration.response_ms.ci95.get(name):
+            axes.plot([configuration.k] * 2, interval, color=colour, lw=2, solid_capstyle="butt")
+    values = [getattr(configuration.response_ms, name) for configuration in configurations]
+    ks = [configuration.k for configuration in configurations]
     axes.plot(ks, values, marker, ms=7, color=colour, mec="white", mew=1, zorder=4)
 
 
-def _label_values(axes: Axes, cells: Sequence[Cell], name: str, colour: str, decimals: int) -> None:
+def _label_values(
+    axes: Axes, configurations: Sequence[Cell], name: str, colour: str, decimals: int
+) -> None:
     """Write each p99 above its point and each mean below it, if there is room for all."""
-    values = [getattr(cell.response_ms, name) for cell in cells]
+    values = [getattr(configuration.response_ms, name) for configuration in configurations]
     texts = [fixed(value, decimals) for value in values]
-    if max(map(len, texts)) > _room(axes):
+    if max(map(len, texts)) > _characters_per_k(axes):
         return
     is_above, lowest = name == "p99", axes.get_ylim()[0]
-    for cell, value, text in zip(cells, values, texts, strict=True):
-        low, high = cell.response_ms.ci95.get(name) or (value, value)
+    for configuration, value, text in zip(configurations, values, texts, strict=True):
+        low, high = configuration.response_ms.ci95.get(name) or (value, value)
         axes.annotate(
             text,
-            (cell.k, high if is_above else low if low > lowest else value),
+            (configuration.k, high if is_above else low if low > lowest else value),
             xytext=(0, 8 if is_above else -8),
             textcoords="offset points",
             ha="center",
@@ -241,34 +275,50 @@ def _label_values(axes: Axes, cells: Sequence[Cell], name: str, colour: str, dec
 
 
 def _draw_trials(
-    axes: Axes, cells: Sequence[Cell], rows: Sequence[TrialRow], name: str, colour: str
+    axes: Axes, configurations: Sequence[Cell], rows: Sequence[TrialRow], name: str, colour: str
 ) -> None:
     """Draw each trial's value as a small dot right of its k, in the order of the blocks."""
-    for cell in cells:
-        values = [getattr(row.response_ms, name) for row in rows if cell.has(row)]
+    for configuration in configurations:
+        values = [getattr(row.response_ms, name) for row in rows if configuration.has(row)]
         offset = [0.1 + 0.16 * index / max(1, len(values) - 1) for index in range(len(values))]
         axes.plot(
-            [cell.k + shift for shift in offset], values, ".", ms=5, color=colour, alpha=0.55, mew=0
+            [configuration.k + shift for shift in offset],
+            values,
+            ".",
+            ms=5,
+            color=colour,
+            alpha=0.55,
+            mew=0,
         )
 
 
-def _draw_residual(axes: Axes, cells: Sequence[Cell], *, errors: float, decimals: int) -> None:
+def _draw_overhead(
+    axes: Axes, configurations: Sequence[Cell], *, errors: float, decimals: int
+) -> None:
     """Draw the overhead, over a band from -errors to +errors standard errors."""
     from matplotlib.ticker import MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
-    shown = [(cell, mean) for cell in cells if (mean := cell.residual_ms.mean) is not None]
-    has_room = all(len(fixed(mean, decimals, sign=True)) < _room(axes) for _, mean in shown)
-    for cell, mean in shown:
-        if any(map(_has_visible_band, cells)):
-            half = errors * (cell.theory_mean_error_ms or 0.0)
-            axes.fill_between([cell.k - 0.3, cell.k + 0.3], -half, half, color=PALE, lw=0)
-        axes.plot([cell.k], [mean], "o", ms=6, color=BLUE, zorder=4)
-        if interval := cell.residual_ms.ci95.get("mean"):
-            axes.plot([cell.k] * 2, interval, color=BLUE, lw=2, solid_capstyle="butt")
+    shown = [
+        (configuration, mean)
+        for configuration in configurations
+        if (mean := configuration.residual_ms.mean) is not None
+    ]
+    has_room = all(
+        len(fixed(mean, decimals, sign=True)) < _characters_per_k(axes) for _, mean in shown
+    )
+    for configuration, mean in shown:
+        if any(map(_has_visible_band, configurations)):
+            half = errors * (configuration.theory_mean_error_ms or 0.0)
+            axes.fill_between(
+                [configuration.k - 0.3, configuration.k + 0.3], -half, half, color=PALE, lw=0
+            )
+        axes.plot([configuration.k], [mean], "o", ms=6, color=BLUE, zorder=4)
+        if interval := configuration.residual_ms.ci95.get("mean"):
+            axes.plot([configuration.k] * 2, interval, color=BLUE, lw=2, solid_capstyle="butt")
         if has_room:
             axes.annotate(
                 fixed(mean, decimals, sign=True),
-                (cell.k, 1.0),
+                (configuration.k, 1.0),
                 xycoords=("data", "axes fraction"),
                 ha="center",
                 va="bottom",
@@ -281,7 +331,11 @@ def _draw_residual(axes: Axes, cells: Sequence[Cell], *, errors: float, decimals
         axes.axhline(0, color=GREY, lw=0.8)
         return
     axes.set_yticks([])
-    lacking = "predicted" if any(cell.is_quotable for cell in cells) else "valid"
+    lacking = (
+        "predicted"
+        if any(configuration.is_quotable for configuration in configurations)
+        else "valid"
+    )
     axes.text(
         *(0.5, 0.5, f"unknown: no {lacking} latency"),
         transform=axes.transAxes,
@@ -298,7 +352,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     ks, followers, engine = sorted(trials), run.manifest.followers, wording.engine_of(run.manifest)
     margin = max(0.0, (3 - len(ks)) / 2)
     axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
-    axes.set_xticks(ks if _room(axes) > 1 else ks[::2])
+    axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
     label = f"write quorum k (of {count(followers, engine.follower_noun)})"
     names = {(followers + 1) // 2: "majority", followers: "all", 0: "async"}
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}
@@ -318,7 +372,7 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
 
 def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
     """Write a name below each k: wrapped at hyphens if it fits that way, and otherwise slanted."""
-    room = max(_room(axes), 1)
+    room = max(_characters_per_k(axes), 1)
     short = {k: " ".join(map(_shortened, name.split(" "))) for k, name in names.items()}
     wrapped = [textwrap.wrap(name, room, break_long_words=False) for name in short.values()]
     fits = all(
@@ -368,17 +422,17 @@ def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
 # --------------------------------------------------------------------------------------------------
 # The percentile spectrum: the whole latency distribution, as one curve per k.
 
-THEORY_POINTS = 200
+PREDICTION_POINTS = 200
 FEW_TICKS = (0, 90, 99, 99.9, 99.999)
 
 
 def draw_spectrum(run: Run, summary: Summary) -> Figure:
-    cells = [cell for cell in summary.cells if cell.is_quotable]
+    configurations = [configuration for configuration in summary.cells if configuration.is_quotable]
     with report_charts.style():
         figure = report_charts.new_figure(
-            _title(run, summary), _spectrum_subtitle(cells), wording.footnote(run)
+            _title(run, summary), _spectrum_subtitle(configurations), wording.footnote(run)
         )
-        groups = _panels(cells) or [("", [])]
+        groups = _panels(configurations) or [("", [])]
         place = {"left": 0.1, "right": 0.895, "top": 0.84 if len(groups) == 1 else 0.81}
         place |= {"bottom": 0.235, "wspace": 0.25}
         grid = figure.subplots(1, len(groups), sharey=True, squeeze=False, gridspec_kw=place)
@@ -397,30 +451,41 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     return figure
 
 
-def _spectrum_subtitle(cells: Sequence[Cell]) -> str:
-    many = OPERATIONS[cells[0].operation].plural if cells else "writes"
-    what = f"Latency percentiles of {many}, over all trials."
-    has_theory = any(cell.theory_ms.max for cell in cells)
-    return f"{what} Dashed lines show the predicted latency." if has_theory else what
+def _spectrum_subtitle(configurations: Sequence[Cell]) -> str:
+    operations = OPERATIONS[configurations[0].operation].plural if configurations else "writes"
+    subtitle = f"Latency percentiles of {operations}, over all trials."
+    has_prediction = any(configuration.theory_ms.max for configuration in configurations)
+    return f"{subtitle} Dashed lines show the predicted latency." if has_prediction else subtitle
 
 
 def _title(run: Run, summary: Summary) -> str:
-    cell = main_cell(summary.cells, run.manifest)
+    configuration = main_cell(summary.cells, run.manifest)
     if (
-        cell is None
-        or isinstance(cell, int)
-        or cell.response_ms.p50 is None
-        or cell.response_ms.p95 is None
+        configuration is None
+        or isinstance(configuration, int)
+        or configuration.response_ms.p50 is None
+        or configuration.response_ms.p95 is None
     ):
         return "Latency distribution"
     decimals = page_decimals(summary.cells)
-    p50, p95 = (fixed(value, decimals) for value in (cell.response_ms.p50, cell.response_ms.p95))
-    return f"At k={cell.k}, half of the requests take at most {p50} ms, and 95% at most {p95} ms"
+    p50, p95 = (
+        fixed(value, decimals)
+        for value in (configuration.response_ms.p50, configuration.response_ms.p95)
+    )
+    return (
+        f"At k={configuration.k}, half of the requests take at most {p50} ms, "
+        f"and 95% at most {p95} ms"
+    )
 
 
-def _draw_curves(axes: Axes, cells: Sequence[Cell], run: Run, *, is_narrow: bool) -> list[LineEnd]:
+def _draw_curves(
+    axes: Axes, configurations: Sequence[Cell], run: Run, *, is_narrow: bool
+) -> list[LineEnd]:
     rows = run.rows
-    curves = [(cell, *report_charts.curve_of(response_times(rows, cell))) for cell in cells]
+    curves = [
+        (configuration, *report_charts.curve_of(response_times(rows, configuration)))
+        for configuration in configurations
+    ]
     curves = [curve for curve in curves if len(curve[1])]
     axes.set_ylabel("latency (ms)")
     axes.set_xlabel("percentile")
@@ -439,21 +504,21 @@ def _draw_curves(axes: Axes, cells: Sequence[Cell], run: Run, *, is_narrow: bool
     axes.set_xlim(1, 1 / (1 - furthest))
     report_charts.set_percent_axis(axes, furthest, FEW_TICKS if is_narrow else TICK_PERCENTS)
     ends = []
-    for cell, share, latency in curves:
-        colour = report_charts.quorum_colour(cell.k, run.manifest.followers)
+    for configuration, share, latency in curves:
+        colour = report_charts.quorum_colour(configuration.k, run.manifest.followers)
         axes.plot(1 / (1 - share), latency, lw=2.2, color=colour)
-        _draw_spectrum_theory(axes, cell, rows, share[-1], colour)
-        ends.append((1 / (1 - share[-1]), latency[-1], f"k={cell.k}", colour))
+        _draw_predicted_spectrum(axes, configuration, rows, share[-1], colour)
+        ends.append((1 / (1 - share[-1]), latency[-1], f"k={configuration.k}", colour))
     return ends
 
 
-def _draw_spectrum_theory(
-    axes: Axes, cell: Cell, rows: Sequence[TrialRow], furthest: float, colour: str
+def _draw_predicted_spectrum(
+    axes: Axes, configuration: Cell, rows: Sequence[TrialRow], furthest: float, colour: str
 ) -> None:
-    row = next(row for row in rows if cell.has(row))
+    row = next(row for row in rows if configuration.has(row))
     wait = model_of(row)
     if isinstance(wait, str) or not wait.max_ms:
         return
-    beyond = np.geomspace(1, 1 - furthest, THEORY_POINTS)
+    beyond = np.geomspace(1, 1 - furthest, PREDICTION_POINTS)
     latency = wait.percentiles_ms([100 * (1 - share) for share in beyond])
     axes.plot(1 / beyond, latency, ls=(0, (4, 3)), lw=1.3, color=colour, alpha=0.8)

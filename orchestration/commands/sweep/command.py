@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run
 
 
-# A sweep that takes longer warns of it even with --quiet.
+# A sweep that takes longer than this prints a warning, even with --quiet.
 LONG_S = 3_600.0
 
 
@@ -99,7 +99,7 @@ def sweep_all(
 
     Args:
         requests: by the line that announces each on stderr.
-        ends_at: the statuses after which no further sweep begins, such as ``interrupted``.
+        ends_at: the statuses after which no further sweep starts, such as ``interrupted``.
     """
     output = OutputOptions(is_quiet=is_quiet, prints_report=False)
     folders: list[Path] = []
@@ -227,7 +227,7 @@ def open_run(path: Path) -> Benchmark:
 def _is_last_distorted(run: Run) -> bool:
     """Whether the last trial was distorted by what ended the run.
 
-    Not if replicas differed after it: that is a result.
+    A trial after which the replicas differed is a result, so it does not count as distorted.
     """
     has_broken_off = run.manifest.status in {"failed", "running"}
     last = run.rows[-1] if run.rows else None

@@ -43,17 +43,21 @@ class Headline(NamedTuple):
     has_no_costs: bool = False
 
 
-def page_decimals(cells: Sequence[Cell]) -> int:
+def page_decimals(configurations: Sequence[Cell]) -> int:
     """Return the decimals of all latencies in a report."""
-    return latency_decimals(cell.response_ms.mean for cell in cells)
+    return latency_decimals(configuration.response_ms.mean for configuration in configurations)
 
 
-def same_except_k(cells: Sequence[Cell], about: Cell) -> list[Cell]:
+def same_except_k(configurations: Sequence[Cell], about: Cell) -> list[Cell]:
     """Return the configurations that differ from this one only in k, with the smallest k first."""
-    return [cell for cell in cells if cell.key.at(about.k) == about.key]
+    return [
+        configuration
+        for configuration in configurations
+        if configuration.key.at(about.k) == about.key
+    ]
 
 
-def main_cell(cells: Sequence[Cell], manifest: Manifest) -> Cell | int | None:
+def main_cell(configurations: Sequence[Cell], manifest: Manifest) -> Cell | int | None:
     """Return the configuration that the headline is about, or its k if that was not measured.
 
     This is k = ceil(n/2), which puts a write on a majority of the n + 1 nodes, or else the largest
@@ -61,98 +65,123 @@ def main_cell(cells: Sequence[Cell], manifest: Manifest) -> Cell | int | None:
     would answer another question.
     """
     planned = [] if manifest.status == "complete" else manifest.scenario.get("quorums") or []
-    ks = {*planned, *(cell.k for cell in cells)}
-    if not cells:
+    ks = {*planned, *(configuration.k for configuration in configurations)}
+    if not configurations:
         return None
     k = _majority(manifest) if _majority(manifest) in ks else max(ks)
-    # Cells are sorted, with those of fsync last.
-    return next((cell for cell in cells if (cell.k, cell.ack) == (k, cells[-1].ack)), k)
+    # Configurations are sorted, with fsync last.
+    return next(
+        (
+            configuration
+            for configuration in configurations
+            if (configuration.k, configuration.ack) == (k, configurations[-1].ack)
+        ),
+        k,
+    )
 
 
 def _majority(manifest: Manifest) -> int:
     return (manifest.followers + 1) // 2
 
 
-def headline(run: Run, cells: Sequence[Cell]) -> Headline:
+def headline(run: Run, configurations: Sequence[Cell]) -> Headline:
     """Return how much latency the main k adds to that of the smallest k."""
-    cell = main_cell(cells, run.manifest)
-    if cell is None:
+    configuration = main_cell(configurations, run.manifest)
+    if configuration is None:
         return Headline("No trial finished", "No trial finished, so the run has no results.")
-    if isinstance(cell, int):
-        title = f"The run ended before k={cell} was measured"
+    if isinstance(configuration, int):
+        title = f"The run ended before k={configuration} was measured"
         remedy = "Pass the run's folder to `quorumeter sweep --resume` to measure the rest."
         return Headline(title, f"{title}. {remedy}")
-    result = _hidden_cost(run.rows, cells, cell) or _measured_cost(cells, cell)
-    sentences = [result.text, _why_this_k(run, cells, cell), _hint_at_delays(run, cells)]
-    return result._replace(text=" ".join(filter(None, sentences)), about=cell)
+    result = _hidden_cost(run.rows, configurations, configuration) or _measured_cost(
+        configurations, configuration
+    )
+    sentences = [
+        result.text,
+        _why_this_k(run, configurations, configuration),
+        _hint_at_delays(run, configurations),
+    ]
+    return result._replace(text=" ".join(filter(None, sentences)), about=configuration)
 
 
-def why_not(cell: Cell) -> str:
+def why_not(configuration: Cell) -> str:
     """Return in a short clause why a configuration has no valid mean latency."""
-    return STATUS_MEANINGS.get(cell.stamp) or why_missing(cell.remarks, "mean")
+    return STATUS_MEANINGS.get(configuration.stamp) or why_missing(configuration.remarks, "mean")
 
 
-def _measured_cost(cells: Sequence[Cell], cell: Cell) -> Headline:
-    if not cell.is_quotable:
-        title = f"k={cell.k} has no valid latency"
-        return Headline(title, f"{title}, because {why_not(cell)}.", was_busy=_was_busy(cell))
-    decimals, baseline = page_decimals(cells), same_except_k(cells, cell)[0]
-    what = f"mean {cell.operation.replace('_', '-')} latency"
+def _measured_cost(configurations: Sequence[Cell], configuration: Cell) -> Headline:
+    if not configuration.is_quotable:
+        title = f"k={configuration.k} has no valid latency"
+        return Headline(
+            title, f"{title}, because {why_not(configuration)}.", was_busy=_was_busy(configuration)
+        )
+    decimals, baseline = (
+        page_decimals(configurations),
+        same_except_k(configurations, configuration)[0],
+    )
+    metric = f"mean {configuration.operation.replace('_', '-')} latency"
     was_busy = False
-    if cell.cost_ms and (cost := cell.cost_ms.estimate("mean")):
-        title, interval = _effect(f"k={cell.k}", cost, what, f"k={cell.cost_ms.against}", decimals)
+    if configuration.cost_ms and (cost := configuration.cost_ms.estimate("mean")):
+        title, interval = _effect(
+            f"k={configuration.k}", cost, metric, f"k={configuration.cost_ms.against}", decimals
+        )
         sentences = [f"{title} ({interval})."]
     else:
-        title = f"The {what} at k={cell.k} is {fixed(cell.response_ms.mean, decimals)} ms"
+        title = (
+            f"The {metric} at k={configuration.k} is "
+            f"{fixed(configuration.response_ms.mean, decimals)} ms"
+        )
         sentences = [f"{title}."]
         if not baseline.is_quotable:
             was_busy = _was_busy(baseline)
             sentences.append(
-                f"How much k={cell.k} adds is unknown. The baseline k={baseline.k} has no valid "
-                f"latency, because {why_not(baseline)}."
+                f"How much k={configuration.k} adds is unknown. The baseline k={baseline.k} has "
+                f"no valid latency, because {why_not(baseline)}."
             )
-    if disk := cell.disk_cost_ms and cell.disk_cost_ms.estimate("mean"):
-        subject = f"At k={cell.k}, --ack {cell.ack}"
-        effect, interval = _effect(subject, disk, what, "--ack memory", decimals)
+    if disk := configuration.disk_cost_ms and configuration.disk_cost_ms.estimate("mean"):
+        subject = f"At k={configuration.k}, --ack {configuration.ack}"
+        effect, interval = _effect(subject, disk, metric, "--ack memory", decimals)
         sentences.append(f"{effect} ({interval}).")
     return Headline(title, " ".join(sentences), was_busy=was_busy)
 
 
-def _was_busy(cell: Cell) -> bool:
+def _was_busy(configuration: Cell) -> bool:
     """Whether idle cores would have given the missing results."""
-    return cell.stamp != "invalid" and cell.headline_ok > 0
+    return configuration.stamp != "invalid" and configuration.headline_ok > 0
 
 
-def _effect(subject: str, cost: Estimate, what: str, base: str, decimals: int) -> tuple[str, str]:
+def _effect(subject: str, cost: Estimate, metric: str, base: str, decimals: int) -> tuple[str, str]:
     """Return a difference in latency as a sentence without its period, and its uncertainty."""
     if not round(cost.value, decimals):
         decimals = max(decimals, latency_decimals(cost.interval or [cost.value]))
     size = f"{fixed(abs(cost.value), decimals)} ms"
     if cost.interval is None:
         direction = "higher" if cost.value >= 0 else "lower"
-        effect = f"{subject} had a {size} {direction} {what} than {base}"
+        effect = f"{subject} had a {size} {direction} {metric} than {base}"
         return effect, "one trial, so there is no confidence interval"
     low, high = cost.interval
     if low > 0:
-        effect = f"{subject} adds {size} to {what} compared with {base}"
+        effect = f"{subject} adds {size} to {metric} compared with {base}"
     elif high < 0:
-        effect, low, high = f"{subject} has a {size} lower {what} than {base}", -high, -low
+        effect, low, high = f"{subject} has a {size} lower {metric} than {base}", -high, -low
     else:
         effect = (
-            f"{subject} shows no statistically significant change in {what} compared with {base}"
+            f"{subject} shows no statistically significant change in {metric} compared with {base}"
         )
     ends = (fixed(end, decimals, sign=low <= 0) for end in (low, high))
     return effect, f"95% CI: {' to '.join(ends)} ms"
 
 
-def _why_this_k(run: Run, cells: Sequence[Cell], cell: Cell) -> str:
+def _why_this_k(run: Run, configurations: Sequence[Cell], configuration: Cell) -> str:
     manifest = run.manifest
-    if len({other.k for other in cells}) == 1:
+    if len({other.k for other in configurations}) == 1:
         return "No other write quorum was measured for comparison."
-    intro = f"This summary uses k={cell.k} because it is the"
+    intro = f"This summary uses k={configuration.k} because it is the"
     if wording.engine_of(manifest).axis == "size":
-        return f"{intro} majority quorum of the largest cluster ({2 * cell.k + 1} members)."
-    if cell.k != _majority(manifest):
+        return (
+            f"{intro} majority quorum of the largest cluster ({2 * configuration.k + 1} members)."
+        )
+    if configuration.k != _majority(manifest):
         return f"{intro} largest write quorum that was measured."
     nodes = count(manifest.followers + 1, "node")
     return (
@@ -161,9 +190,13 @@ def _why_this_k(run: Run, cells: Sequence[Cell], cell: Cell) -> str:
     )
 
 
-def _hint_at_delays(run: Run, cells: Sequence[Cell]) -> str:
+def _hint_at_delays(run: Run, configurations: Sequence[Cell]) -> str:
     has_delays = any(row.delay_ms is None or row.delay_ms[1] for row in run.rows)
-    if has_delays or wording.is_attached(run.manifest) or not any(cell.k for cell in cells):
+    if (
+        has_delays
+        or wording.is_attached(run.manifest)
+        or not any(configuration.k for configuration in configurations)
+    ):
         return ""
     return "The links had no delay. Pass your round-trip times with --delay to include a network."
 
@@ -177,20 +210,22 @@ def _hint_at_delays(run: Run, cells: Sequence[Cell]) -> str:
 # how long a write takes (Little's law), and two values of k differ in how busy the machine was.
 
 
-def _hidden_cost(rows: Sequence[TrialRow], cells: Sequence[Cell], about: Cell) -> Headline | None:
+def _hidden_cost(
+    rows: Sequence[TrialRow], configurations: Sequence[Cell], about: Cell
+) -> Headline | None:
     """Return the headline if the machine hides the latency that this configuration's k adds."""
-    compared = same_except_k(cells, about)
+    compared = same_except_k(configurations, about)
     if len(compared) == 1:
         return None
     title = f"This run cannot show how much latency k={about.k} adds"
     has_waited = "machine-bound" in {compared[0].stamp, about.stamp}
-    links_ms, overhead_ms = _parts(rows, compared)
+    links_ms, overhead_ms = _link_delay_and_overhead_ms(rows, compared)
     cost = about.cost_ms.estimate("mean") if about.cost_ms else None
     # The cost from a single trial has no interval, and is reported without one.
     low, high = (cost and cost.interval) or (math.inf, math.inf)
     # The machine made the difference if clients that send back to back waited for each other, or if
     # the larger k was faster: waiting for more followers cannot speed up a write.
-    is_machines = (about.users or 0) > 1 or high < 0
+    is_due_to_machine = (about.users or 0) > 1 or high < 0
     # Without link delays, no difference is predicted that could be hidden.
     is_unclear = low <= 0 < links_ms
     cause = ""
@@ -198,46 +233,52 @@ def _hidden_cost(rows: Sequence[TrialRow], cells: Sequence[Cell], about: Cell) -
         cause = f", because {STATUS_MEANINGS['machine-bound']}"
     elif about.users:
         cause = f", because {count(about.users, 'client')} kept the machine busy"
-    if overhead_ms <= links_ms or not (has_waited or is_machines or is_unclear):
+    if overhead_ms <= links_ms or not (has_waited or is_due_to_machine or is_unclear):
         is_unknown = has_waited and cost is None
         return Headline(title, f"{title}{cause}.", was_busy=True) if is_unknown else None
     overhead = f"The overhead was at least {ms(overhead_ms)} per write"
     if links_ms:
-        bound = "at most" if any(cell.theory_ms.mean is None for cell in compared) else "only"
+        bound = (
+            "at most"
+            if any(configuration.theory_ms.mean is None for configuration in compared)
+            else "only"
+        )
         overhead += (
             f", while link delays add {bound} {ms(links_ms)} from k={compared[0].k} to "
             f"k={compared[-1].k}"
         )
     text = f"{title}{cause}. {overhead}."
-    return Headline(title, text, was_busy=True, has_no_costs=is_machines)
+    return Headline(title, text, was_busy=True, has_no_costs=is_due_to_machine)
 
 
-def _parts(rows: Sequence[TrialRow], cells: Sequence[Cell]) -> tuple[float, float]:
+def _link_delay_and_overhead_ms(
+    rows: Sequence[TrialRow], configurations: Sequence[Cell]
+) -> tuple[float, float]:
     """Return the largest added latency that the links can cause, and the smallest overhead.
 
     Both are in ms, and 0 if nothing can be compared. Trials with invalid latencies count, too: they
     show that the machine was too busy.
     """
-    lows, highs, beyond = [], [], []
-    for cell in cells:
-        trials = [row for row in rows if cell.has(row)]
-        if (expected := _expected_ms(cell, trials[0])) is None:
+    lows, highs, overheads_ms = [], [], []
+    for configuration in configurations:
+        trials = [row for row in rows if configuration.has(row)]
+        if (expected := _expected_ms(configuration, trials[0])) is None:
             continue
         lows.append(expected[0])
         highs.append(expected[1])
-        known = [mean for row in trials if (mean := row.response_ms.mean) is not None]
-        if cell.stamp != "invalid" and known:
-            beyond.append(fmean(known) - expected[1])
-    return (max(highs) - min(lows), min(beyond)) if beyond else (0.0, 0.0)
+        means_ms = [mean for row in trials if (mean := row.response_ms.mean) is not None]
+        if configuration.stamp != "invalid" and means_ms:
+            overheads_ms.append(fmean(means_ms) - expected[1])
+    return (max(highs) - min(lows), min(overheads_ms)) if overheads_ms else (0.0, 0.0)
 
 
-def _expected_ms(cell: Cell, row: TrialRow) -> tuple[float, float] | None:
+def _expected_ms(configuration: Cell, row: TrialRow) -> tuple[float, float] | None:
     """Return bounds of the mean wait for a quorum; None if unknown.
 
     Both are the predicted mean if there is one, else the shortest and the longest link delay.
     """
-    if (mean := cell.theory_ms.mean) is not None:
+    if (mean := configuration.theory_ms.mean) is not None:
         return mean, mean
     if row.operation != WRITE or row.delay_ms is None:
         return None
-    return row.delay_ms if cell.k else (0.0, 0.0)
+    return row.delay_ms if configuration.k else (0.0, 0.0)

@@ -43,19 +43,19 @@ class Suggestion(NamedTuple):
     command: str | None
 
 
-def suggest(run: Run, cells: Sequence[Cell]) -> Suggestion:
+def suggest(run: Run, configurations: Sequence[Cell]) -> Suggestion:
     """Return how to measure what the load generator or a busy machine has hidden."""
-    change, options, dropped = _change(run, cells)
-    words = _own_words(run, cells)
+    change, options, dropped = _change(run, configurations)
+    words = _original_command(run, configurations)
     if words is None:
-        given = shlex.join(word for option in options.items() for word in option)
-        return Suggestion(f"Repeat the sweep {change}{f' ({given})' if given else ''}.", None)
-    kept = _without(words, {*options, *dropped})
+        changed = shlex.join(word for option in options.items() for word in option)
+        return Suggestion(f"Repeat the sweep {change}{f' ({changed})' if changed else ''}.", None)
+    unchanged = _without(words, {*options, *dropped})
     added = [word for option in options.items() for word in option]
-    return Suggestion(f"Repeat the sweep {change}:", shlex.join([*kept, *added]))
+    return Suggestion(f"Repeat the sweep {change}:", shlex.join([*unchanged, *added]))
 
 
-def _change(run: Run, cells: Sequence[Cell]) -> tuple[str, dict[str, str], set[str]]:
+def _change(run: Run, configurations: Sequence[Cell]) -> tuple[str, dict[str, str], set[str]]:
     """Return the change in words, the options to set, and the options to remove."""
     first, rejected = run.rows[0], [row for row in run.rows if row.stamp != "ok"]
     is_seed = run.manifest.scenario.get("workload") == "seed"
@@ -69,11 +69,11 @@ def _change(run: Run, cells: Sequence[Cell]) -> tuple[str, dict[str, str], set[s
         for row in rejected
     )
     if first.rate is None:
-        rate = _quiet_rate(run, cells)
+        rate = _quiet_rate(run, configurations)
         change = "at a low, fixed request rate instead of a fixed number of clients"
     else:
         # A lower rate does not reduce the lag of a load generator that is mostly idle.
-        rate = first.rate if rejected and is_only_lag else _quiet_rate(run, cells)
+        rate = first.rate if rejected and is_only_lag else _quiet_rate(run, configurations)
         change = "at a lower rate" if rate < first.rate else "while the machine is otherwise idle"
     if rate == first.rate:
         return change, {}, set()
@@ -81,7 +81,7 @@ def _change(run: Run, cells: Sequence[Cell]) -> tuple[str, dict[str, str], set[s
     return change, {"--rate": _number(rate), "--duration": str(duration_s)}, {"--users"}
 
 
-def _own_words(run: Run, cells: Sequence[Cell]) -> list[str] | None:
+def _original_command(run: Run, configurations: Sequence[Cell]) -> list[str] | None:
     """Return a command that repeats the run, or None if there is none that can be shown."""
     command = run.manifest.command
     if any(has_password(word) for word in (*command, run.manifest.leader_url)):
@@ -93,15 +93,15 @@ def _own_words(run: Run, cells: Sequence[Cell]) -> list[str] | None:
     is_list = any("," in value for value in _values(command, "--delay")[-1:])
     has_delay = _values(command, "--delay") and not (is_list and _has_plain_range(run))
     names = ("--delay", "--leader-zone", "--password-file") if has_delay else ("--password-file",)
-    given = [(name, value) for name in names for value in _values(command, name)[-1:]]
+    inherited = [(name, value) for name in names for value in _values(command, name)[-1:]]
     first = run.rows[0]
     if not has_delay:
         if not _has_plain_range(run):
             return None
         default_ms = wording.engine_of(run.manifest).delay_ms
         if default_ms and first.delay_ms and max(*first.delay_ms, *default_ms):
-            given.append(("--delay", ":".join(map(_number, first.delay_ms))))
-    options = [*_cluster(run, cells), *given, *_load(run)]
+            inherited.append(("--delay", ":".join(map(_number, first.delay_ms))))
+    options = [*_cluster(run, configurations), *inherited, *_load(run)]
     return ["quorumeter", "sweep", *(word for option in options for word in option)]
 
 
@@ -112,7 +112,7 @@ def _has_plain_range(run: Run) -> bool:
     return {*first.links} <= {*uniform}
 
 
-def _cluster(run: Run, cells: Sequence[Cell]) -> Iterator[tuple[str, ...]]:
+def _cluster(run: Run, configurations: Sequence[Cell]) -> Iterator[tuple[str, ...]]:
     """Yield the options for a cluster like the run's, if another command started the sweep."""
     manifest, spec = run.manifest, run.manifest.cluster
     engine, is_started = wording.engine_of(manifest), spec.place == "local"
@@ -127,12 +127,18 @@ def _cluster(run: Run, cells: Sequence[Cell]) -> Iterator[tuple[str, ...]]:
     if is_started and engine.axis == "k":
         yield "--followers", str(manifest.followers)
     if engine.axis == "size":
-        yield "--size", ",".join(str(2 * k + 1) for k in sorted({cell.k for cell in cells}))
+        yield (
+            "--size",
+            ",".join(
+                str(2 * k + 1)
+                for k in sorted({configuration.k for configuration in configurations})
+            ),
+        )
     else:
-        yield "--k", format_quorums(cell.k for cell in cells)
+        yield "--k", format_quorums(configuration.k for configuration in configurations)
     if run.rows[0].delay_model in engine.delay_models[1:] and not spec.attached:
         yield "--delay-model", run.rows[0].delay_model
-    acks = list(dict.fromkeys(cell.ack for cell in cells))
+    acks = list(dict.fromkeys(configuration.ack for configuration in configurations))
     if is_started and acks != [*engine.acks][:1]:
         yield "--ack", ",".join(acks)
     for setting in spec.assignments:
@@ -186,12 +192,14 @@ def _cores(run: Run) -> float | None:
     return min(filter(None, available), default=None)
 
 
-def _quiet_rate(run: Run, cells: Sequence[Cell]) -> float:
+def _quiet_rate(run: Run, configurations: Sequence[Cell]) -> float:
     """Return a tenth of the rate that would use all cores, but at most the run's own rate.
 
     Without a record of CPU time, it is a tenth of the highest achieved rate.
     """
-    highest = max((cell.achieved_rate or 0.0 for cell in cells), default=0.0)
+    highest = max(
+        (configuration.achieved_rate or 0.0 for configuration in configurations), default=0.0
+    )
     used_us = [
         row.machine.store_cpu_us + row.machine.generator_cpu_us
         for row in run.rows
@@ -200,6 +208,15 @@ def _quiet_rate(run: Run, cells: Sequence[Cell]) -> float:
     if (cores := _cores(run)) and used_us:
         highest = cores * 1e6 / fmean(used_us)
     # A store that fell behind may be limited by its disk or its links rather than by the CPU.
-    behind = [cell.achieved_rate for cell in cells if cell.stamp == "saturated"]
+    behind = [
+        configuration.achieved_rate
+        for configuration in configurations
+        if configuration.stamp == "saturated"
+    ]
     quiet = min([QUIET_SHARE * highest, *(rate / 2 for rate in behind if rate)])
-    return min([max(LEAST_RATE, quiet // 10 * 10), *(cell.rate for cell in cells if cell.rate)])
+    return min(
+        [
+            max(LEAST_RATE, quiet // 10 * 10),
+            *(configuration.rate for configuration in configurations if configuration.rate),
+        ]
+    )

@@ -20,7 +20,7 @@ ON_DISK: Final = frozenset({"fsync", "apply", "waitaof"})
 
 
 class Protection(NamedTuple):
-    """Two paragraphs on a write quorum, and a warning for each zone failure that it cannot bear."""
+    """Two paragraphs on a write quorum, and a warning per zone failure that it cannot survive."""
 
     durability: str
     availability: str
@@ -37,26 +37,27 @@ def layout_in(trial: TrialRow, engine: Engine) -> Layout:
 
 def protection(trial: TrialRow, ack: str, engine: Engine) -> Protection:
     """Return what the write quorum of a trial guarantees, with the conditions."""
-    promised = guarantees(layout_in(trial, engine), trial.k)
+    guaranteed = guarantees(layout_in(trial, engine), trial.k)
     return Protection(
-        durability=_durability(promised, ack, engine),
-        availability=_availability(promised, trial, engine),
-        warnings=_zone_warnings(promised, trial.k, engine),
+        durability=_durability(guaranteed, ack, engine),
+        availability=_availability(guaranteed, trial, engine),
+        warnings=_zone_warnings(guaranteed, trial.k, engine),
     )
 
 
-def _durability(promised: Guarantees, ack: str, engine: Engine) -> str:
+def _durability(guaranteed: Guarantees, ack: str, engine: Engine) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
-    if not promised.failures_without_loss:
+    if not guaranteed.failures_without_loss:
         return f"Durability: a failure of the {leader} can lose acknowledged writes."
-    others = promised.failures_without_loss - 1
+    others = guaranteed.failures_without_loss - 1
     failed = f"the {leader} and {count(others, follower)}" if others else f"the {leader}"
     is_automatic = engine.keeps_acknowledged and engine.promotes == (OWN_RULE,)
     condition = "" if is_automatic else f", if the most up-to-date {follower} is promoted"
     sentences = [f"Durability: acknowledged writes survive the failure of {failed}{condition}."]
-    if (own := promised.leader_zone) and own.keeps_writes:
+    if (leader_zone := guaranteed.leader_zone) and leader_zone.keeps_writes:
         sentences.append(
-            f"They also survive the failure of zone {literal(own.zone)}, where the {leader} is."
+            f"They also survive the failure of zone {literal(leader_zone.zone)}, "
+            f"where the {leader} is."
         )
     if ack not in ON_DISK:
         verb = "acknowledge" if ack == "memory" else "may acknowledge"
@@ -72,11 +73,11 @@ def _durability(promised: Guarantees, ack: str, engine: Engine) -> str:
     return " ".join(sentences)
 
 
-def _availability(promised: Guarantees, trial: TrialRow, engine: Engine) -> str:
+def _availability(guaranteed: Guarantees, trial: TrialRow, engine: Engine) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
     if not trial.followers:
         return f"Availability: writes stop while the {leader} is down."
-    if not (spare := promised.failures_without_blocking):
+    if not (spare := guaranteed.failures_without_blocking):
         return f"Availability: if any {follower} is down, {engine.manual.too_few}."
     text = f"Availability: writes continue with up to {spare} of {count(trial.followers, follower)}"
     if trial.k and engine.waits_for_first(trial.engine_settings):
@@ -84,22 +85,22 @@ def _availability(promised: Guarantees, trial: TrialRow, engine: Engine) -> str:
     return f"{text} down."
 
 
-def _zone_warnings(promised: Guarantees, k: int, engine: Engine) -> list[str]:
+def _zone_warnings(guaranteed: Guarantees, k: int, engine: Engine) -> list[str]:
     warnings = []
-    if (own := promised.leader_zone) and not own.keeps_writes:
+    if (leader_zone := guaranteed.leader_zone) and not leader_zone.keeps_writes:
         warnings.append(
             f"Warning: with k={k}, a failure of the {engine.leader_noun}'s zone "
-            f"({literal(own.zone)}) can lose acknowledged writes."
+            f"({literal(leader_zone.zone)}) can lose acknowledged writes."
         )
-    blocking = [zone for zone in promised.zones if not zone.accepts_writes]
+    blocking = [zone for zone in guaranteed.zones if not zone.accepts_writes]
     if others := [literal(zone.zone) for zone in blocking if not zone.has_leader]:
         warnings.append(
             f"Warning: with k={k}, a failure of zone {series(others, 'or')} leaves too few nodes "
             f"for writes. In that case, {engine.manual.too_few}."
         )
-    if own in blocking and own is not None:
+    if leader_zone in blocking and leader_zone is not None:
         warnings.append(
-            f"Warning: after a failure of zone {literal(own.zone)}, too few nodes remain for "
-            f"writes with k={k}, even after a failover."
+            f"Warning: after a failure of zone {literal(leader_zone.zone)}, too few nodes remain "
+            f"for writes with k={k}, even after a failover."
         )
     return warnings

@@ -83,12 +83,14 @@ def document(run: Run, summary: Summary) -> Document:
 
 def _measurement(summary: Summary) -> Judgement:
     """Return the verdict. It is "valid" only if every configuration has a valid latency."""
-    keys = [cell.key for cell in summary.cells]
-    invalid = [cell.key for cell in summary.cells if not cell.is_quotable]
+    keys = [configuration.key for configuration in summary.cells]
+    invalid = [
+        configuration.key for configuration in summary.cells if not configuration.is_quotable
+    ]
     rejected = [
-        f"{series(note.missing)} at {wording.listed([cell.key], among=keys)}"
-        for cell in summary.cells
-        for note in cell.remarks
+        f"{series(note.missing)} at {wording.listed([configuration.key], among=keys)}"
+        for configuration in summary.cells
+        for note in configuration.remarks
         if note.reason.code == Code.LAG_IN_STATISTIC and note.missing
     ]
     if summary.verdict == "valid" and summary.status == "complete" and rejected and not invalid:
@@ -103,10 +105,10 @@ def _measurement(summary: Summary) -> Judgement:
     return Judgement("Measurement", f"{text}{stopped}", "doubtful")
 
 
-def _unknown_contention(run: Run, cells: Sequence[Cell]) -> list[str]:
+def _unknown_contention(run: Run, configurations: Sequence[Cell]) -> list[str]:
     """Warn if an existing cluster may have competed with the load generator without notice."""
     is_local = wording.is_attached(run.manifest) and is_on_this_machine(run.manifest.leader_url)
-    codes = {note.reason.code for cell in cells for note in cell.remarks}
+    codes = {note.reason.code for configuration in configurations for note in configuration.remarks}
     if not is_local or Code.CONTENTION_UNKNOWN not in codes:
         return []
     followers = plural(wording.engine_of(run.manifest).follower_noun)
@@ -124,7 +126,7 @@ def _is_quick(run: Run) -> bool:
 
 
 def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
-    cells, engine = summary.cells, wording.engine_of(run.manifest)
+    configurations, engine = summary.cells, wording.engine_of(run.manifest)
     guarantees = Section(
         heading=f"What k={summary.main_k} guarantees (this run tested no failures)",
         passages=[Passage(text) for text in summary.guarantees],
@@ -136,12 +138,12 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
             name="quorum_vs_latency",
             shows="Measured and predicted latency at each write quorum",
             draw=lambda: draw_quorums(run, summary),
-            is_empty=not cells,
+            is_empty=not configurations,
         ),
-        tables.latency_table(run, cells),
+        tables.latency_table(run, configurations),
         *([guarantees] if summary.guarantees else []),
-        tables.added_latency_table(cells),
-        tables.operations_table(cells),
+        tables.added_latency_table(configurations),
+        tables.operations_table(configurations),
         Chart(
             heading="Latency distribution",
             name="percentile_spectrum",
@@ -153,7 +155,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
                 Marked("response_k*.hgrm", "code"),
                 ".",
             ),
-            is_empty=not cells,
+            is_empty=not configurations,
         ),
         sections.over_time(run),
         sections.acknowledgment(
@@ -161,10 +163,10 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
             f"An acknowledged write is therefore on the {engine.leader_noun} and on at least k "
             f"{plural(engine.follower_noun)}.",
         ),
-        method(run, cells),
+        method(run, configurations),
         limits(run),
         sections.settings(run),
-        tables.diagnostics_table(cells),
+        tables.diagnostics_table(configurations),
         sections.every_trial(run),
     ]
 
@@ -173,8 +175,8 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 # How a sweep was measured, and what it does not show.
 
 
-def method(run: Run, cells: Sequence[Cell]) -> Terms:
-    has_model = any(cell.theory_ms.mean is not None for cell in cells)
+def method(run: Run, configurations: Sequence[Cell]) -> Terms:
+    has_model = any(configuration.theory_ms.mean is not None for configuration in configurations)
     order = "Each block ran one trial at every k, in random order."
     terms: dict[str, Words] = {
         "Latency": (
@@ -280,14 +282,16 @@ def limits(run: Run) -> Prose:
 
 
 # --------------------------------------------------------------------------------------------------
-# The other files of a sweep: figures for programs, latency histograms, and results for CI.
+# The other files of a sweep: results for programs, latency histograms, and results for CI.
 
 
 def files(run: Run, summary: Summary) -> dict[str, bytes]:
     spectra = {
-        f"response_{_file_name(cell, summary)}.hgrm": to_hgrm(response_times(run.rows, cell))
-        for cell in summary.cells
-        if cell.is_quotable
+        f"response_{_file_name(configuration, summary)}.hgrm": to_hgrm(
+            response_times(run.rows, configuration)
+        )
+        for configuration in summary.cells
+        if configuration.is_quotable
     }
     return {
         "summary.json": to_json(summary),
@@ -297,27 +301,30 @@ def files(run: Run, summary: Summary) -> dict[str, bytes]:
     }
 
 
-def _file_name(cell: Cell, summary: Summary) -> str:
-    """Return "k3", or "fsync_k3" if several cells have this k."""
-    same_k = [other for other in summary.cells if other.k == cell.k]
+def _file_name(configuration: Cell, summary: Summary) -> str:
+    """Return "k3", or "fsync_k3" if several configurations have this k."""
+    same_k = [other for other in summary.cells if other.k == configuration.k]
     parts = [
-        cell.ack if len({other.ack for other in same_k}) > 1 else "",
-        f"{cell.rate:g}" if cell.rate and len({other.rate for other in same_k}) > 1 else "",
-        f"k{cell.k}",
+        configuration.ack if len({other.ack for other in same_k}) > 1 else "",
+        f"{configuration.rate:g}"
+        if configuration.rate and len({other.rate for other in same_k}) > 1
+        else "",
+        f"k{configuration.k}",
     ]
     return "_".join(filter(None, parts))
 
 
 def perf_summary(run: Run, summary: Summary) -> dict[str, Any]:
-    """Return the figures in the original workload's format; a mean that is not valid is null."""
+    """Return the results in the original workload's format; a mean that is not valid is null."""
     worst: dict[str, ReplicaParity] = {}  # by URL, over all trials
     for replica in (replica for row in run.rows for replica in row.parity.replicas):
-        known = worst.get(replica.url, replica)
-        worst[replica.url] = max(known, replica, key=lambda each: PARITIES.index(each.status))
+        previous = worst.get(replica.url, replica)
+        worst[replica.url] = max(previous, replica, key=lambda check: PARITIES.index(check.status))
     return {
         "leader_url": run.manifest.leader_url,
         "results": [
-            {"quorum": cell.k, "avg_latency_ms": cell.response_ms.mean} for cell in summary.cells
+            {"quorum": configuration.k, "avg_latency_ms": configuration.response_ms.mean}
+            for configuration in summary.cells
         ],
         "parity": [msgspec.to_builtins(replica) for replica in worst.values()],
         "plot": CHART_FILE,
@@ -333,7 +340,7 @@ NOT_IN_CLASS_NAMES: Final = {"name", "quorums", "trials", "seed", "thresholds"}
 
 
 def suite(run: Run, summary: Summary) -> Suite:
-    """Return a test case for each cell and each threshold."""
+    """Return a test case for each configuration and each threshold."""
     is_attached = wording.is_attached(run.manifest)
     target = {"leader_url": run.manifest.leader_url} if is_attached else {}
     return Suite(
@@ -353,11 +360,11 @@ def suite(run: Run, summary: Summary) -> Suite:
         cases=list(_cases(run, summary)),
         sentence=summary.sentence,
         settings=run.manifest.scenario | target,
-        usual=_usual(run.manifest.scenario),
+        usual=_default_settings(run.manifest.scenario),
     )
 
 
-def _usual(settings: Mapping[str, Any]) -> dict[str, Any]:
+def _default_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
     name = settings.get("name")
     try:
         usual = usual_settings(*(settings.get(key) for key in ("workload", "engine", "place")))
@@ -369,16 +376,16 @@ def _usual(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _cases(run: Run, summary: Summary) -> Iterator[Case]:
-    names = labels([cell.key for cell in summary.cells])
-    for name, cell in zip(names, summary.cells, strict=True):
-        rows = [row for row in run.rows if cell.has(row)]
+    names = labels([configuration.key for configuration in summary.cells])
+    for name, configuration in zip(names, summary.cells, strict=True):
+        rows = [row for row in run.rows if configuration.has(row)]
         duration_s = sum(row.measured_s or 0.0 for row in rows)
         yield Case(
             "cells",
             name,
             duration_s,
-            *_fault(cell, rows),
-            _figures(cell, page_decimals(summary.cells)),
+            *_fault(configuration, rows),
+            _describe_results(configuration, page_decimals(summary.cells)),
         )
     yield from _unmeasured(run, summary)
     for outcome in summary.thresholds:
@@ -389,37 +396,40 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
         yield Case("thresholds", outcome.text, 0.0, fault, outcome.status, *texts)
 
 
-def _fault(cell: Cell, rows: Sequence[TrialRow]) -> tuple[Fault | None, str, str]:
-    """Return what is wrong with a cell: a failure of the store, or an error of the measurement."""
-    if cell.parity == "mismatch":
+def _fault(configuration: Cell, rows: Sequence[TrialRow]) -> tuple[Fault | None, str, str]:
+    """Return a configuration's problem: a failure of the store, or a measurement error."""
+    if configuration.parity == "mismatch":
         return "failure", "parity", Reason(Code.REPLICAS_DIFFER).describe(rows[0].engine)
-    if cell.stamp != "ok":
+    if configuration.stamp != "ok":
         failed = any(row.stamp == "invalid" and has_failed(row) for row in rows)
-        is_store = cell.stamp == "saturated" or failed
-        return "failure" if is_store else "error", cell.stamp, cell.reason
-    if cell.parity == "error":
+        is_store = configuration.stamp == "saturated" or failed
+        return "failure" if is_store else "error", configuration.stamp, configuration.reason
+    if configuration.parity == "error":
         return "error", "parity", Reason(Code.REPLICAS_UNCHECKED).describe(rows[0].engine)
     return None, "", ""
 
 
-def _figures(cell: Cell, decimals: int) -> str:
+def _describe_results(configuration: Cell, decimals: int) -> str:
     rates = [
         f"{name} {rate:,.1f}/s"
-        for name, rate in (("offered", cell.offered_rate), ("achieved", cell.achieved_rate))
+        for name, rate in (
+            ("offered", configuration.offered_rate),
+            ("achieved", configuration.achieved_rate),
+        )
         if rate is not None
     ]
     latencies = [
         f"{name} {fixed(value, decimals)} ms"
         for name in sections.RESPONSE
-        if (value := getattr(cell.response_ms, name)) is not None
+        if (value := getattr(configuration.response_ms, name)) is not None
     ]
-    counts = f"{count(cell.trials, 'trial')}, {count(cell.headline_ok, 'sample')}"
+    counts = f"{count(configuration.trials, 'trial')}, {count(configuration.headline_ok, 'sample')}"
     return "\n".join(
         [
-            f"{counts}, errors: {sections.errors(cell)}",
+            f"{counts}, errors: {sections.errors(configuration)}",
             ", ".join([*rates, *latencies]),
-            f"replica check: {cell.parity}",
-            *cell.notes,
+            f"replica check: {configuration.parity}",
+            *configuration.notes,
         ]
     )
 
@@ -427,7 +437,7 @@ def _figures(cell: Cell, decimals: int) -> str:
 def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
     """Yield a case for each planned k without a trial: skipped if the run was stopped, or an error.
 
-    A run without any cell has one case that says so.
+    A run without any configuration has one case that says so.
     """
 
     def name(k: int, ack: str) -> str:
@@ -436,7 +446,7 @@ def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
     scenario = run.manifest.scenario
     acks = scenario.get("acks") or []
     planned = [name(k, ack) for ack in acks or [""] for k in scenario.get("quorums") or []]
-    measured = {name(cell.k, cell.ack) for cell in summary.cells}
+    measured = {name(configuration.k, configuration.ack) for configuration in summary.cells}
     stopped = summary.status == "interrupted"
     fault: Fault = "skipped" if stopped else "error"
     why = f"the run {'was stopped' if stopped else 'failed'} before this configuration was measured"
@@ -455,7 +465,7 @@ RUN_TYPE = RunType(
     summarise=summarise,
     document=document,
     files=files,
-    # An earlier report may have written one for a k whose figures are no longer valid.
+    # An earlier report may have written one for a k whose results are no longer valid.
     may_be_stale="response_*.hgrm",
     conclude=results.conclude,
     to_finish="To measure the remaining trials, run:\n  quorumeter sweep --resume {folder}",

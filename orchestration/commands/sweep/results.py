@@ -73,10 +73,10 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 
 def summarise(run: Run) -> Summary:
     manifest, rows = run.manifest, run.rows
-    cells = cells_of(rows, manifest.ack)
-    outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], cells, rows)
-    result = headline(run, cells)
-    advice, command = suggest(run, cells) if result.was_busy else Suggestion("", None)
+    configurations = cells_of(rows, manifest.ack)
+    outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], configurations, rows)
+    result = headline(run, configurations)
+    advice, command = suggest(run, configurations) if result.was_busy else Suggestion("", None)
     guarantees = _guarantees(run, result.about) if result.about else []
     return Summary(
         run=manifest.run,
@@ -84,7 +84,7 @@ def summarise(run: Run) -> Summary:
         followers=manifest.followers,
         seed=manifest.seed,
         ack=manifest.ack,
-        verdict=_verdict(cells, has_thresholds=bool(outcomes)),
+        verdict=_verdict(configurations, has_thresholds=bool(outcomes)),
         result=result_of(outcomes),
         status=manifest.status,
         planned_trials=manifest.planned_trials,
@@ -97,39 +97,47 @@ def summarise(run: Run) -> Summary:
         guarantees=guarantees,
         advice=advice,
         next_command=command,
-        cells=[replace(cell, cost_ms=None, disk_cost_ms=None) for cell in cells]
+        cells=[
+            replace(configuration, cost_ms=None, disk_cost_ms=None)
+            for configuration in configurations
+        ]
         if result.has_no_costs
-        else cells,
+        else configurations,
         thresholds=outcomes,
     )
 
 
-def _guarantees(run: Run, cell: Cell) -> list[str]:
+def _guarantees(run: Run, configuration: Cell) -> list[str]:
     # A run in which replicas differ has refuted what its write quorum should guarantee.
     if any(row.parity.status == "mismatch" for row in run.rows):
         return []
-    trial = next(row for row in run.rows if cell.has(row))
+    trial = next(row for row in run.rows if configuration.has(row))
     durability, availability, warnings = protection(
-        trial, cell.ack, wording.engine_of(run.manifest)
+        trial, configuration.ack, wording.engine_of(run.manifest)
     )
     return [durability, availability, *warnings]
 
 
-def _verdict(cells: Sequence[Cell], *, has_thresholds: bool) -> RunVerdict:
-    if any(cell.parity == "mismatch" for cell in cells):
+def _verdict(configurations: Sequence[Cell], *, has_thresholds: bool) -> RunVerdict:
+    if any(configuration.parity == "mismatch" for configuration in configurations):
         return "violated"
     # Thresholds ask about single values of k, which need no baseline.
-    if not any(cell.is_quotable for cell in cells) or (
-        lacks_baseline(cells) and not has_thresholds
+    if not any(configuration.is_quotable for configuration in configurations) or (
+        lacks_baseline(configurations) and not has_thresholds
     ):
         return "unknown"
     return "valid"
 
 
-def lacks_baseline(cells: Sequence[Cell]) -> bool:
+def lacks_baseline(configurations: Sequence[Cell]) -> bool:
     """Whether no added latency is known because the smallest k has no valid latency."""
-    baselines = [same_except_k(cells, cell)[0] for cell in cells]
-    has_costs = any(cell.cost_ms and cell.cost_ms.mean is not None for cell in cells)
+    baselines = [
+        same_except_k(configurations, configuration)[0] for configuration in configurations
+    ]
+    has_costs = any(
+        configuration.cost_ms and configuration.cost_ms.mean is not None
+        for configuration in configurations
+    )
     return not has_costs and not any(baseline.is_quotable for baseline in baselines)
 
 
@@ -154,7 +162,7 @@ def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
     objectives = of_thresholds(summary.thresholds)
     if summary.verdict != "violated" and objectives is ExitCode.BREACHED:
         return ExitCode.BREACHED
-    if is_strict and any(cell.stamp != "ok" for cell in summary.cells):
+    if is_strict and any(configuration.stamp != "ok" for configuration in summary.cells):
         objectives = ExitCode.UNKNOWN
     return OF_VERDICT[summary.verdict] or objectives
 
@@ -166,8 +174,10 @@ def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, st
 
 def why_not_good(summary: Summary) -> str:
     """Return the most serious reason why the exit code of a run is not 0."""
-    keys = [cell.key for cell in summary.cells]
-    if differing := [cell.key for cell in summary.cells if cell.parity == "mismatch"]:
+    keys = [configuration.key for configuration in summary.cells]
+    if differing := [
+        configuration.key for configuration in summary.cells if configuration.parity == "mismatch"
+    ]:
         return f"The replica check found different data at {listed(differing, among=keys)}."
     for status in ("breached", "unknown", "unclear"):
         if outcomes := [outcome for outcome in summary.thresholds if outcome.status == status]:
@@ -175,9 +185,9 @@ def why_not_good(summary: Summary) -> str:
             texts = "; ".join(f"{outcome.text}{joint}{finding(outcome)}" for outcome in outcomes)
             return f"{count(len(outcomes), 'threshold')} {status}: {texts}."
     reasons = merge_reasons(
-        (note.reason, cell.key)
-        for cell in summary.cells
-        for note in cell.remarks
+        (note.reason, configuration.key)
+        for configuration in summary.cells
+        for note in configuration.remarks
         if "mean" in note.missing
     )
     sentences = [

@@ -58,7 +58,7 @@ def in_plan_order(measurement: Measurement) -> None:
     trials = plan(scenario)
     missing = [trial for trial in trials if trial not in measurement.done]
     in_use = {scenario.cluster_of(trial) for trial in missing}
-    # A quick sweep stays quick: to repeat all of it is as easy.
+    # A quick sweep repeats no trials, because it is as easy to run all of it again.
     most_repeats = 0 if scenario.is_quick else math.ceil(REPEATED_SHARE * len(trials))
     expected_s = expected_measuring_s(scenario, measurement.done)
     with measurement.progress.running(len(trials), expected_s, done=len(measurement.done)):
@@ -96,8 +96,8 @@ def _measure_block(
 def is_distorted(row: TrialRow) -> bool:
     """Whether the load generator or the machine distorted a trial.
 
-    Other trials are results, even if the store fell behind, failed requests, lost its leader or has
-    replicas that differ.
+    Other trials are results, even if the store fell behind, failed requests, had a leader
+    failure or has replicas that differ.
     """
     if row.parity.status in {"error", "mismatch"}:
         return False

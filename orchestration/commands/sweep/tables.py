@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 SPARES_INTERVAL_AT: Final = {"p95": 1, "p99": 1, "p50": 1, "mean": 3}
 # If the p99 is this many times the uncorrected p99, the cluster stalled.
 STALL_RATIO: Final = 2.0
-# These notes describe the method and no problem, so only the diagnostics have them.
+# These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
 ZONES: Final = (
     " The k-th acknowledgment (ack) completes the quorum. If zones are equally far away, it can "
@@ -40,34 +40,59 @@ ZONES: Final = (
 MARGIN: Final = "The value after ± is the margin of the 95% confidence interval."
 
 
-def latency_table(run: Run, cells: Sequence[Cell]) -> Table:
+def latency_table(run: Run, configurations: Sequence[Cell]) -> Table:
     """Return the latency at each k. A diagnostic column appears only if it shows a problem."""
-    decimals = page_decimals(cells)
-    zones = [zone_waited_for(_trial_of(run, cell)) for cell in cells]
-    columns = _key_columns(cells)
-    if any(cell.stamp != "ok" for cell in cells):
-        columns.append(words("status", [cell.stamp for cell in cells], tones=sections.STAMP_TONES))
+    decimals = page_decimals(configurations)
+    zones = [zone_waited_for(_trial_of(run, configuration)) for configuration in configurations]
+    columns = _key_columns(configurations)
+    if any(configuration.stamp != "ok" for configuration in configurations):
+        columns.append(
+            words(
+                "status",
+                [configuration.stamp for configuration in configurations],
+                tones=sections.STAMP_TONES,
+            )
+        )
     for name in sections.RESPONSE:
-        estimates = [cell.response_ms.estimate(name) for cell in cells]
+        estimates = [configuration.response_ms.estimate(name) for configuration in configurations]
         if name == "mean" or any(estimates):
             columns.append(_estimates(name, estimates, decimals, SPARES_INTERVAL_AT[name]))
-    if baselines := {cell.cost_ms.against for cell in cells if cell.cost_ms}:
-        costs = [cell.cost_ms.estimate("mean") if cell.cost_ms else None for cell in cells]
+    if baselines := {
+        configuration.cost_ms.against for configuration in configurations if configuration.cost_ms
+    }:
+        costs = [
+            configuration.cost_ms.estimate("mean") if configuration.cost_ms else None
+            for configuration in configurations
+        ]
         heading = f"added vs k={min(baselines)}" if len(baselines) == 1 else "added"
         columns.append(_estimates(heading, costs, decimals, spares_at=2, sign=True))
     names = [f"zone {literal(zone)}" if zone else ABSENT for zone in zones]
     zone_column = words("k-th ack from", names, rank=2)
     columns += [zone_column] * any(zones)
-    if any(cell.users or cell.stamp == "saturated" for cell in cells):
-        columns.append(Column("requests/s", [fixed(cell.achieved_rate, 0) for cell in cells]))
-    if any(cell.parity not in {"match", "none"} for cell in cells):
-        checks: list[str] = [cell.parity for cell in cells]
+    if any(
+        configuration.users or configuration.stamp == "saturated"
+        for configuration in configurations
+    ):
+        columns.append(
+            Column(
+                "requests/s",
+                [fixed(configuration.achieved_rate, 0) for configuration in configurations],
+            )
+        )
+    if any(configuration.parity not in {"match", "none"} for configuration in configurations):
+        checks: list[str] = [configuration.parity for configuration in configurations]
         columns.append(words("replica check", checks, tones=sections.PARITY_TONES))
-    if any(cell.errors or cell.dropped for cell in cells):
-        columns.append(words("errors", [sections.errors(cell) for cell in cells], rank=1))
+    if any(configuration.errors or configuration.dropped for configuration in configurations):
+        columns.append(
+            words(
+                "errors",
+                [sections.errors(configuration) for configuration in configurations],
+                rank=1,
+            )
+        )
     return Table(
         columns=columns,
-        caption=lambda shown: _caption(cells, shown) + ZONES * (zone_column in shown),
+        caption=lambda shown: _caption(configurations, shown) + ZONES * (zone_column in shown),
         look="main",
     )
 
@@ -84,17 +109,20 @@ def zone_waited_for(trial: TrialRow) -> str:
     return series(filter(None, dict.fromkeys(equally_far)), "or")
 
 
-def _trial_of(run: Run, cell: Cell) -> TrialRow:
-    return next(row for row in run.rows if cell.has(row))
+def _trial_of(run: Run, configuration: Cell) -> TrialRow:
+    return next(row for row in run.rows if configuration.has(row))
 
 
-def _key_columns(cells: Sequence[Cell]) -> list[Column]:
+def _key_columns(configurations: Sequence[Cell]) -> list[Column]:
     settings = [
-        words("ack", [cell.ack for cell in cells]),
-        Column("offered/s", [exact(cell.rate or 0) for cell in cells]),
+        words("ack", [configuration.ack for configuration in configurations]),
+        Column("offered/s", [exact(configuration.rate or 0) for configuration in configurations]),
     ]
     varied = [column for column in settings if len({*column.texts}) > 1]
-    return [*varied, Column("k", [str(cell.k) for cell in cells], is_key=True)]
+    return [
+        *varied,
+        Column("k", [str(configuration.k) for configuration in configurations], is_key=True),
+    ]
 
 
 def _estimates(
@@ -114,64 +142,84 @@ def _estimates(
     )
 
 
-def _caption(cells: Sequence[Cell], shown: Sequence[Column]) -> str:
-    operations = series(dict.fromkeys(OPERATIONS[cell.operation].plural for cell in cells))
+def _caption(configurations: Sequence[Cell], shown: Sequence[Column]) -> str:
+    operations = series(
+        dict.fromkeys(
+            OPERATIONS[configuration.operation].plural for configuration in configurations
+        )
+    )
     sentences = [f"Latency of {operations} in ms at each write quorum k, averaged over trials."]
-    if any(cell.cost_ms for cell in cells):
+    if any(configuration.cost_ms for configuration in configurations):
         sentences.append("The added latency is the difference between the means.")
     # A narrow terminal replaces a column with its short form, which has no interval.
     if any(column.short not in (None, column.texts) for column in shown):
         sentences.append(MARGIN)
-        estimates = (cell.response_ms.estimate(n) for cell in cells for n in sections.RESPONSE)
+        estimates = (
+            configuration.response_ms.estimate(n)
+            for configuration in configurations
+            for n in sections.RESPONSE
+        )
         if any(value and value.interval and not value.interval[0] for value in estimates):
             sentences.append("An interval that is cut off at 0 is shown in parentheses.")
     return " ".join(sentences)
 
 
-def cell_notes(run: Run, cells: Sequence[Cell]) -> list[str]:
+def cell_notes(run: Run, configurations: Sequence[Cell]) -> list[str]:
     """Return each problem once, with its remedy and the configurations that have it."""
     notes = merge_notes(
-        (note, cell.key)
-        for cell in cells
-        for note in cell.remarks
+        (note, configuration.key)
+        for configuration in configurations
+        for note in configuration.remarks
         if note.reason.code not in METHOD_NOTES
     )
-    baselines = {replace(cell.key, k=cell.cost_ms.against) for cell in cells if cell.cost_ms}
-    if invalid := baselines - {cell.key for cell in cells if cell.is_quotable}:
+    baselines = {
+        replace(configuration.key, k=configuration.cost_ms.against)
+        for configuration in configurations
+        if configuration.cost_ms
+    }
+    if invalid := baselines - {
+        configuration.key for configuration in configurations if configuration.is_quotable
+    }:
         text = (
             "the added latencies are still valid, because the error of this baseline is at most "
             "20% of each."
         )
         notes[text] = [*invalid]
-    if stalled := [cell.key for cell in cells if _has_stalled(cell)]:
+    if stalled := [
+        configuration.key for configuration in configurations if _has_stalled(configuration)
+    ]:
         text = (
             "the cluster stalled. Clients that wait for each response would measure less than half "
             "of this p99 (coordinated omission). Look for peaks in the report's chart of latency "
             "over time."
         )
         notes[text] = stalled
-    keys = [cell.key for cell in cells]
+    keys = [configuration.key for configuration in configurations]
     lines = [f"{listed(named, among=keys)}: {literal(text)}" for text, named in notes.items()]
-    if any(cell.k for cell in cells) and all(cell.parity == "none" for cell in cells):
+    if any(configuration.k for configuration in configurations) and all(
+        configuration.parity == "none" for configuration in configurations
+    ):
         followers = plural(wording.engine_of(run.manifest).follower_noun)
         lines.append(f"No replica check was run. Name the {followers} with --follower to run it.")
     return lines
 
 
-def _has_stalled(cell: Cell) -> bool:
-    corrected, uncorrected = cell.response_ms.p99, cell.uncorrected_ms.p99
+def _has_stalled(configuration: Cell) -> bool:
+    corrected, uncorrected = configuration.response_ms.p99, configuration.uncorrected_ms.p99
     return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
 
 
-def added_latency_table(cells: Sequence[Cell]) -> Table:
+def added_latency_table(configurations: Sequence[Cell]) -> Table:
     """Return a row for each comparison of two configurations."""
     rows: list[tuple[str, str, Difference]] = []
-    for label, cell in zip(labels([cell.key for cell in cells]), cells, strict=True):
-        if cell.cost_ms:
-            rows.append((label, f"k={cell.cost_ms.against}", cell.cost_ms))
-        if cell.disk_cost_ms:
-            rows.append((label, "memory", cell.disk_cost_ms))
-    decimals = page_decimals(cells)
+    for label, configuration in zip(
+        labels([configuration.key for configuration in configurations]), configurations, strict=True
+    ):
+        if configuration.cost_ms:
+            rows.append((label, f"k={configuration.cost_ms.against}", configuration.cost_ms))
+        if configuration.disk_cost_ms:
+            rows.append((label, "memory", configuration.disk_cost_ms))
+    decimals = page_decimals(configurations)
     columns = [
         words("configuration", [label for label, _, _ in rows]),
         words("baseline", [baseline for _, baseline, _ in rows]),
@@ -192,12 +240,16 @@ def added_latency_table(cells: Sequence[Cell]) -> Table:
     )
 
 
-def operations_table(cells: Sequence[Cell]) -> Table:
+def operations_table(configurations: Sequence[Cell]) -> Table:
     """Return a row for each further operation of each configuration."""
     rows = [
         (label, name, operation)
-        for label, cell in zip(labels([cell.key for cell in cells]), cells, strict=True)
-        for name, operation in cell.operations.items()
+        for label, configuration in zip(
+            labels([configuration.key for configuration in configurations]),
+            configurations,
+            strict=True,
+        )
+        for name, operation in configuration.operations.items()
     ]
     latencies = [operation.response_ms for _, _, operation in rows]
     decimals = latency_decimals(latency.mean for latency in latencies)
@@ -219,37 +271,50 @@ def operations_table(cells: Sequence[Cell]) -> Table:
     )
 
 
-def diagnostics_table(cells: Sequence[Cell]) -> Table:
+def diagnostics_table(configurations: Sequence[Cell]) -> Table:
     """Return the checks of the measurement, which only a page shows if all is well."""
-    decimals = page_decimals(cells)
+    decimals = page_decimals(configurations)
     latencies = {
-        "predicted mean (ms)": [cell.theory_ms.mean for cell in cells],
-        "overhead (ms)": [cell.residual_ms.mean for cell in cells],
-        "uncorrected p99 (ms)": [cell.uncorrected_ms.p99 for cell in cells],
+        "predicted mean (ms)": [configuration.theory_ms.mean for configuration in configurations],
+        "overhead (ms)": [configuration.residual_ms.mean for configuration in configurations],
+        "uncorrected p99 (ms)": [
+            configuration.uncorrected_ms.p99 for configuration in configurations
+        ],
     }
     columns = [
-        *_key_columns(cells),
-        words("status", [cell.stamp for cell in cells], tones=sections.STAMP_TONES),
+        *_key_columns(configurations),
+        words(
+            "status",
+            [configuration.stamp for configuration in configurations],
+            tones=sections.STAMP_TONES,
+        ),
         *(
             Column(heading, [fixed(value, decimals) for value in values])
             for heading, values in latencies.items()
             if any(value is not None for value in values)
         ),
-        Column("requests/s", [fixed(cell.achieved_rate, 1) for cell in cells]),
-        Column("samples", [f"{cell.headline_ok:,}" for cell in cells]),
-        words("replica check", [cell.parity for cell in cells], tones=sections.PARITY_TONES),
-        words("errors", [sections.errors(cell) for cell in cells]),
+        Column(
+            "requests/s",
+            [fixed(configuration.achieved_rate, 1) for configuration in configurations],
+        ),
+        Column("samples", [f"{configuration.headline_ok:,}" for configuration in configurations]),
+        words(
+            "replica check",
+            [configuration.parity for configuration in configurations],
+            tones=sections.PARITY_TONES,
+        ),
+        words("errors", [sections.errors(configuration) for configuration in configurations]),
     ]
     sentences = ["The section on the method explains these columns."]
-    if any(cell.uncorrected_ms.p99 is not None for cell in cells):
+    if any(configuration.uncorrected_ms.p99 is not None for configuration in configurations):
         sentences.append(
             "The uncorrected p99 omits requests, so it is missing where too few of them remain."
         )
-    keys = [cell.key for cell in cells]
+    keys = [configuration.key for configuration in configurations]
     notes = merge_notes(
-        (note, cell.key)
-        for cell in cells
-        for note in cell.remarks
+        (note, configuration.key)
+        for configuration in configurations
+        for note in configuration.remarks
         if note.reason.code in METHOD_NOTES
     )
     sentences += [f"{listed(named, among=keys)}: {text}" for text, named in notes.items()]

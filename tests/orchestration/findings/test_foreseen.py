@@ -1,4 +1,4 @@
-"""What is known of a run before it starts is said then, not after minutes of measuring."""
+"""Problems that are known before a run starts are reported then, not after it."""
 
 import pytest
 
@@ -21,11 +21,11 @@ from orchestration.findings.threshold_results import foreseen
         ("p99 < 5ms", {"rate_per_s": None, "users": 3}, None),
     ],
 )
-def test_what_trials_are_too_short_for_is_known_before_they_start(text, changes, words):
+def test_trials_that_are_too_short_get_a_warning(text, changes, words):
     usual = {"links": same_links(1, (0.0, 0.0)), "rate_per_s": 260.0, "thresholds": (text,)}
     request = SweepRequest.from_options(usual | changes)
-    found = foreseen(to_scenario(request, fresh_seed=1))
-    assert (words in found[0]) if words else found == []
+    warnings = foreseen(to_scenario(request, fresh_seed=1))
+    assert (words in warnings[0]) if words else warnings == []
 
 
 @pytest.mark.parametrize(
@@ -61,8 +61,8 @@ def test_what_trials_are_too_short_for_is_known_before_they_start(text, changes,
         ({"thresholds": ("p99 > 9s", "max < 5ms", "errors < 1%", "mean of write < 90ms")}, []),
     ],
 )
-def test_what_no_store_can_do_is_told_with_a_remedy(changes, words):
+def test_unreachable_limit_gets_a_warning_with_a_remedy(changes, words):
     scenario = to_scenario(SweepRequest.from_options(changes), fresh_seed=1)
-    found = foreseen(scenario)
-    assert len(found) == bool(words)
-    assert all(word in found[0] for word in words)
+    warnings = foreseen(scenario)
+    assert len(warnings) == bool(words)
+    assert all(word in warnings[0] for word in words)

@@ -1,4 +1,4 @@
-"""Which model stands beside a measurement, if any."""
+"""Which latency model, if any, applies to a measurement."""
 
 import msgspec
 import pytest
@@ -46,8 +46,8 @@ def test_evenly_spaced_writes_over_fifo_links_have_their_own_model(make_run):
         ({"operation": "read"}, "reads do not wait"),
     ],
 )
-def test_what_has_no_model_says_why(make_run, changes, reason):
-    """The reason stands in the report in place of figures."""
+def test_missing_model_has_a_reason(make_run, changes, reason):
+    """The report shows the reason in place of a prediction."""
     assert reason in str(modelled(make_run, **changes))
     (cell,) = summarise(make_run([simulated.trial(3) | changes])).cells
     assert cell.theory_ms.mean is None
@@ -55,11 +55,11 @@ def test_what_has_no_model_says_why(make_run, changes, reason):
 
 
 def test_links_that_did_not_carry_the_writes_one_by_one_have_no_model(make_run):
-    """Their delays were not the writes' own; without a quorum nobody waits for them."""
+    """Such links do not delay each write separately. At k=0, no write waits for them."""
     for chunks in (0.9, 1.1):
-        told = modelled(make_run, chunks_per_write=chunks)
-        assert isinstance(told, str)
-        assert f"{chunks:.2f} messages per write" in told
+        reason = modelled(make_run, chunks_per_write=chunks)
+        assert isinstance(reason, str)
+        assert f"{chunks:.2f} messages per write" in reason
     assert modelled(make_run, chunks_per_write=1.04) == QuorumWait(same_links(5, (0.0, 100.0)), 3)
     assert isinstance(modelled(make_run, k=0, chunks_per_write=2.0), QuorumWait)
 
@@ -72,5 +72,5 @@ def test_writes_that_wait_for_certain_standbys_have_the_model_of_their_links(mak
         settings = {"settings": [f"synchronous_standbys={text}"]}
         run = make_run([row], engine="postgres", scenario=settings)
         assert model_of(run.rows[0]) == QuorumWait(counted, 2)
-        _, said = acknowledgment(run).paragraphs
-        assert ("waits for the first k standbys" in said) == (counted != links)
+        _, paragraph = acknowledgment(run).paragraphs
+        assert ("waits for the first k standbys" in paragraph) == (counted != links)

@@ -38,7 +38,7 @@ def check(measured=45.2, **changes):
 
 
 def outcome(*checks, status="passed", limit=50.0, **changes):
-    """What a run says to p99 < 50 ms."""
+    """Return the result of the threshold p99 < 50 ms."""
     values = {"text": "p99 < 50ms", "unit": "ms", "reason": "", "checks": list(checks)}
     return ThresholdResult(**values | {"status": status, "limit": limit} | changes)
 
@@ -49,7 +49,7 @@ def summary(make_run):
     return summarise(make_run(rows(), scenario=scenario(*TEXTS)))
 
 
-def test_cells_are_named_by_what_tells_them_apart():
+def test_configurations_are_named_by_their_differences():
     """K alone where that is enough; rates, clients and workloads where they differ."""
     same = [check(k=0), check(k=3)]
     assert labels(same) == ["k=0", "k=3"]
@@ -61,7 +61,7 @@ def test_cells_are_named_by_what_tells_them_apart():
 
 
 @pytest.mark.parametrize(
-    ("found", "text"),
+    ("evaluated", "text"),
     [
         (outcome(check()), "45.2 ms at k=3"),
         (outcome(check(ci95=(44.0, 46.4))), "45.2 ±1.2 ms at k=3"),
@@ -88,9 +88,9 @@ def test_cells_are_named_by_what_tells_them_apart():
         ),
     ],
 )
-def test_finding_tells_what_decided(found, text):
-    """The closest cell of those that pass, or all that do not."""
-    assert finding(found) == text
+def test_finding_names_the_deciding_configurations(evaluated, text):
+    """It names the one closest to the limit if all pass, and otherwise all that do not."""
+    assert finding(evaluated) == text
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_finding_tells_what_decided(found, text):
         (0.00001, 0.0, "0.000 ms"),
     ],
 )
-def test_figure_beside_its_limit_shows_on_which_side_it_lies(measured, limit, text):
+def test_value_near_its_limit_shows_on_which_side_it_lies(measured, limit, text):
     """Rounding does not contradict the status, down to a microsecond."""
     assert finding(outcome(check(measured), limit=limit)) == f"{text} at k=3"
 
@@ -118,8 +118,8 @@ def test_result_counts_the_worst_first(summary):
         "unknown",
         "unknown",
     ]
-    told = threshold_results.result_line(summary.thresholds)
-    assert (summary.result, told) == ("failed", "FAILED, 1 threshold breached, 4 unknown")
+    line = threshold_results.result_line(summary.thresholds)
+    assert (summary.result, line) == ("failed", "FAILED, 1 threshold breached, 4 unknown")
     assert (result_of([]), threshold_results.result_line([])) == (None, "")
     passed = [outcome for outcome in summary.thresholds if outcome.status == "passed"]
     unknown = [outcome for outcome in summary.thresholds if outcome.status == "unknown"][:1]

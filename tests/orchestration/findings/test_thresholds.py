@@ -1,4 +1,4 @@
-"""Objectives in a user's words: what is understood, refused, and found in a run."""
+"""Parsing, rejection and evaluation of thresholds."""
 
 from contextlib import suppress
 
@@ -53,7 +53,7 @@ def operation(*values_ms):
 
 
 def outcome(text, *rows):
-    """What a run of these trials says to the threshold in this text."""
+    """Evaluate the threshold in this text on a run of these trials."""
     return threshold_results.evaluate(parse_threshold(text, NAME), cells(*rows), rows)
 
 
@@ -69,8 +69,8 @@ def outcome(text, *rows):
         ("mean of scan < 1s", Threshold("mean", "<", 1.0, "s", None, "scan")),
     ],
 )
-def test_objectives_are_understood(text, expected):
-    """Quantity, comparison, number, unit and cells, with spaces wherever one likes them."""
+def test_objectives_are_parsed(text, expected):
+    """Quantity, comparison, number, unit and quorums are parsed with any spacing."""
     assert parse_threshold(text, NAME) == expected
 
 
@@ -130,7 +130,7 @@ def test_an_objectives_own_text_says_the_same(objective):
         ("p99 < 5ms at k=1 2", "character 18 ('2')", "nothing more"),
     ],
 )
-def test_a_text_that_is_no_objective_is_refused_at_its_place(text, place, expected):
+def test_syntax_error_names_its_position(text, place, expected):
     """The sentence shows the text, where it went wrong, what belongs there, and an example."""
     with pytest.raises(UsageError) as refused:
         parse_threshold(text, NAME)
@@ -149,8 +149,8 @@ def test_a_text_that_is_no_objective_is_refused_at_its_place(text, place, expect
         ("p99 < 5ms" + " " * 300, "longer than 200 characters"),
     ],
 )
-def test_an_objective_beyond_all_measure_is_refused(text, reason):
-    """A limit that nothing could reach is a slip of the pen."""
+def test_objective_out_of_range_is_rejected(text, reason):
+    """A limit that nothing could reach is a typo."""
     with pytest.raises(UsageError, match=reason):
         parse_threshold(text, NAME)
 
@@ -163,7 +163,7 @@ def test_any_text_is_an_objective_or_a_usage_error(text):
 
 
 def test_equal_objectives_count_once_and_too_many_are_refused():
-    """Their order stays, and a list has an end."""
+    """Their order is preserved, and their number is limited."""
     texts = ["p99 < 5ms", "errors < 1%", "p99<5 ms"]
     assert [each.text for each in thresholds.parse_thresholds(texts, NAME)] == [
         "p99 < 5ms",
@@ -194,18 +194,18 @@ def test_equal_objectives_count_once_and_too_many_are_refused():
         ("errors < 1%", "breached"),
     ],
 )
-def test_a_figure_is_held_against_the_limit_in_its_unit(text, status):
+def test_value_is_compared_with_the_limit_in_its_unit(text, status):
     """All of the interval decides: p99 is 41 ±2.5 ms; 31 of 3,031 requests failed."""
     errors = {"timeout": 30, "outcome_unknown": 1}
     rows = [row(1, 0, errors=errors), row(1, 1), row(1, 2)]
     assert outcome(text, *rows).status == status
 
 
-def test_a_check_tells_what_was_measured_and_how_surely():
+def test_check_has_the_measured_value_and_its_interval():
     """The estimate in the threshold's unit, with its interval over trials."""
-    found = outcome("p99 < 0.05s", row(1, 0), row(1, 1), row(1, 2))
-    (check,) = found.checks
-    assert (found.limit, found.unit, found.text) == (50.0, "ms", "p99 < 0.05s")
+    evaluated = outcome("p99 < 0.05s", row(1, 0), row(1, 1), row(1, 2))
+    (check,) = evaluated.checks
+    assert (evaluated.limit, evaluated.unit, evaluated.text) == (50.0, "ms", "p99 < 0.05s")
     assert check.measured == 41.0
     assert check.ci95 is not None
     low, high = check.ci95
@@ -214,7 +214,7 @@ def test_a_check_tells_what_was_measured_and_how_surely():
     assert (check.k, check.rate, check.scenario, check.reason) == (1, 100.0, "writes", "")
 
 
-def test_the_worst_cell_decides_and_the_others_are_told():
+def test_worst_configuration_decides_and_the_others_are_reported():
     """A breach outweighs what is unknown, and that outweighs what passed."""
     slow = row(5, response_ms=TrialLatency(10, 11, 30, 90, 90))
     few = row(2, samples=99)
@@ -238,8 +238,8 @@ def test_the_worst_cell_decides_and_the_others_are_told():
         ({"achieved_rate": None}, "rate > 9/s", "no data: no request finished"),
     ],
 )
-def test_what_may_not_be_quoted_is_unknown_for_a_reason(changes, text, reason):
-    """Neither passed nor breached: the stamp or the note says why."""
+def test_invalid_result_is_unknown_with_a_reason(changes, text, reason):
+    """It neither passes nor breaches, and the status or the note explains why."""
     (check,) = outcome(text, row(1, **changes)).checks
     assert (check.status, check.measured, check.ci95) == ("unknown", None, None)
     assert check.reason.startswith(reason)
@@ -249,8 +249,8 @@ def test_what_may_not_be_quoted_is_unknown_for_a_reason(changes, text, reason):
 @pytest.mark.parametrize(
     "text", ["rate > 95/s", "errors < 1%", "p99 < 50ms", "p50 <= 1s", "p99.9 of read < 50ms"]
 )
-def test_a_store_that_falls_behind_breaches_what_is_about_rate_errors_and_latency(text):
-    """Its latencies may not be quoted, but they grow for as long as the load lasts."""
+def test_saturated_store_breaches_rate_error_and_latency_thresholds(text):
+    """Its latencies are not reported, but they grow for as long as the load lasts."""
     behind = row(
         1, stamp="saturated", reason="x", offered=1_040, achieved_rate=61.0, errors={"timeout": 40}
     )
@@ -285,7 +285,7 @@ def test_the_rate_of_clients_that_wait_has_an_interval():
 
 def test_an_objective_may_be_about_any_operation_and_percentile():
     """They are taken from the histograms of that operation, each trial's, with an interval."""
-    times = [tenths / 10 for tenths in range(1, 10_001)]  # as many as a p99.9 takes
+    times = [tenths / 10 for tenths in range(1, 10_001)]  # as many as a p99.9 requires
     operations = {"write": operation(*times), "read": operation(*times, *[5_000.0] * 100)}
     trials = [row(1, block, operations=operations) for block in range(3)]
     for text, measured in (
@@ -301,7 +301,7 @@ def test_an_objective_may_be_about_any_operation_and_percentile():
 
 
 @pytest.mark.parametrize(("quantity", "needed"), [("p50", 0.02), ("p95", 0.2), ("p99.9", 10)])
-def test_a_percentile_takes_as_many_samples_as_it_is_rare(quantity, needed):
+def test_higher_percentile_requires_more_samples(quantity, needed):
     """By the same rule as those of a report."""
     assert threshold_results.samples_needed(quantity) == needed * threshold_results.samples_needed(
         "p99"
@@ -310,7 +310,7 @@ def test_a_percentile_takes_as_many_samples_as_it_is_rare(quantity, needed):
 
 
 def test_a_percentile_of_too_few_requests_is_unknown():
-    """The reason names the operation and what it takes."""
+    """The reason names the operation and the required number of samples."""
     few = row(1, operations={"write": operation(1.0), "read": operation(1.0, 2.0)})
     (check,) = outcome("p99 of read < 5ms", few).checks
     needed = threshold_results.samples_needed("p99")
@@ -325,21 +325,21 @@ def test_a_percentile_of_too_few_requests_is_unknown():
 @pytest.mark.parametrize(
     ("text", "status"), [("errors < 1%", "breached"), ("errors < 9%", "unknown")]
 )
-def test_requests_that_failed_count_in_a_cell_that_they_made_invalid(text, status):
-    """A breach is one, whatever else is wrong; that so few failed is not known of such a cell."""
+def test_errors_of_an_invalid_configuration_can_breach_but_not_pass(text, status):
+    """A breach always counts. A low error count of such a configuration is not reliable."""
     bad = row(1, stamp="invalid", reason="50 of 1,050 requests failed", errors={"timeout": 50})
-    found = outcome(text, bad)
-    assert found.status == status
-    assert (found.checks[0].measured is None) == (status == "unknown")
+    evaluated = outcome(text, bad)
+    assert evaluated.status == status
+    assert (evaluated.checks[0].measured is None) == (status == "unknown")
     assert outcome("rate > 9/s", bad).status == "unknown"
 
 
-def test_a_cell_that_was_not_measured_is_unknown():
-    """A name that matches nothing does not pass in silence."""
+def test_unmeasured_configuration_is_unknown():
+    """A k that matches nothing does not pass silently."""
     assert outcome("p99 < 50ms").reason == "nothing was measured"
-    found = outcome("p99 < 50ms at k=1-4", row(1), row(3))
-    assert (found.status, found.reason) == ("unknown", "k=2,4 was not measured")
-    assert [check.status for check in found.checks] == ["passed", "passed"]
+    evaluated = outcome("p99 < 50ms at k=1-4", row(1), row(3))
+    assert (evaluated.status, evaluated.reason) == ("unknown", "k=2,4 was not measured")
+    assert [check.status for check in evaluated.checks] == ["passed", "passed"]
 
 
 @pytest.mark.parametrize(

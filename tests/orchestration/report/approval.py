@@ -1,4 +1,4 @@
-"""What reports of simulated and recorded runs show, as somebody approved it who had looked at it.
+"""The approved reports of simulated and recorded runs.
 
 ``python -m tests.orchestration.report.approval`` writes the folder ``approved`` anew. Look at what
 ``git diff`` shows then, and at the files themselves in a browser, before they are committed.
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 FOLDER = Path(__file__).parent / "approved"
 RECORDED = Path(__file__).parents[2] / "compat" / "af77791e"
 WIDTHS = (50, 80, 140)
-# Long lines of a drawing are told by their ends and their extent.
+# Long lines of a drawing are summarized by their ends and their extent.
 LONG_PATH = 24
 SUFFIXES = {".html", ".md", ".svg", ".json", ".xml", ".hgrm"}
 _NUMBER = re.compile(r"-?\d+(?:\.\d+)?(?:e-?\d+)?")
@@ -52,7 +52,7 @@ def outputs(name: str) -> dict[str, str]:
 
 
 def numbers(text: str) -> tuple[list[str], list[float]]:
-    """Returns what stands between the numbers of a text, and the numbers."""
+    """Returns the text between the numbers, and the numbers."""
     return _NUMBER.split(text), [float(number) for number in _NUMBER.findall(text)]
 
 
@@ -60,12 +60,12 @@ def numbers(text: str) -> tuple[list[str], list[float]]:
 
 
 def _clean(folder: Path) -> dict[str, str]:
-    """All k, all well."""
+    """A sweep of every k without problems."""
     return _sweep(folder, simulated.sweep())
 
 
 def _troubled(folder: Path) -> dict[str, str]:
-    """Both kinds of nodes, objectives, and of everything that can go wrong one."""
+    """Both acknowledgment modes, thresholds, and one example of each problem."""
     rows = [
         row | {"ack": ack, "offered_rate": 99.5 + row["k"]}
         for ack, cost_ms in (("memory", 0.6), ("fsync", 4.0))
@@ -100,7 +100,7 @@ def _troubled(folder: Path) -> dict[str, str]:
 
 
 def _single(folder: Path) -> dict[str, str]:
-    """One trial of one k without delays: nothing to compare, no interval, no theory."""
+    """One trial of one k without delays: nothing to compare, no interval, no prediction."""
     return _sweep(
         folder,
         [simulated.trial(1, n=1, delay_ms=None, writes=20, followers=1)],
@@ -111,7 +111,7 @@ def _single(folder: Path) -> dict[str, str]:
 
 
 def _fifo(folder: Path) -> dict[str, str]:
-    """Links that keep the order, beside their own theory, on a short trial of many followers."""
+    """FIFO links with their own prediction, in a short trial of many followers."""
     rows = simulated.sweep(range(8), n=7, delay_ms=(5.0, 20.0), delay_model="fifo", followers=7)
     return _sweep(folder, rows, followers=7, planned_trials=24)
 
@@ -128,7 +128,7 @@ def _sweep(folder: Path, rows: list[dict[str, Any]], **manifest: Any) -> dict[st
 
 def _saturate(folder: Path) -> dict[str, str]:
     """A rate that is sustained, one that the generator ends, and a k that was not begun."""
-    found = simulated_search.goal((0, 2, 3))
+    goal = simulated_search.goal((0, 2, 3))
     stores = {
         0: simulated_search.limited(4_000, 2_500),
         3: simulated_search.queue(1_000),
@@ -144,9 +144,9 @@ def _saturate(folder: Path) -> dict[str, str]:
         }
         if row["k"] == 3
         else row
-        for row in simulated_search.rows(found, stores)
+        for row in simulated_search.rows(goal, stores)
     ]
-    simulated_search.write_run(folder, found, rows)
+    simulated_search.write_run(folder, goal, rows)
     return _reported(folder)
 
 
@@ -221,7 +221,7 @@ def _mixed(folder: Path) -> dict[str, str]:
 
 
 def _reads(folder: Path) -> dict[str, str]:
-    """Reads alone on a cluster that was there, of which little is known, at two rates."""
+    """Reads alone on an existing cluster, of which little is known, at two rates."""
     rows = []
     for row in simulated.sweep([2], trials=2, delay_ms=None, followers=3, warmup_s=0.0):
         for rate in (50.0, 1_200.0):
@@ -250,7 +250,7 @@ def _short(folder: Path) -> dict[str, str]:
 
 
 def _quicker(folder: Path) -> dict[str, str]:
-    """More cells than there is room for, quicker by a little to a lot, beside a calibration."""
+    """More configurations than fit, faster by varying amounts, with a calibration."""
     base, new = [], []
     for ack, share in (("memory", 0.9), ("fsync", 0.3)):
         for k in range(7):
@@ -272,13 +272,13 @@ def _quicker(folder: Path) -> dict[str, str]:
 
 
 def _same(folder: Path) -> dict[str, str]:
-    """A run beside itself."""
+    """A run compared with itself."""
     rows = simulated.sweep([0, 3], trials=3)
     return _compared(folder, rows, rows, names=("base", "base"))
 
 
 def _unlike(folder: Path) -> dict[str, str]:
-    """Runs without a cell in common, of other settings."""
+    """Runs with different settings and no configuration in common."""
     new = simulated.sweep([1], rate=200.0, delay_ms=(0.0, 5.0), delay_model="fifo")
     return _compared(folder, simulated.sweep([1]), new)
 
@@ -336,13 +336,13 @@ RUNS: Mapping[str, Callable[[Path], dict[str, str]]] = {
 
 
 def _printed(document: Document) -> dict[str, str]:
-    found = {}
+    texts = {}
     for width in WIDTHS:
         console = Console(file=io.StringIO(), width=width)
         print_document(console, document)
         text: str = console.file.getvalue()
-        found[f"{width}.txt"] = "".join(f"{line.rstrip()}\n" for line in text.splitlines())
-    return found
+        texts[f"{width}.txt"] = "".join(f"{line.rstrip()}\n" for line in text.splitlines())
+    return texts
 
 
 def _written(folder: Path) -> dict[str, str]:
@@ -356,7 +356,7 @@ def _written(folder: Path) -> dict[str, str]:
 
 
 def _plain(name: str, text: str) -> str:
-    """Returns a file without what is no work of the report: metadata, styles, shapes of letters."""
+    """Returns a file without its metadata, styles and glyph outlines."""
     if name.endswith(".html"):
         text = re.sub(
             r'<style>.*?</style>|<script type="module">.*?</script>', "", text, flags=re.DOTALL
@@ -369,7 +369,7 @@ def _plain(name: str, text: str) -> str:
 
 
 def _labels(drawing: re.Match[str]) -> str:
-    """Returns a drawing within a page by what is said of it: it has a file of its own."""
+    """Returns a drawing within a page as its description, because it has its own file."""
     return re.sub(r">.*", ">", drawing[0], count=1, flags=re.DOTALL)
 
 
@@ -378,8 +378,8 @@ def _extent(path: re.Match[str]) -> str:
     if len(values) <= LONG_PATH:
         return path[0].replace("\n", " ")
     xs, ys = values[::2], values[1::2]
-    told = (len(xs), xs[0], ys[0], xs[-1], ys[-1], min(xs), max(xs), min(ys), max(ys))
-    return f' d="{" ".join(f"{number:g}" for number in told)}"'
+    outline = (len(xs), xs[0], ys[0], xs[-1], ys[-1], min(xs), max(xs), min(ys), max(ys))
+    return f' d="{" ".join(f"{number:g}" for number in outline)}"'
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""Runs that never happened: the rows a sweep would write if only link delays took time.
+"""Simulated runs: the rows a sweep would write if only link delays took time.
 
 Each write's wait is the k-th smallest of n drawn delays plus a small cost of the system, so that
 what a report should say is known beforehand.
@@ -54,7 +54,7 @@ def measured(
     seed: int,
     cost_ms: float,
 ) -> tuple[tuple[str, dict[str, float | None], str], ...]:
-    """Return (name, figures in ms, encoded histogram) of what one trial would have recorded."""
+    """Return (name, statistics in ms, encoded histogram) of what one trial would have recorded."""
     rng = np.random.default_rng([seed, block, k])
     service = waits_ms(rng, writes, n, k, delay_ms)
     service = service + cost_ms * rng.lognormal(0, 0.3, writes)

@@ -1,4 +1,4 @@
-"""Saturation runs that never happened, on stores whose capacity is known."""
+"""Simulated saturation runs on stores whose capacity is known."""
 
 from __future__ import annotations
 
@@ -101,31 +101,33 @@ class Simulated:
         return row
 
     def check_leader(self) -> None:
-        """It never dies."""
+        """The simulated leader never fails."""
 
 
-def rows(found: Goal, stores: Mapping[int, Store]) -> list[dict[str, Any]]:
+def rows(search_goal: Goal, stores: Mapping[int, Store]) -> list[dict[str, Any]]:
     """The rows that a run writes; a k without a store was not begun."""
     measurement = Simulated(stores)
-    begun = tuple(k for k in found.quorums if k in stores)
-    search(msgspec.structs.replace(found, quorums=begun), measurement)
+    begun = tuple(k for k in search_goal.quorums if k in stores)
+    search(msgspec.structs.replace(search_goal, quorums=begun), measurement)
     return measurement.rows
 
 
-def write_run(folder: Path, found: Goal, written: Iterable[dict[str, Any]], **changes: Any) -> Path:
+def write_run(
+    folder: Path, search_goal: Goal, written: Iterable[dict[str, Any]], **changes: Any
+) -> Path:
     """Write a run's two files and return its folder."""
     settings = {
         "run": "saturate/2025-06-01T12-00-00Z",
         "scenario": {"name": "saturate", "workload": "writes"},
         "planned_trials": None,
-        "saturation": msgspec.to_builtins(found),
+        "saturation": msgspec.to_builtins(search_goal),
     }
     return simulated.write_run(folder, written, **settings | changes)
 
 
 def summary_of(
-    folder: Path, stores: Mapping[int, Store], found: Goal | None = None, **manifest: Any
+    folder: Path, stores: Mapping[int, Store], search_goal: Goal | None = None, **manifest: Any
 ) -> SaturationSummary:
-    found = found or goal()
-    write_run(folder, found, rows(found, stores), **manifest)
-    return summarise(SearchRun(read_run(folder), found))
+    search_goal = search_goal or goal()
+    write_run(folder, search_goal, rows(search_goal, stores), **manifest)
+    return summarise(SearchRun(read_run(folder), search_goal))

@@ -1,4 +1,4 @@
-"""Reports show what they showed when somebody looked at them; ``approval.py`` has the way to."""
+"""Reports match their approved output; ``approval.py`` explains how to update it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_every_run_has_approved_outputs():
 
 @pytest.mark.parametrize("path", sorted(approval.FOLDER.iterdir()), ids=lambda path: path.name)
 def test_output_is_what_was_approved(path):
-    """Words are the same to the letter, figures to the last digit, drawings to half a point."""
+    """Text and numbers match exactly, and drawings to within half a point."""
     run = path.name.partition(".")[0]
     outputs = approval.outputs(run)
     assert set(outputs) == {approved.name for approved in approval.FOLDER.glob(f"{run}.*")}

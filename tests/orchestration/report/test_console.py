@@ -48,8 +48,8 @@ def test_markup_in_data_is_printed_as_text(make_run):
 
 
 @pytest.mark.parametrize("width", [45, 50, 60])
-def test_narrow_table_breaks_figures_and_cuts_none(make_run, width):
-    """A figure that has lost its last digits without a mark would be read as another one."""
+def test_narrow_table_wraps_numbers_and_truncates_none(make_run, width):
+    """A number that silently lost its last digits would be misread."""
     rows = [
         row | {"ack": ack, "stamp": stamp, "reason": "late"}
         for ack, stamp in (("memory", "generator-bound"), ("fsync", "ok"))

@@ -35,8 +35,8 @@ def drawings():
         advice_page(advice(), ""),
         engines_page(compare_engines([measured()])),
     ]
-    found = {chart.name: to_svg(chart.draw()).decode() for page in pages for chart in page.charts}
-    return found | {path.name: path.read_text("utf-8") for path in FOLDER.glob("*.svg")}
+    svgs = {chart.name: to_svg(chart.draw()).decode() for page in pages for chart in page.charts}
+    return svgs | {path.name: path.read_text("utf-8") for path in FOLDER.glob("*.svg")}
 
 
 def in_the_dark(colour):
@@ -52,9 +52,9 @@ def luminance(colour):
     return float(linear @ [0.2126, 0.7152, 0.0722])
 
 
-def contrast(one, other):
+def contrast(first, second):
     """The ratio of WCAG, 1 to 21."""
-    dark, light = sorted(map(luminance, (one, other)))
+    dark, light = sorted(map(luminance, (first, second)))
     return (light + 0.05) / (dark + 0.05)
 
 
@@ -67,9 +67,9 @@ def test_text_of_every_chart_can_be_read(*, is_dark):
         texts = re.findall(r"<text style=\"([^\"]*)\"", svg)
         assert texts, name
         for style in texts:
-            found = re.search("fill: (#[0-9a-f]{6})", style)
-            colour = np.array(to_rgb(found[1] if found else "black"))
+            fill = re.search("fill: (#[0-9a-f]{6})", style)
+            colour = np.array(to_rgb(fill[1] if fill else "black"))
             ratio = contrast(shown(colour), shown(np.ones(3)))
             if ratio < LEAST:
-                pale[name, found and found[1]] = round(ratio, 2)
+                pale[name, fill and fill[1]] = round(ratio, 2)
     assert not pale

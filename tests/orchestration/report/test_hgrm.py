@@ -38,8 +38,8 @@ def test_hgrm_is_the_text_of_the_library(recorded):
         histogram.record_value(value_ns, times)
     slow = io.BytesIO()
     histogram.output_percentile_distribution(slow, 1e6)
-    found = re.sub(rb"StdDeviation .*", b"", to_hgrm(histogram))
-    assert found == re.sub(rb"StdDeviation .*", b"", slow.getvalue())
+    text = re.sub(rb"StdDeviation .*", b"", to_hgrm(histogram))
+    assert text == re.sub(rb"StdDeviation .*", b"", slow.getvalue())
 
 
 def test_hgrm_of_nothing_is_refused():

@@ -25,14 +25,14 @@ def drawn(operations, witness, *spans):
 
 
 def test_each_event_is_one_step_from_the_next():
-    """However long it took: or else what lasted a millisecond could not be seen."""
+    """On a true time scale, an operation of one millisecond would be invisible."""
     axes, texts = drawn([OLD, OTHER, NEW, STALE], [OLD, NEW, STALE])
     bars = [(bar.get_x(), bar.get_width()) for bar in axes.patches]
     assert bars == [(0, 3), (1, 1), (4, 1), (6, 1)]
     assert {"0.0", "4.0", "5.0", "900.0", "1,000.0"} <= {*texts.split("\n")}
 
 
-def test_those_that_contradict_each_other_stand_out():
+def test_contradicting_operations_stand_out():
     """They say what they did; other keys are grey, and the legend names only what is there."""
     axes, texts = drawn([OLD, OTHER, NEW, STALE], [OLD, NEW, STALE])
     colours = [bar.get_facecolor() for bar in axes.patches]
@@ -108,8 +108,10 @@ def test_labels_keep_apart_and_inside():
 @given(registers("read", "write", "delete", "cas", most=8).filter(bool))
 def test_any_history_can_be_drawn(history):
     """Unknown outcomes and operations that never ended reach to the right edge or have dots."""
-    history.sort(key=lambda one: one.start_ns)
+    history.sort(key=lambda operation: operation.start_ns)
     axes, texts = drawn(history, [])
     assert len(axes.patches) == len(history)
-    assert ("Dotted" in texts) == any(one.outcome in history_chart.OPEN for one in history)
-    assert ("Hollow" in texts) == any(one.outcome == "failed" for one in history)
+    assert ("Dotted" in texts) == any(
+        operation.outcome in history_chart.OPEN for operation in history
+    )
+    assert ("Hollow" in texts) == any(operation.outcome == "failed" for operation in history)

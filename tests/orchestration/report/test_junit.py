@@ -159,16 +159,16 @@ def test_different_sweeps_differ_in_their_classes_or_settings(make_run):
     roots = [suite_with(make_run, **options) for options in sweeps]
     classes = {name for root in roots for name, _ in names_of(root)}
     assert classes == {f"quorumeter.{name}.cells" for name in ("writes", "mixed", "wan", "seed")}
-    found = [{(*name, settings_of(root)) for name in names_of(root)} for root in roots]
-    assert len(set.union(*found)) == sum(map(len, found))
+    identities = [{(*name, settings_of(root)) for name in names_of(root)} for root in roots]
+    assert len(set.union(*identities)) == sum(map(len, identities))
 
 
 @pytest.mark.parametrize(
     "options",
     [{}, {"workload": "mixed"}, {"workload": "ycsb-a"}, {"workload": "seed"}, {"name": "wan"}],
 )
-def test_cases_of_a_sweep_as_it_is_by_itself_keep_their_names(make_run, options):
-    """From run to run, so that a CI system has their history: chance and length are no part."""
+def test_cases_of_a_default_sweep_keep_their_names(make_run, options):
+    """Names do not depend on the seed or the length, so a CI system can track their history."""
     name = options.get("name", options.get("workload", "writes"))
     again = options | {"seed": 7, "trials": 9, "quorums": "1,3"}
     assert names_of(suite_with(make_run, **again)) == {
@@ -195,14 +195,12 @@ def test_approved_documents_follow_the_schemas(path):
         ({"parity": {"status": "error", "replicas": []}}, "error", "parity"),
     ],
 )
-def test_bad_cell_is_a_failure_of_the_store_or_an_error_of_the_measurement(
-    render, changes, fault, kind
-):
-    found = render(simulated.sweep([3], trials=2, **changes))["k=3"]
-    assert (fault_of(found), found[0].attrib["type"]) == (fault, kind)
+def test_bad_configuration_is_a_store_failure_or_a_measurement_error(render, changes, fault, kind):
+    case = render(simulated.sweep([3], trials=2, **changes))["k=3"]
+    assert (fault_of(case), case[0].attrib["type"]) == (fault, kind)
 
 
-def test_threshold_passes_only_with_a_figure(render):
+def test_threshold_passes_only_with_a_measured_value(render):
     texts = ["errors < 1%", "p99 < 1s at k=7"]
     cases = render(simulated.sweep([0], trials=2), scenario={"thresholds": texts})
     passed, unknown = (cases[text] for text in texts)
@@ -215,7 +213,7 @@ def test_threshold_passes_only_with_a_figure(render):
     ("status", "fault", "words"),
     [("interrupted", "skipped", "was stopped"), ("failed", "error", "failed")],
 )
-def test_cell_that_was_never_measured_does_not_pass(render, status, fault, words):
+def test_unmeasured_configuration_does_not_pass(render, status, fault, words):
     """A run that was stopped skipped it; one that failed leaves an error."""
     rows = simulated.sweep([0], trials=1)
     cases = render(rows, status=status, scenario={"quorums": [0, 1, 2]})
@@ -238,13 +236,13 @@ def test_ack_that_was_never_measured_does_not_pass(render):
 
 @given(st.text())
 def test_any_text_becomes_a_document_that_parses(text):
-    """NodeClient characters of a log, markup and surrogates are no danger."""
+    """Control characters of a log, markup and surrogates are harmless."""
     manifest = Manifest(run="writes/now", ack=text, scenario={"quorums": []}, status="failed")
     run = Run(manifest, [])
     assert parse(junit.render(suite_of(run, summarise(run)))).attrib["errors"] == "1"
 
 
-def test_cells_of_hostile_rows_become_a_document_that_parses(render):
+def test_hostile_rows_become_a_document_that_parses(render):
     """A reason may hold what terminals and pages would take for commands."""
     evil = "\x1b[31m<b>]]>&amp;\x00\ufffe"
     rows = simulated.sweep([0], trials=1, stamp="invalid", reason=evil, errors={evil: 3})
