@@ -44,7 +44,7 @@ def same_links(followers: int, delay_ms: Sequence[float]) -> tuple[Link, ...]:
     return (Link(((0.0, delay_ms[0]), (1.0, delay_ms[1]))),) * followers
 
 
-def each_of(links: Sequence[Link], followers: int) -> tuple[Link, ...]:
+def links_per_follower(links: Sequence[Link], followers: int) -> tuple[Link, ...]:
     """Return one link per follower, given either one shared link or one link for each."""
     return tuple(links) * followers if len(links) == 1 else tuple(links)
 

@@ -19,9 +19,9 @@ from orchestration.commands.compare.results import (
     FIGURES,
     FILE_NAME,
     NoiseFloor,
-    figure_name,
+    metric_name,
     noise_floor_of,
-    trials_by_cell,
+    trials_by_configuration,
     values_of,
 )
 from orchestration.commands.sweep.command import sweep_all
@@ -156,7 +156,7 @@ def without_floor(runs: Sequence[Run]) -> list[str]:
     """Return a sentence for each k without valid results in one of the runs."""
     reasons: dict[int, list[str]] = {}
     for run in runs:
-        for key, trials in trials_by_cell(run).items():
+        for key, trials in trials_by_configuration(run).items():
             figures = [values_of(trials, name) for name in FIGURES]
             if not any(figure.values for figure in figures):
                 reason = f"{run.manifest.run} {figures[0].reason}"
@@ -186,7 +186,7 @@ def _print(floor: NoiseFloor, *, is_json: bool) -> None:
     if is_json:
         print_json(_to_json(floor).decode())
         return
-    table = Table("k", *map(figure_name, FIGURES), box=box.SIMPLE_HEAD)
+    table = Table("k", *map(metric_name, FIGURES), box=box.SIMPLE_HEAD)
     (ack, *_), trials = floor.conditions["acks"], floor.conditions["trials"]
     for k, deviation in floor.deviation.items():
         scatter = [floor.of(k, ack, name) if name in deviation else None for name in FIGURES]

@@ -23,7 +23,7 @@ from orchestration.engines.registry import all_engines, find, known
 from orchestration.engines.spec import NO_DELAY_MS
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.findings.cells import Cell, cells_of
+from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.findings.notes import merge_notes
 from orchestration.findings.threshold_results import foreseen
 from orchestration.findings.wording import ack_meaning, load, with_interval
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.config.request import SweepRequest
-    from orchestration.findings.cells import Difference
+    from orchestration.findings.configurations import Difference
     from orchestration.runs.records import Run
 
 
@@ -171,7 +171,7 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
     followers: int
     meaning: str
     waits_for: str
-    cell: Cell
+    cell: Configuration
     client_ms: float | None
 
 
@@ -222,7 +222,7 @@ def _measured(run: Run) -> list[Measured]:
     manifest = run.manifest
     name = manifest.cluster.engine
     engine = known(name)
-    cells = cells_of(run.rows, manifest.ack)
+    cells = configurations_of(run.rows, manifest.ack)
     has_several = len({cell.ack for cell in cells}) > 1
     found = []
     for cell in cells:

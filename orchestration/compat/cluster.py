@@ -12,7 +12,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, Protocol, Self
 
-from orchestration.analysis.links import Link, each_of, same_links
+from orchestration.analysis.links import Link, links_per_follower, same_links
 from orchestration.engines.base.local import ElectingCluster, LocalCluster
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import observe
@@ -93,7 +93,7 @@ class ClusterOrder:
     def each_link(self) -> tuple[Link, ...]:
         """The link to each follower."""
         links = self.links or same_links(1, self.delay_ms or (0.0, 0.0))
-        return each_of(links, self.followers)
+        return links_per_follower(links, self.followers)
 
     @classmethod
     def of(cls, spec: ClusterSpec, context: ClusterContext) -> Self:

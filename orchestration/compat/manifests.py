@@ -11,7 +11,7 @@ from typing import Any, cast, get_args
 
 import msgspec
 
-from orchestration.analysis.links import Link, each_of, same_links
+from orchestration.analysis.links import Link, links_per_follower, same_links
 from orchestration.compat import renamed
 from orchestration.engines.registry import ENGINES
 from orchestration.engines.spec import (
@@ -38,7 +38,7 @@ def scenario_fields(spec: ClusterSpec) -> dict[str, Any]:
         "place": spec.place,
         "followers": spec.followers,
         "delay_ms": spec.delay_ms and list(spec.delay_ms),
-        "links": msgspec.to_builtins(list(each_of(spec.custom_links, spec.followers))),
+        "links": msgspec.to_builtins(list(links_per_follower(spec.custom_links, spec.followers))),
         "delay_model": spec.delay_model,
         "settings": list(spec.assignments),
     }

@@ -10,7 +10,13 @@ from typing import ClassVar, Final, Literal, NamedTuple, Self, get_args
 
 import msgspec
 
-from orchestration.analysis.links import Link, each_of, leaders_zone, range_of, same_links
+from orchestration.analysis.links import (
+    Link,
+    leaders_zone,
+    links_per_follower,
+    range_of,
+    same_links,
+)
 from orchestration.text import exact
 
 Place = Literal["local", "compose", "attached"]
@@ -122,7 +128,7 @@ class ClusterSpec:
 
     @property
     def link_per_follower(self) -> tuple[Link, ...]:
-        return each_of(self.links or same_links(1, NO_DELAY_MS), self.followers)
+        return links_per_follower(self.links or same_links(1, NO_DELAY_MS), self.followers)
 
     @property
     def has_delays(self) -> bool:

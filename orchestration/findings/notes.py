@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
 from orchestration.config.thresholds import OPERATIONS
-from orchestration.findings.validity import model_of, refusal, samples_needed, worst_stamp
+from orchestration.findings.validity import model_of, refusal, samples_needed, worst_status
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import count, series
 from orchestration.trials.audit import excessive_send_lag
@@ -124,7 +124,7 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
 
 def _send_lag(trials: Sequence[TrialRow]) -> list[Reason]:
     """Return caveats on ok trials with a long lag: after a stall, or from an old version."""
-    if worst_stamp(trials) != "ok":
+    if worst_status(trials) != "ok":
         return []
     model = model_of(trials[0])
     wait_ms = 0.0 if isinstance(model, str) else model.mean_ms
@@ -138,7 +138,7 @@ def _unknown_contention(trials: Sequence[TrialRow]) -> Iterator[Reason]:
         and (row.k == 0 or row.machine.followers_wait is not None)
         for row in trials
     )
-    if not is_known and worst_stamp(trials) == "ok":
+    if not is_known and worst_status(trials) == "ok":
         yield Reason(Code.CONTENTION_UNKNOWN)
 
 

@@ -36,7 +36,7 @@ from orchestration.findings.validity import too_few_samples
 from orchestration.findings.wording import labels, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import CellKey, OperationRow, response_histogram
+from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
 from orchestration.text import count, decimals_for, exact, latency_decimals
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from hdrh.histogram import HdrHistogram
 
     from orchestration.config.scenario import Scenario
-    from orchestration.findings.cells import Cell
+    from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import TrialRow
 
 
@@ -54,7 +54,7 @@ RunResult = Literal["passed", "failed", "unclear", "unknown"]
 _WORST_FIRST: Final[tuple[ThresholdStatus, ...]] = ("breached", "unknown", "unclear", "passed")
 
 
-class Check(CellKey, frozen=True, kw_only=True):
+class Check(ConfigurationKey, frozen=True, kw_only=True):
     status: ThresholdStatus
     measured: float | None = None
     ci95: tuple[float, float] | None = None
@@ -80,7 +80,7 @@ class ThresholdResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def evaluate_all(
-    texts: Sequence[str], configurations: Sequence[Cell], rows: Sequence[TrialRow]
+    texts: Sequence[str], configurations: Sequence[Configuration], rows: Sequence[TrialRow]
 ) -> list[ThresholdResult]:
     return [
         evaluate(threshold, configurations, rows)
@@ -89,7 +89,7 @@ def evaluate_all(
 
 
 def evaluate(
-    threshold: Threshold, configurations: Sequence[Cell], rows: Sequence[TrialRow]
+    threshold: Threshold, configurations: Sequence[Configuration], rows: Sequence[TrialRow]
 ) -> ThresholdResult:
     """Evaluate one threshold.
 
@@ -140,7 +140,7 @@ def _why_absent(wanted: Sequence[int] | None, measured: set[int]) -> str:
     return "" if measured else "nothing was measured"
 
 
-def _check(threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]) -> Check:
+def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]) -> Check:
     value = _measure(threshold, configuration, trials)
     if isinstance(value, _Unmeasured):
         is_latency_limit = threshold.is_response_time and threshold.is_upper_bound
@@ -162,7 +162,7 @@ def _check(threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]
 
 
 def _measure(
-    threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]
+    threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
     """Return the configuration's result in the threshold's unit, or why there is none."""
     if threshold.is_response_time:
@@ -173,7 +173,9 @@ def _measure(
     return value or _Unmeasured("no data", Reason(Code.NONE_FINISHED).describe())
 
 
-def _is_valid(threshold: Threshold, configuration: Cell, measured: Estimate | None) -> bool:
+def _is_valid(
+    threshold: Threshold, configuration: Configuration, measured: Estimate | None
+) -> bool:
     """Whether a throughput or an error rate is valid, which does not require the status ok.
 
     Both are valid if the store was overloaded or the machine was busy. The errors of an invalid
@@ -191,7 +193,7 @@ def _error_percent(trials: Sequence[TrialRow]) -> Estimate | None:
     return Estimate(100 * failed / (succeeded + failed), None) if succeeded + failed else None
 
 
-def _rate(configuration: Cell, trials: Sequence[TrialRow]) -> Estimate | None:
+def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Estimate | None:
     """Return the achieved rate.
 
     If the store kept up with an open loop, this is the planned rate minus failures. The number of
@@ -209,7 +211,7 @@ def _rate(configuration: Cell, trials: Sequence[TrialRow]) -> Estimate | None:
 
 
 def _response_time(
-    threshold: Threshold, configuration: Cell, trials: Sequence[TrialRow]
+    threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
     name, operation = threshold.quantity, threshold.operation or configuration.operation
     if configuration.stamp != "ok":

@@ -12,7 +12,7 @@ from orchestration.analysis.wait import choose_wait, steady_spacing_ms
 from orchestration.config.thresholds import OPERATIONS
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code, Reason, merge_reasons
-from orchestration.runs.records import WRITE, Stamp
+from orchestration.runs.records import WRITE, TrialStatus
 from orchestration.trials.audit import (
     ACCOUNTED_SHARE,
     FOREIGN_SHARE,
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 
 Because = Literal["stamp", "operations", "samples", "generator", "absent"]
 RATE = "achieved_rate"
-STAMPS: tuple[Stamp, ...] = get_args(Stamp)
+TRIAL_STATUSES: tuple[TrialStatus, ...] = get_args(TrialStatus)
 # On a busy machine latencies are invalid, but the store did achieve the rate.
-STAMPS_OF_RATES: frozenset[Stamp] = frozenset({"ok", "machine-bound"})
+STATUSES_WITH_VALID_RATE: frozenset[TrialStatus] = frozenset({"ok", "machine-bound"})
 
 
 class Refusal(NamedTuple):
@@ -52,7 +52,7 @@ class Refusal(NamedTuple):
     """
 
     because: Because
-    stamp: Stamp
+    stamp: TrialStatus
     fewest: int
     needed: int
     late: float
@@ -84,11 +84,11 @@ def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
     return Reason(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})
 
 
-def worst_stamp(trials: Sequence[TrialRow]) -> Stamp:
-    return max((row.stamp for row in trials), key=STAMPS.index)
+def worst_status(trials: Sequence[TrialRow]) -> TrialStatus:
+    return max((row.stamp for row in trials), key=TRIAL_STATUSES.index)
 
 
-def figure_of(row: TrialRow, name: str) -> float | None:
+def metric_of(row: TrialRow, name: str) -> float | None:
     """Return one metric of a trial: a response time in ms, or its `RATE`."""
     source = row if name == RATE else row.response_ms
     value: float | None = getattr(source, name)
@@ -111,15 +111,15 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
         trials: The trials of one configuration; at least one.
         name: A response time's statistic, or `RATE`.
     """
-    status, fewest = worst_stamp(trials), min(row.headline_ok for row in trials)
+    status, fewest = worst_status(trials), min(row.headline_ok for row in trials)
     needed, is_rate = samples_needed(trials).get(name, 1), name == RATE
     late = 0.0 if is_rate else generator_share(trials, name)
     applies: dict[Because, bool] = {
-        "stamp": status not in (STAMPS_OF_RATES if is_rate else {"ok"}),
+        "stamp": status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}),
         "operations": not is_rate and len({row.operation for row in trials}) > 1,
         "samples": fewest < needed,
         "generator": late > FOREIGN_SHARE,
-        "absent": any(figure_of(row, name) is None for row in trials),
+        "absent": any(metric_of(row, name) is None for row in trials),
     }
     because = next((why for why, is_true in applies.items() if is_true), None)
     return because and Refusal(because, status, fewest, needed, late)
@@ -135,7 +135,7 @@ def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
     return late_ms <= FOREIGN_SHARE * service_ms
 
 
-def reasons_of(trials: Sequence[TrialRow], status: Stamp) -> list[Reason]:
+def reasons_of(trials: Sequence[TrialRow], status: TrialStatus) -> list[Reason]:
     """Return the distinct reasons of the trials with this status; none if it is ok."""
     causes = [row.cause for row in trials if row.stamp == status != "ok"]
     recorded = [cause for cause in causes if cause.code != Code.UNRECORDED] or causes
@@ -149,7 +149,7 @@ def reasons_of(trials: Sequence[TrialRow], status: Stamp) -> list[Reason]:
 _NOT_ABOUT_THE_STORE = frozenset({Code.ENDED_EARLY, Code.WRITES_MISSING, Code.OTHER_WRITER})
 
 
-def judge_answers(row: TrialRow, objective: Threshold) -> Answer:
+def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     """Return whether a trial met a latency SLO, or "void" if that is unknown.
 
     Generator lag and a busy machine can only increase latency, so an SLO that was met despite them

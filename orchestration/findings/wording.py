@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from orchestration.analysis.stats import Estimate
     from orchestration.engines.engine import Engine
     from orchestration.engines.spec import ClusterSpec
-    from orchestration.runs.records import CellKey, Manifest, Run, TrialRow
+    from orchestration.runs.records import ConfigurationKey, Manifest, Run, TrialRow
 
 
 # --------------------------------------------------------------------------------------------------
@@ -122,7 +122,7 @@ def trials(rows: Sequence[TrialRow]) -> str:
     return f"{number}{length} per k"
 
 
-def measured_again(run: Run) -> list[str]:
+def repeat_notes(run: Run) -> list[str]:
     """Return a note on trials that were repeated because they were distorted."""
     repeated = {(row.key, row.block): row for row in run.set_aside if row.attempt != BURN_IN}
     if not repeated:
@@ -219,7 +219,7 @@ def _text(value: Any) -> str:
 # Names of configurations, as short as possible within one run.
 
 
-def labels(keys: Sequence[CellKey]) -> list[str]:
+def labels(keys: Sequence[ConfigurationKey]) -> list[str]:
     """Return "k=3" for each configuration, or "k=3, fsync" if they differ in more than k."""
     parts = [
         [f"k={key.k}" for key in keys],
@@ -232,7 +232,7 @@ def labels(keys: Sequence[CellKey]) -> list[str]:
     return [", ".join(filter(None, texts)) for texts in zip(*distinct, strict=True)]
 
 
-def listed(named: Collection[CellKey], *, among: Sequence[CellKey]) -> str:
+def listed(named: Collection[ConfigurationKey], *, among: Sequence[ConfigurationKey]) -> str:
     """Name some configurations of a run: "k=1, 2", or "k=1, memory; k=2, fsync"."""
     if len({(key.scenario, key.ack, key.rate, key.users) for key in among}) == 1:
         return f"k={', '.join(str(key.k) for key in among if key in named)}"

@@ -7,9 +7,9 @@ import shlex
 from typing import TYPE_CHECKING, Any
 
 from orchestration.findings import wording
-from orchestration.findings.cells import PARITIES
+from orchestration.findings.configurations import PARITIES
 from orchestration.findings.threshold_results import finding
-from orchestration.findings.validity import STAMPS
+from orchestration.findings.validity import TRIAL_STATUSES
 from orchestration.report.charts import quorum_colour
 from orchestration.report.document import (
     ClusterInfo,
@@ -27,7 +27,7 @@ from orchestration.text import ABSENT, count, fixed
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from orchestration.findings.cells import Cell
+    from orchestration.findings.configurations import Configuration
     from orchestration.findings.threshold_results import ThresholdResult
     from orchestration.report.document import Point, Tone
     from orchestration.runs.records import Run, TrialSecond
@@ -149,13 +149,15 @@ def every_trial(run: Run) -> Table:
 # What the tables of configurations and trials share.
 
 RESPONSE = ("mean", "p50", "p95", "p99")
-STAMP_TONES: Mapping[str, Tone] = {stamp: "good" if stamp == "ok" else "bad" for stamp in STAMPS}
+STATUS_TONES: Mapping[str, Tone] = {
+    stamp: "good" if stamp == "ok" else "bad" for stamp in TRIAL_STATUSES
+}
 PARITY_TONES: Mapping[str, Tone] = {
     parity: "good" if parity == "match" else "bad" for parity in PARITIES
 }
 
 
-def errors(configuration: Cell) -> str:
+def errors(configuration: Configuration) -> str:
     """Return "5 dropped, 2 outcome_unknown", or 0."""
     dropped = {"dropped": configuration.dropped} if configuration.dropped else {}
     return counted(configuration.errors | dropped)

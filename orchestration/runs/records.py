@@ -25,7 +25,7 @@ from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
 
 # From best to worst: a cell has the stamp of its worst trial.
-Stamp = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
+TrialStatus = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
 WRITE = "write"
 OPERATIONS = (WRITE, "read", "scan", "read_modify_write", "delete")
 
@@ -73,7 +73,7 @@ class MachineUse(msgspec.Struct, frozen=True):
     generator_cpu_us: float | None = None
 
 
-class CellKey(msgspec.Struct, frozen=True):
+class ConfigurationKey(msgspec.Struct, frozen=True):
     """What the trials of a cell have in common, within a run and from run to run."""
 
     scenario: str
@@ -82,10 +82,10 @@ class CellKey(msgspec.Struct, frozen=True):
     users: int | None
     k: int
 
-    def at(self, k: int) -> "CellKey":
+    def at(self, k: int) -> "ConfigurationKey":
         return replace(self, k=k)
 
-    def or_ack(self, ack: str) -> "CellKey":
+    def or_ack(self, ack: str) -> "ConfigurationKey":
         """Return the key with this ack if it has none."""
         return self if self.ack else replace(self, ack=ack)
 
@@ -147,7 +147,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     machine: MachineUse = MachineUse()
     pause_ms: float | None = None
     parity: Parity = Parity("error")
-    stamp: Stamp = "ok"
+    stamp: TrialStatus = "ok"
     reason: str = ""
     reason_code: str = ""
     reason_values: dict[str, Value] = {}
@@ -168,8 +168,8 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
             raise ValueError(msg)
 
     @property
-    def key(self) -> CellKey:
-        return CellKey(self.scenario, self.ack, self.rate, self.users, self.k)
+    def key(self) -> ConfigurationKey:
+        return ConfigurationKey(self.scenario, self.ack, self.rate, self.users, self.k)
 
     @property
     def cause(self) -> Reason:

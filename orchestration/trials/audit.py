@@ -12,7 +12,7 @@ from typing import Final, Protocol
 from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
 from orchestration.engines.replica_check import ParityStatus
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import MachineUse, Stamp, TrialLatency
+from orchestration.runs.records import MachineUse, TrialLatency, TrialStatus
 
 # At most this share of a reported latency may be due to the load generator or to a busy machine.
 FOREIGN_SHARE: Final = 0.2
@@ -97,7 +97,7 @@ class Evidence:
     send_delay_ms: TrialLatency = TrialLatency()  # noqa: RUF009 - it is frozen
 
 
-def audit(evidence: Evidence) -> tuple[Stamp, Reason | None]:
+def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
     """Return the status of a trial, and the reason unless it is ``ok``.
 
     The first rule that applies decides. A lagging load generator comes before errors and a missed
@@ -209,7 +209,7 @@ def excessive_send_lag(
     return Reason(Code.SEND_LAG, {"lag_ms": lag_ms, "limit_ms": limit_ms})
 
 
-def _find_invalid(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if evidence.has_ended_early:
         return "invalid", Reason(Code.ENDED_EARLY)
     if evidence.samples == 0:
@@ -223,7 +223,7 @@ def _find_invalid(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     return None
 
 
-def _find_miscount(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_miscount(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     stored, written, sent = evidence.stored, evidence.written, evidence.sent
     if stored is None:
         return None
@@ -234,7 +234,7 @@ def _find_miscount(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     return None
 
 
-def _find_generator(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if (share := evidence.generator_cpu_share) > BUSY_CPU_SHARE:
         return "generator-bound", Reason(Code.GENERATOR_CPU, {"share": share})
     pause_ms, mean_ms = evidence.pause_ms or 0.0, evidence.response_ms.mean or 0.0
@@ -251,7 +251,7 @@ def _find_generator(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     return None
 
 
-def _find_errors(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_errors(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     failed = evidence.completed - evidence.samples
     if not has_many_errors(failed, evidence.samples):
         return None
@@ -259,7 +259,7 @@ def _find_errors(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     return "invalid", Reason(Code.MANY_ERRORS, values)
 
 
-def _find_rate(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     offered, completed = evidence.offered, evidence.completed
     if evidence.dropped:
         return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})
@@ -272,7 +272,7 @@ def _find_rate(evidence: Evidence) -> tuple[Stamp, Reason] | None:
     return None
 
 
-def _find_machine(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_machine(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     share = core_wait_share(evidence)
     if share is None or share <= FOREIGN_SHARE:
         return None
@@ -289,7 +289,7 @@ def _contention_code(machine: MachineUse) -> Code:
     return Code.CPU_CONTENTION
 
 
-def _find_bursts(evidence: Evidence) -> tuple[Stamp, Reason] | None:
+def _find_bursts(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if (evidence.service_ms.p99 or 0.0) > STALL_RATIO * (evidence.send_delay_ms.p99 or 0.0):
         return None
     reason = excessive_send_lag(evidence.send_delay_ms, evidence.headline_ok, evidence.link_wait_ms)

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from orchestration.analysis.links import Link, each_of, same_links
+from orchestration.analysis.links import Link, links_per_follower, same_links
 from orchestration.analysis.stats import delayed, describe_ms
 from orchestration.analysis.wait import QuorumWait
 from orchestration.compat import renamed
@@ -80,7 +80,7 @@ def trial_row(
         **_load(scenario, trial),
         "delay_ms": list(facts.delay_ms) if facts.delay_ms else None,
         "links": msgspec.to_builtins(
-            _in_zones(facts.links, each_of(scenario.cluster.custom_links, followers))
+            _in_zones(facts.links, links_per_follower(scenario.cluster.custom_links, followers))
         ),
         "delay_model": facts.delay_model,
         "followers": followers,

@@ -32,7 +32,7 @@ from orchestration.commands.compare.results import (
     TAIL,
     WORSE,
     compare,
-    figure_name,
+    metric_name,
     percent,
 )
 from orchestration.findings.wording import labels
@@ -294,7 +294,7 @@ def alarms_of(comparison: Comparison) -> list[str]:
     lines = []
     for cell, label in zip(comparison.cells, labels(comparison.cells), strict=True):
         changed = [
-            f"{figure_name(name)} {figure.verdict} {percent(figure.change_percent[1])}"
+            f"{metric_name(name)} {figure.verdict} {percent(figure.change_percent[1])}"
             for name, figure in cell.figures.items()
             if figure.verdict in DECLARED and figure.change_percent
         ]

@@ -15,12 +15,12 @@ import sys
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
+from orchestration.findings.configurations import configurations_of, response_times
 
 from orchestration.analysis.stats import NS_PER_MS, filled_buckets, half_width
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.config.links import parse_links
-from orchestration.findings.cells import cells_of, response_times
 from orchestration.runs.records import read_manifest, read_run
 from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.comparisons import OK, UNKNOWN, run_interruptibly
@@ -95,7 +95,7 @@ def response_ms(stage: Stage, engine: str, name: str, delay: str) -> dict[int, N
     folder = run(stage, name, "sweep", *options, "--delay", delay, codes=(OK, UNKNOWN))
     stored_run = read_run(folder)
     times_ms = {}
-    for cell in cells_of(stored_run.rows, stored_run.manifest.ack):
+    for cell in configurations_of(stored_run.rows, stored_run.manifest.ack):
         lowest, width, counts = filled_buckets(response_times(stored_run.rows, cell))
         shares = np.cumsum(counts) / np.sum(counts)
         times_ms[cell.k] = np.interp(SHARES, shares, (lowest + width / 2) / NS_PER_MS)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from orchestration.commands.compare.results import FIGURES, trials_by_cell, values_of
+from orchestration.commands.compare.results import FIGURES, trials_by_configuration, values_of
 from orchestration.system.machine import machine
 from tests.orchestration.analysis.simulated_tables import Noise
 
@@ -27,7 +27,7 @@ MEMORIES = np.linspace(-0.9, 0.95, 186)
 
 def measured_noise(runs: Sequence[Run]) -> dict[int, dict[str, Noise]]:
     """The noise of each metric, at each k that enough runs of one scenario include."""
-    cells = [trials_by_cell(run) for run in runs]
+    cells = [trials_by_configuration(run) for run in runs]
     noise_by_k: dict[int, dict[str, Noise]] = {}
     for key in cells[0]:
         for name in FIGURES:

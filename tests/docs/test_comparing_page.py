@@ -20,8 +20,8 @@ PAGE = ROOT / "docs" / "guides" / "comparing.md"
     ("group", "structure", "written_too"),
     [
         ("comparison.json", compare_results.Comparison, set()),
-        ("cells[]", compare_results.CellComparison, set()),
-        ("figures", compare_results.FigureChange, {"finding"}),
+        ("cells[]", compare_results.ConfigurationComparison, set()),
+        ("figures", compare_results.MetricChange, {"finding"}),
         ("noise_floor.json", NoiseFloor, {"percent"}),
     ],
 )

@@ -16,7 +16,7 @@ from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.sweep import results as sweep_results
 from orchestration.engines import cluster
 from orchestration.errors import ExitCode, of_signal
-from orchestration.findings import cells, threshold_results
+from orchestration.findings import configurations, threshold_results
 from orchestration.runs import folder, records
 from tests.docs import example
 from tests.docs.pages import ROOT, fields_below, inline_code_of, table_after
@@ -38,8 +38,8 @@ def names_of(structure):
     [
         (SWEEP, "", sweep_results.Summary),
         (SWEEP, "thresholds[]", threshold_results.ThresholdResult),
-        ("A configuration", "", cells.Cell),
-        ("A configuration", "a latency", cells.Difference),
+        ("A configuration", "", configurations.Configuration),
+        ("A configuration", "a latency", configurations.Difference),
         (TRIALS, "", records.TrialRow),
         (TRIALS, "machine", records.MachineUse),
         ("saturation.json", "", saturate_results.SaturationSummary),
@@ -70,7 +70,7 @@ def test_each_field_of_a_file_is_explained(heading, group, structure):
 @pytest.mark.parametrize(
     "structure",
     [
-        cells.Operation,
+        configurations.Operation,
         threshold_results.Check,
         records.OperationRow,
         cluster.Parity,

@@ -26,11 +26,11 @@ from orchestration.commands.advise.joining import (
 )
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.saturate import results as saturate_results
-from orchestration.commands.saturate.results import Found, summarise, why_no_more
+from orchestration.commands.saturate.results import SearchOutcome, describe_search_limit, summarise
 from orchestration.config.thresholds import COMPARISONS, TIME, QuantityUnits, Reader
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
-from orchestration.findings.cells import Cell, cells_of
+from orchestration.findings.configurations import Configuration, configurations_of
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
@@ -124,7 +124,7 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
     """The highest rate at which a write quorum met an objective, from ``saturation.json``."""
 
     objective: str
-    found: Found
+    found: SearchOutcome
     rate: float | None
     next_rate: float | None
     why: str
@@ -134,7 +134,7 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     engine: str
     k: int
     followers: int
-    price: Cell | None
+    price: Configuration | None
     added_ms: float | None
     goods: QuorumOutcome | None
     loss_events: tuple[float, float] | None
@@ -333,18 +333,22 @@ def special_of(losses: ChaosSummary) -> str:
     return " ".join(filter(None, ["--after-ack" * losses.is_aimed, further, rule, no_failover]))
 
 
-def _prices(sweeps: Sequence[Run], acks: Mapping[str, str]) -> dict[At, tuple[Cell, float | None]]:
+def _prices(
+    sweeps: Sequence[Run], acks: Mapping[str, str]
+) -> dict[At, tuple[Configuration, float | None]]:
     """The response times of each k, and what k adds to the median of the smallest k."""
-    prices: dict[At, tuple[Cell, float | None]] = {}
+    prices: dict[At, tuple[Configuration, float | None]] = {}
     for run in sweeps:
         name = name_of(run)
-        cells = [cell for cell in cells_of(run.rows, run.manifest.ack) if cell.ack == acks[name]]
+        cells = [
+            cell for cell in configurations_of(run.rows, run.manifest.ack) if cell.ack == acks[name]
+        ]
         least = min((cell.k for cell in cells), default=0)
         prices |= {(name, cell.k): (cell, _added_ms(cell, least)) for cell in cells}
     return prices
 
 
-def _added_ms(price: Cell, least: int) -> float | None:
+def _added_ms(price: Configuration, least: int) -> float | None:
     if price.k == least:
         return None if price.response_ms.p50 is None else 0.0
     return price.cost_ms.p50 if price.cost_ms else None
@@ -365,7 +369,7 @@ def _sustained(objective: str, result: QuorumResult) -> Sustained:
         found=result.found,
         rate=result.rate,
         next_rate=result.next_rate,
-        why=result.reason or why_no_more(result),
+        why=result.reason or describe_search_limit(result),
     )
 
 
@@ -388,7 +392,7 @@ def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
 def _option(
     at: At,
     followers: int,
-    priced: tuple[Cell | None, float | None],
+    priced: tuple[Configuration | None, float | None],
     tried: tuple[QuorumOutcome | None, str],
     sustained: Sustained | None,
     conditions: Conditions,

@@ -70,7 +70,7 @@ def exit_code(comparison: Comparison) -> ExitCode:
     """Return 0 only if nothing got worse and every metric of BASE was compared."""
     if comparison.has_regression:
         return ExitCode.BREACHED
-    return ExitCode.UNKNOWN if comparison.has_unjudged_figures else ExitCode.OK
+    return ExitCode.UNKNOWN if comparison.has_uncompared_metrics else ExitCode.OK
 
 
 def read(run_dir: Path) -> Run:

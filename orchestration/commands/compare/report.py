@@ -13,11 +13,11 @@ from orchestration.commands.compare.results import (
     FIGURES,
     SHAPES,
     WORSE,
-    FigureChange,
-    figure_name,
+    MetricChange,
     headline,
+    metric_name,
     percent,
-    trials_by_cell,
+    trials_by_configuration,
 )
 from orchestration.findings import wording
 from orchestration.findings.validity import RATE
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.commands.compare.results import (
-        CellComparison,
         ChangeVerdict,
         Comparison,
+        ConfigurationComparison,
     )
     from orchestration.report.document import Point, Tone
     from orchestration.runs.records import Run, TrialRow
@@ -197,7 +197,7 @@ def _rows(comparison: Comparison) -> Iterator[tuple[str, ...]]:
             places = {RATE: 1, **dict.fromkeys(SHAPES, 2)}.get(name, decimals)
             yield (
                 label,
-                figure_name(name),
+                metric_name(name),
                 fixed(metric.base, places),
                 fixed(metric.new, places),
                 *_change(metric),
@@ -205,7 +205,7 @@ def _rows(comparison: Comparison) -> Iterator[tuple[str, ...]]:
             )
 
 
-def _change(metric: FigureChange) -> tuple[str, str, str]:
+def _change(metric: MetricChange) -> tuple[str, str, str]:
     if metric.change_percent is None or metric.floor_percent is None:
         return ABSENT, ABSENT, ABSENT
     low, estimate, high = metric.change_percent
@@ -224,12 +224,12 @@ def _end(value: float) -> str:
 
 def _unknown(comparison: Comparison) -> list[str]:
     """Return a sentence for each reason why metrics could not be compared."""
-    affected: dict[tuple[str, str], list[CellComparison]] = {}
+    affected: dict[tuple[str, str], list[ConfigurationComparison]] = {}
     for configuration in comparison.cells:
         names_by_reason: dict[str, list[str]] = {}
         for name, metric in configuration.figures.items():
             if metric.reason:
-                names_by_reason.setdefault(metric.reason, []).append(figure_name(name))
+                names_by_reason.setdefault(metric.reason, []).append(metric_name(name))
         for reason, names in names_by_reason.items():
             metrics = "the metrics" if len(names) == len(configuration.figures) else series(names)
             affected.setdefault((metrics, reason), []).append(configuration)
@@ -297,9 +297,9 @@ def _footnote(comparison: Comparison, new: Run) -> str:
     return "\n".join([" ".join([*names, *differences]), wording.footnote(new)])
 
 
-def _draw_panel(axes: Axes, configurations: Sequence[CellComparison], name: str) -> None:
-    metrics = [configuration.figures.get(name, FigureChange()) for configuration in configurations]
-    axes.set_title(figure_name(name), size=12, color=INK)
+def _draw_panel(axes: Axes, configurations: Sequence[ConfigurationComparison], name: str) -> None:
+    metrics = [configuration.figures.get(name, MetricChange()) for configuration in configurations]
+    axes.set_title(metric_name(name), size=12, color=INK)
     axes.set_ylim(len(configurations) - 0.4, -0.6)
     axes.grid(visible=False)
     axes.spines["left"].set_visible(False)
@@ -317,7 +317,7 @@ def _draw_panel(axes: Axes, configurations: Sequence[CellComparison], name: str)
             _label(axes, row, change[1], metric.verdict)
 
 
-def _reach(metrics: Sequence[FigureChange]) -> tuple[float, float]:
+def _reach(metrics: Sequence[MetricChange]) -> tuple[float, float]:
     """Return the limits of all panels, so that equal changes are equally far from zero."""
     sizes = [
         max(abs(metric.change_percent[1]), metric.floor_percent)
@@ -407,7 +407,7 @@ TICK_PERCENTS = (0, 50, 90, 99, 99.9, 99.99, 99.999)
 def draw_spectra(comparison: Comparison, base: Run, new: Run) -> Figure:
     """Return the chart of the configurations that both runs have, at most `MOST_PANELS`."""
     names = labels(comparison.cells)
-    runs = [trials_by_cell(run) for run in (base, new)]
+    runs = [trials_by_configuration(run) for run in (base, new)]
     panels = [
         (name, [_curve(trials[configuration.key]) for trials in runs])
         for name, configuration in zip(names, comparison.cells, strict=True)

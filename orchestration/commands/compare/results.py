@@ -27,12 +27,17 @@ from orchestration.analysis.stats import (
     percentiles_ns,
 )
 from orchestration.compat import renamed
-from orchestration.findings.validity import RATE, figure_of, refusal, worst_stamp
+from orchestration.findings.validity import RATE, metric_of, refusal, worst_status
 from orchestration.findings.wording import differing, labels
 from orchestration.report.markup import literal
 from orchestration.report.settings import label_of, value_text
 from orchestration.runs.folder import timestamp
-from orchestration.runs.records import CellKey, Stamp, UnreadableRunError, response_histogram
+from orchestration.runs.records import (
+    ConfigurationKey,
+    TrialStatus,
+    UnreadableRunError,
+    response_histogram,
+)
 from orchestration.system.machine import machine
 from orchestration.text import count, exact, fixed, series
 
@@ -66,7 +71,7 @@ WORSE: tuple[ChangeVerdict, ...] = ("slower", "wider", "lower")
 BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 
 
-class FigureChange(msgspec.Struct, frozen=True, kw_only=True):
+class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     """One metric of a configuration in two runs."""
 
     base: float | None = None
@@ -78,16 +83,16 @@ class FigureChange(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
 
 
-class CellComparison(CellKey, frozen=True, kw_only=True):
+class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True):
     """A configuration of both runs; `trials` and `stamps` are those of BASE, then of NEW."""
 
     trials: tuple[int, int]
-    stamps: tuple[Stamp, Stamp]
-    figures: dict[str, FigureChange]
+    stamps: tuple[TrialStatus, TrialStatus]
+    figures: dict[str, MetricChange]
 
     @property
-    def key(self) -> CellKey:
-        return CellKey(self.scenario, self.ack, self.rate, self.users, self.k)
+    def key(self) -> ConfigurationKey:
+        return ConfigurationKey(self.scenario, self.ack, self.rate, self.users, self.k)
 
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,11 +107,11 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     margin_percent: float | None = None
     differences: list[str]
     notes: list[str]
-    cells: list[CellComparison]
-    only_in_base: list[CellKey]
-    only_in_new: list[CellKey]
+    cells: list[ConfigurationComparison]
+    only_in_base: list[ConfigurationKey]
+    only_in_new: list[ConfigurationKey]
 
-    def figures(self) -> Iterator[tuple[CellComparison, str, FigureChange]]:
+    def figures(self) -> Iterator[tuple[ConfigurationComparison, str, MetricChange]]:
         for configuration in self.cells:
             for name, metric in configuration.figures.items():
                 yield configuration, name, metric
@@ -116,7 +121,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
         return any(metric.verdict in WORSE for _, _, metric in self.figures())
 
     @property
-    def has_unjudged_figures(self) -> bool:
+    def has_uncompared_metrics(self) -> bool:
         """Whether it is unknown if NEW is worse, so that a CI gate must not pass.
 
         For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
@@ -150,7 +155,7 @@ def compare(
         margin_percent: The largest change that the user would ignore.
         notes: Further sentences for the reader.
     """
-    base_trials, new_trials = trials_by_cell(base), trials_by_cell(new)
+    base_trials, new_trials = trials_by_configuration(base), trials_by_configuration(new)
     configurations = [
         _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
@@ -173,12 +178,12 @@ def compare(
 
 
 def _compare_configuration(
-    key: CellKey,
+    key: ConfigurationKey,
     base: Sequence[TrialRow],
     new: Sequence[TrialRow],
     calibration: NoiseFloor | None,
     margin_percent: float | None,
-) -> CellComparison:
+) -> ConfigurationComparison:
     metrics = {}
     for name in FIGURES:
         if not (has_metric(base, name) and has_metric(new, name)):
@@ -187,10 +192,10 @@ def _compare_configuration(
         metrics[name] = _compare_metric(
             name, values_of(base, name), values_of(new, name), restarts, margin_percent
         )
-    return CellComparison(
+    return ConfigurationComparison(
         **asdict(key),
         trials=(len(base), len(new)),
-        stamps=(worst_stamp(base), worst_stamp(new)),
+        stamps=(worst_status(base), worst_status(new)),
         figures=metrics,
     )
 
@@ -201,17 +206,17 @@ def _compare_metric(
     new: MetricValues,
     restarts: Calibrated | None,
     margin_percent: float | None,
-) -> FigureChange:
+) -> MetricChange:
     runs = {"BASE, like NEW,": base} if base.reason == new.reason else {"BASE": base, "NEW": new}
     reasons = [f"{run} {values.reason}" for run, values in runs.items() if values.reason]
     if reasons:
-        return FigureChange(base=base.mean, new=new.mean, reason=", and ".join(reasons))
+        return MetricChange(base=base.mean, new=new.mean, reason=", and ".join(reasons))
     trials = len(base.values), len(new.values)
     measured = change(base.values, new.values, restarts.apart(trials) if restarts else 0.0)
     floor = noise_floor(base.values, new.values, restarts)
     # Without a calibration a restart may change a metric by more than the margin.
     margin_percent = margin_percent if restarts else None
-    return FigureChange(
+    return MetricChange(
         base=base.mean,
         new=new.mean,
         change_percent=(measured.low, measured.estimate, measured.high),
@@ -263,7 +268,7 @@ def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> l
     return notes
 
 
-def _sort_key(key: CellKey) -> tuple[str | float, ...]:
+def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
     return key.scenario, key.ack, key.rate or 0.0, key.users or 0, key.k
 
 
@@ -290,9 +295,9 @@ class MetricValues:
         return geometric_mean(self.values) if self.values else None
 
 
-def trials_by_cell(run: Run) -> dict[CellKey, list[TrialRow]]:
+def trials_by_configuration(run: Run) -> dict[ConfigurationKey, list[TrialRow]]:
     """Return the trials of each configuration in block order; every key includes its ack."""
-    by_key: dict[CellKey, list[TrialRow]] = {}
+    by_key: dict[ConfigurationKey, list[TrialRow]] = {}
     for row in sorted(run.rows, key=lambda row: row.block):
         by_key.setdefault(row.key.or_ack(run.manifest.ack), []).append(row)
     return by_key
@@ -311,10 +316,10 @@ def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
             why = refused.why(trials)
             if refused.because == "stamp":
                 return MetricValues([], f"has the status {refused.stamp} ({why})")
-            return MetricValues([], f"has no valid {figure_name(part)} ({why})")
+            return MetricValues([], f"has no valid {metric_name(part)} ({why})")
     values = [value for row in trials if (value := _value_of(row, name))]
     if len(values) < len(trials):
-        return MetricValues([], f"has no valid {figure_name(name)} (one trial did not record it)")
+        return MetricValues([], f"has no valid {metric_name(name)} (one trial did not record it)")
     if len(values) < TRIALS_NEEDED:
         reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
         return MetricValues(values, reason)
@@ -325,7 +330,7 @@ def _value_of(row: TrialRow, name: str) -> float | None:
     if name == TAIL:
         return (row.response_ms.p99 or 0.0) / (row.response_ms.p50 or 1.0)
     if name != SPREAD:
-        return figure_of(row, name)
+        return metric_of(row, name)
     part = row.operations.get(row.operation)
     if part is None or "response" not in part.histograms:
         return None  # runs of early versions have no histograms
@@ -435,7 +440,7 @@ def _from_first_schema(content: Mapping[str, Any]) -> dict[str, Any]:
 
 def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:
     """Return the noise floor from at least 2 runs of one scenario."""
-    by_run = [trials_by_cell(run) for run in runs]
+    by_run = [trials_by_configuration(run) for run in runs]
     deviation: dict[int, dict[str, float]] = {}
     for key in by_run[0]:
         trials = [by_key[key] for by_key in by_run]
@@ -530,12 +535,12 @@ def percent(value: float, *, sign: bool = True) -> str:
     return f"{fixed(value, decimals, sign=sign)}%"
 
 
-def figure_name(name: str) -> str:
+def metric_name(name: str) -> str:
     return {RATE: "throughput", TAIL: "p99/p50"}.get(name, name)
 
 
 def headline(
-    configurations: Sequence[CellComparison], margin_percent: float | None
+    configurations: Sequence[ConfigurationComparison], margin_percent: float | None
 ) -> tuple[str, str]:
     """Return the main finding without a period, as for a chart's title, and further sentences."""
     metrics = [
@@ -567,7 +572,7 @@ def headline(
 
 
 def _largest(
-    configurations: Sequence[CellComparison], verdicts: Sequence[ChangeVerdict]
+    configurations: Sequence[ConfigurationComparison], verdicts: Sequence[ChangeVerdict]
 ) -> tuple[str, str]:
     """Describe the largest change with one of these verdicts, in the form of `headline`.
 
@@ -600,7 +605,9 @@ def _largest(
     return f"{subject} at {label} is {size} in NEW (95% CI: {interval})", ""
 
 
-def _subject(configuration: CellComparison, name: str, verdicts: Sequence[ChangeVerdict]) -> str:
+def _subject(
+    configuration: ConfigurationComparison, name: str, verdicts: Sequence[ChangeVerdict]
+) -> str:
     """Return the metric to name: p99/p50 if a latency changed without the median.
 
     A store whose p99 alone doubled is not slower as a whole: its response times vary more.
@@ -611,7 +618,7 @@ def _subject(configuration: CellComparison, name: str, verdicts: Sequence[Change
     return TAIL if name in STATISTICS and is_tail and not has_moved else name
 
 
-def _shape(configuration: CellComparison, name: str) -> str:
+def _shape(configuration: ConfigurationComparison, name: str) -> str:
     """Return how a shape changed, and the median if that is known to be the same."""
     metric = configuration.figures[name]
     base, new = metric.base or 0.0, metric.new or 0.0
@@ -625,5 +632,5 @@ def _shape(configuration: CellComparison, name: str) -> str:
     return sentence + " The median stayed within the noise." * is_median_same
 
 
-def _count_verdicts(metrics: Sequence[FigureChange], verdicts: Sequence[ChangeVerdict]) -> int:
+def _count_verdicts(metrics: Sequence[MetricChange], verdicts: Sequence[ChangeVerdict]) -> int:
     return sum(metric.verdict in verdicts for metric in metrics)

@@ -16,7 +16,7 @@ from orchestration.config.goal import make_goal
 from orchestration.config.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTrial, Scenario
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
-from orchestration.findings.validity import judge_answers
+from orchestration.findings.validity import check_slo
 from orchestration.runner.benchmark import begin, resolve, run_benchmark
 from orchestration.runner.output import print_plan
 from orchestration.runner.progress import announcement
@@ -180,7 +180,7 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
     trial = _planned(goal, measurement.scenario, k, len(attempts), step)
     row = msgspec.convert(measurement.measure(trial), TrialRow)
     measurement.check_leader()
-    answer = judge_answers(row, goal.threshold)
+    answer = check_slo(row, goal.threshold)
     attempts.append(Attempt(step.rung, step.purpose, answer))
     measurement.progress.say(describe(row, goal, answer), is_result=True)
     if isinstance(finding := next_step(goal.search, attempts), Finding):

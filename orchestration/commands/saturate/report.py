@@ -17,7 +17,7 @@ from orchestration.report import charts as report_charts
 from orchestration.report import sections
 from orchestration.report.charts import GREY, MANY_KS
 from orchestration.report.document import Chart, Column, Document, Prose, Table, Terms, words
-from orchestration.report.sections import STAMP_TONES
+from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
@@ -154,7 +154,7 @@ def points(summary: SaturationSummary) -> list[Column]:
         ),
         words("result", [ANSWERS.get(point.answer or "", "undecided") for _, point in tried]),
         Column("trials", [str(point.trials) for _, point in tried]),
-        words("status", [p.stamp for _, p in tried], tones=STAMP_TONES),
+        words("status", [p.stamp for _, p in tried], tones=STATUS_TONES),
         words("reason", [point.reason for _, point in tried]),
     ]
 

@@ -17,8 +17,8 @@ from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import FIGURES
 from orchestration.config.thresholds import OPERATIONS
 from orchestration.findings import wording
-from orchestration.findings.cells import RunVerdict, cells_of
-from orchestration.findings.validity import judge_answers, refusal
+from orchestration.findings.configurations import RunVerdict, configurations_of
+from orchestration.findings.validity import check_slo, refusal
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
 from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, series
 
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 
     from orchestration.config.goal import Goal
     from orchestration.config.thresholds import Threshold
-    from orchestration.findings.cells import Cell
+    from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Manifest, TrialRow
 
 
 SCHEMA = 1
-Found = Literal["sustained", "at-least", "none", "unknown"]
+SearchOutcome = Literal["sustained", "at-least", "none", "unknown"]
 Bound = Literal["exact", "at-least", "at-most"]
 
 
@@ -53,7 +53,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
 
 class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
     k: int
-    found: Found
+    found: SearchOutcome
     rate: float | None
     point: Point | None
     share: float | None
@@ -106,7 +106,7 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
 def summarise(search_run: SearchRun) -> SaturationSummary:
     run, goal, stored = search_run
     manifest = run.manifest
-    configurations = cells_of(search_run.counted.rows, manifest.ack)
+    configurations = configurations_of(search_run.counted.rows, manifest.ack)
     results = _with_shares(
         [
             stored.get(trace.k) or _result(trace, configurations, search_run)
@@ -137,14 +137,16 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
     return replace(summary, sentence=_sentence(summary), headline=_headline(summary, manifest))
 
 
-def _result(trace: Trace, configurations: Sequence[Cell], search_run: SearchRun) -> QuorumResult:
+def _result(
+    trace: Trace, configurations: Sequence[Configuration], search_run: SearchRun
+) -> QuorumResult:
     goal, finding = search_run.goal, trace.finding
     points = _points(trace, configurations, goal)
     above = None if finding.above is None else points[finding.above]
     here = None if finding.rung is None else points[finding.rung]
     return QuorumResult(
         k=trace.k,
-        found=finding.kind if trace.is_known else "unknown",  # type: ignore[arg-type] # is a Found
+        found=finding.kind if trace.is_known else "unknown",  # type: ignore[arg-type] # is a SearchOutcome
         rate=here.rate if here else None,
         point=here,
         share=None,
@@ -159,7 +161,9 @@ def _result(trace: Trace, configurations: Sequence[Cell], search_run: SearchRun)
     )
 
 
-def _points(trace: Trace, configurations: Sequence[Cell], goal: Goal) -> Mapping[int, Point]:
+def _points(
+    trace: Trace, configurations: Sequence[Configuration], goal: Goal
+) -> Mapping[int, Point]:
     answers = search.answers_of(goal.search, trace.attempts)
     by_rate = {
         configuration.rate: configuration
@@ -172,7 +176,7 @@ def _points(trace: Trace, configurations: Sequence[Cell], goal: Goal) -> Mapping
     }
 
 
-def _point(configuration: Cell, rows: Sequence[TrialRow], answer: str | None) -> Point:
+def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str | None) -> Point:
     trials = [row for row in rows if configuration.has(row)]
     # CPU contention invalidates no latency here: it may be the limit that the search looks for.
     valid = [replace(row, stamp="ok") if row.stamp == "machine-bound" else row for row in trials]
@@ -203,7 +207,7 @@ def _median(values: Iterable[float | None]) -> float | None:
 def _with_shares(results: Sequence[QuorumResult]) -> list[QuorumResult]:
     """Add each ``share``: 0.7 if a k sustains 700/s and the smallest k 1,000/s."""
     base, *others = results
-    bounds: dict[tuple[Found, Found], Bound] = {
+    bounds: dict[tuple[SearchOutcome, SearchOutcome], Bound] = {
         ("sustained", "sustained"): "exact",
         ("at-least", "sustained"): "at-least",
         ("sustained", "at-least"): "at-most",
@@ -291,7 +295,7 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
     """
     trials = [row for row in rows if row.k == k]
     tried = [
-        (_rung_of(row, number, goal), judge_answers(row, goal.threshold))
+        (_rung_of(row, number, goal), check_slo(row, goal.threshold))
         for number, row in enumerate(trials)
     ]
     attempts = search.follow(goal.search, tried)
@@ -383,7 +387,7 @@ def _headline(summary: SaturationSummary, manifest: Manifest) -> str:
     if trials:
         sentences.append(f"The SLO was met in {met} of {count(trials, 'confirmation trial')}")
     if result.found != "none":
-        limit = why_no_more(result)
+        limit = describe_search_limit(result)
         sentences += [limit[0].upper() + limit[1:], *_cpu_usage(result, manifest)]
     majority = _majority(summary)
     if result.k != majority and any(other.k == majority for other in summary.results):
@@ -407,7 +411,7 @@ def _cpu_usage(result: QuorumResult, manifest: Manifest) -> list[str]:
     return [f"At that rate, {', and '.join(facts)}"] if facts else []
 
 
-def why_no_more(result: QuorumResult) -> str:
+def describe_search_limit(result: QuorumResult) -> str:
     """Return a clause on what ended the search: "the store missed the SLO at 912/s"."""
     if not result.next_rate:
         return "no higher rate was tested"
@@ -471,7 +475,7 @@ def rate_in_words(value: float | None) -> str:
     return ABSENT if value is None else fixed(value, decimals_for([value]))
 
 
-def sustained_in_words(outcome: Found, rate_per_s: float | None) -> str:
+def sustained_in_words(outcome: SearchOutcome, rate_per_s: float | None) -> str:
     """Return 1,838, ≥ 1,838, none, or a dash."""
     if outcome in {"none", "unknown"}:
         return "none" if outcome == "none" else ABSENT

@@ -9,12 +9,12 @@ import numpy as np
 
 from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.wait import standard_errors, tail_of
-from orchestration.commands.sweep.headline import main_cell, page_decimals
+from orchestration.commands.sweep.headline import main_configuration, page_decimals
 from orchestration.commands.sweep.protection import layout_in
 from orchestration.commands.sweep.tables import zone_waited_for
 from orchestration.config.thresholds import OPERATIONS
 from orchestration.findings import wording
-from orchestration.findings.cells import response_times
+from orchestration.findings.configurations import response_times
 from orchestration.findings.validity import model_of
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, PALE, TICK_PERCENTS, VERMILLION
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.commands.sweep.results import Summary
-    from orchestration.findings.cells import Cell
+    from orchestration.findings.configurations import Configuration
     from orchestration.report.charts import LineEnd
     from orchestration.runs.records import Run, TrialRow
 
@@ -81,9 +81,9 @@ def draw_quorums(run: Run, summary: Summary) -> Figure:
     return figure
 
 
-def _panels(configurations: Sequence[Cell]) -> list[tuple[str, list[Cell]]]:
+def _panels(configurations: Sequence[Configuration]) -> list[tuple[str, list[Configuration]]]:
     """Group configurations by ack (memory, fsync), with titles if there are several groups."""
-    by_ack: dict[str, list[Cell]] = {}
+    by_ack: dict[str, list[Configuration]] = {}
     for configuration in configurations:
         by_ack.setdefault(configuration.ack, []).append(configuration)
     titles = {"memory": "acknowledged from memory", "fsync": "acknowledged from disk"}
@@ -95,10 +95,10 @@ def _panels(configurations: Sequence[Cell]) -> list[tuple[str, list[Cell]]]:
 def _draw_column(
     main: Axes,
     below: Axes,
-    configurations: Sequence[Cell],
+    configurations: Sequence[Configuration],
     rows: Sequence[TrialRow],
     *,
-    scale: Sequence[Cell],
+    scale: Sequence[Configuration],
     panels: int,
 ) -> None:
     """Draw one ack; `scale` has the configurations of all panels, which share their y-axes."""
@@ -117,7 +117,7 @@ def _draw_column(
     main.spines["bottom"].set_visible(False)
 
 
-def _label_series(main: Axes, configurations: Sequence[Cell]) -> None:
+def _label_series(main: Axes, configurations: Sequence[Configuration]) -> None:
     ends = []
     for name, colour, _ in SERIES:
         shown = [
@@ -130,7 +130,7 @@ def _label_series(main: Axes, configurations: Sequence[Cell]) -> None:
     report_charts.label_line_ends(main, ends, size=13)
 
 
-def _subtitle(configurations: Sequence[Cell]) -> str:
+def _subtitle(configurations: Sequence[Configuration]) -> str:
     operations = OPERATIONS[configurations[0].operation].plural if configurations else "writes"
     sentences = [f"Latency of {operations} at each write quorum k. Small dots are single trials."]
     if any(configuration.response_ms.ci95.get("mean") for configuration in configurations):
@@ -154,7 +154,7 @@ def _subtitle(configurations: Sequence[Cell]) -> str:
     return " ".join(sentences)
 
 
-def _has_visible_band(configuration: Cell) -> bool:
+def _has_visible_band(configuration: Configuration) -> bool:
     overhead_ms = configuration.residual_ms.mean
     return overhead_ms is not None and abs(overhead_ms) < 10 * (
         configuration.theory_mean_error_ms or 0.0
@@ -162,7 +162,7 @@ def _has_visible_band(configuration: Cell) -> bool:
 
 
 def _draw_response(
-    axes: Axes, configurations: Sequence[Cell], rows: Sequence[TrialRow], decimals: int
+    axes: Axes, configurations: Sequence[Configuration], rows: Sequence[TrialRow], decimals: int
 ) -> None:
     valid = [configuration for configuration in configurations if configuration.is_quotable]
     for name, colour, marker in SERIES:
@@ -192,7 +192,7 @@ def _characters_per_k(axes: Axes) -> int:
     return int(inches / CHARACTER_INCHES)
 
 
-def _set_scale(axes: Axes, valid: Sequence[Cell]) -> None:
+def _set_scale(axes: Axes, valid: Sequence[Configuration]) -> None:
     """Choose limits that leave room for labels, and a log axis where p99 dwarfs every mean."""
     from matplotlib.ticker import FixedLocator, MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
@@ -222,7 +222,9 @@ def _set_scale(axes: Axes, valid: Sequence[Cell]) -> None:
     axes.yaxis.set_major_formatter(lambda value, _: exact(value))
 
 
-def _draw_prediction(axes: Axes, configurations: Sequence[Cell], name: str, colour: str) -> None:
+def _draw_prediction(
+    axes: Axes, configurations: Sequence[Configuration], name: str, colour: str
+) -> None:
     points = [
         (configuration.k, getattr(configuration.theory_ms, name))
         for configuration in configurations
@@ -237,7 +239,7 @@ def _draw_prediction(axes: Axes, configurations: Sequence[Cell], name: str, colo
 
 
 def _draw_measured(
-    axes: Axes, configurations: Sequence[Cell], name: str, colour: str, marker: str
+    axes: Axes, configurations: Sequence[Configuration], name: str, colour: str, marker: str
 ) -> None:
     for configuration in configurations:
         if interval := configuration.response_ms.ci95.get(name):
@@ -248,7 +250,7 @@ def _draw_measured(
 
 
 def _label_values(
-    axes: Axes, configurations: Sequence[Cell], name: str, colour: str, decimals: int
+    axes: Axes, configurations: Sequence[Configuration], name: str, colour: str, decimals: int
 ) -> None:
     """Write each p99 above its point and each mean below it, if there is room for all."""
     values = [getattr(configuration.response_ms, name) for configuration in configurations]
@@ -275,7 +277,11 @@ def _label_values(
 
 
 def _draw_trials(
-    axes: Axes, configurations: Sequence[Cell], rows: Sequence[TrialRow], name: str, colour: str
+    axes: Axes,
+    configurations: Sequence[Configuration],
+    rows: Sequence[TrialRow],
+    name: str,
+    colour: str,
 ) -> None:
     """Draw each trial's value as a small dot right of its k, in the order of the blocks."""
     for configuration in configurations:
@@ -293,7 +299,7 @@ def _draw_trials(
 
 
 def _draw_overhead(
-    axes: Axes, configurations: Sequence[Cell], *, errors: float, decimals: int
+    axes: Axes, configurations: Sequence[Configuration], *, errors: float, decimals: int
 ) -> None:
     """Draw the overhead, over a band from -errors to +errors standard errors."""
     from matplotlib.ticker import MaxNLocator  # noqa: PLC0415 - see report/charts.py
@@ -451,7 +457,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     return figure
 
 
-def _spectrum_subtitle(configurations: Sequence[Cell]) -> str:
+def _spectrum_subtitle(configurations: Sequence[Configuration]) -> str:
     operations = OPERATIONS[configurations[0].operation].plural if configurations else "writes"
     subtitle = f"Latency percentiles of {operations}, over all trials."
     has_prediction = any(configuration.theory_ms.max for configuration in configurations)
@@ -459,7 +465,7 @@ def _spectrum_subtitle(configurations: Sequence[Cell]) -> str:
 
 
 def _title(run: Run, summary: Summary) -> str:
-    configuration = main_cell(summary.cells, run.manifest)
+    configuration = main_configuration(summary.cells, run.manifest)
     if (
         configuration is None
         or isinstance(configuration, int)
@@ -479,7 +485,7 @@ def _title(run: Run, summary: Summary) -> str:
 
 
 def _draw_curves(
-    axes: Axes, configurations: Sequence[Cell], run: Run, *, is_narrow: bool
+    axes: Axes, configurations: Sequence[Configuration], run: Run, *, is_narrow: bool
 ) -> list[LineEnd]:
     rows = run.rows
     curves = [
@@ -513,7 +519,7 @@ def _draw_curves(
 
 
 def _draw_predicted_spectrum(
-    axes: Axes, configuration: Cell, rows: Sequence[TrialRow], furthest: float, colour: str
+    axes: Axes, configuration: Configuration, rows: Sequence[TrialRow], furthest: float, colour: str
 ) -> None:
     row = next(row for row in rows if configuration.has(row))
     wait = model_of(row)

@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from orchestration.analysis.stats import Estimate
-    from orchestration.findings.cells import Cell
-    from orchestration.runs.records import Manifest, Run, Stamp, TrialRow
+    from orchestration.findings.configurations import Configuration
+    from orchestration.runs.records import Manifest, Run, TrialRow, TrialStatus
 
-STATUS_MEANINGS: Final[Mapping[Stamp, str]] = {
+STATUS_MEANINGS: Final[Mapping[TrialStatus, str]] = {
     "saturated": "the cluster could not keep up with the request rate",
     "machine-bound": "the nodes had to wait for a CPU",
     "generator-bound": "the load generator fell behind its schedule",
@@ -38,17 +38,19 @@ class Headline(NamedTuple):
 
     title: str
     text: str
-    about: Cell | None = None
+    about: Configuration | None = None
     was_busy: bool = False
     has_no_costs: bool = False
 
 
-def page_decimals(configurations: Sequence[Cell]) -> int:
+def page_decimals(configurations: Sequence[Configuration]) -> int:
     """Return the decimals of all latencies in a report."""
     return latency_decimals(configuration.response_ms.mean for configuration in configurations)
 
 
-def same_except_k(configurations: Sequence[Cell], about: Cell) -> list[Cell]:
+def same_except_k(
+    configurations: Sequence[Configuration], about: Configuration
+) -> list[Configuration]:
     """Return the configurations that differ from this one only in k, with the smallest k first."""
     return [
         configuration
@@ -57,7 +59,9 @@ def same_except_k(configurations: Sequence[Cell], about: Cell) -> list[Cell]:
     ]
 
 
-def main_cell(configurations: Sequence[Cell], manifest: Manifest) -> Cell | int | None:
+def main_configuration(
+    configurations: Sequence[Configuration], manifest: Manifest
+) -> Configuration | int | None:
     """Return the configuration that the headline is about, or its k if that was not measured.
 
     This is k = ceil(n/2), which puts a write on a majority of the n + 1 nodes, or else the largest
@@ -84,9 +88,9 @@ def _majority(manifest: Manifest) -> int:
     return (manifest.followers + 1) // 2
 
 
-def headline(run: Run, configurations: Sequence[Cell]) -> Headline:
+def headline(run: Run, configurations: Sequence[Configuration]) -> Headline:
     """Return how much latency the main k adds to that of the smallest k."""
-    configuration = main_cell(configurations, run.manifest)
+    configuration = main_configuration(configurations, run.manifest)
     if configuration is None:
         return Headline("No trial finished", "No trial finished, so the run has no results.")
     if isinstance(configuration, int):
@@ -104,12 +108,14 @@ def headline(run: Run, configurations: Sequence[Cell]) -> Headline:
     return result._replace(text=" ".join(filter(None, sentences)), about=configuration)
 
 
-def why_not(configuration: Cell) -> str:
+def why_not(configuration: Configuration) -> str:
     """Return in a short clause why a configuration has no valid mean latency."""
     return STATUS_MEANINGS.get(configuration.stamp) or why_missing(configuration.remarks, "mean")
 
 
-def _measured_cost(configurations: Sequence[Cell], configuration: Cell) -> Headline:
+def _measured_cost(
+    configurations: Sequence[Configuration], configuration: Configuration
+) -> Headline:
     if not configuration.is_quotable:
         title = f"k={configuration.k} has no valid latency"
         return Headline(
@@ -145,7 +151,7 @@ def _measured_cost(configurations: Sequence[Cell], configuration: Cell) -> Headl
     return Headline(title, " ".join(sentences), was_busy=was_busy)
 
 
-def _was_busy(configuration: Cell) -> bool:
+def _was_busy(configuration: Configuration) -> bool:
     """Whether idle cores would have given the missing results."""
     return configuration.stamp != "invalid" and configuration.headline_ok > 0
 
@@ -172,7 +178,9 @@ def _effect(subject: str, cost: Estimate, metric: str, base: str, decimals: int)
     return effect, f"95% CI: {' to '.join(ends)} ms"
 
 
-def _why_this_k(run: Run, configurations: Sequence[Cell], configuration: Cell) -> str:
+def _why_this_k(
+    run: Run, configurations: Sequence[Configuration], configuration: Configuration
+) -> str:
     manifest = run.manifest
     if len({other.k for other in configurations}) == 1:
         return "No other write quorum was measured for comparison."
@@ -190,7 +198,7 @@ def _why_this_k(run: Run, configurations: Sequence[Cell], configuration: Cell) -
     )
 
 
-def _hint_at_delays(run: Run, configurations: Sequence[Cell]) -> str:
+def _hint_at_delays(run: Run, configurations: Sequence[Configuration]) -> str:
     has_delays = any(row.delay_ms is None or row.delay_ms[1] for row in run.rows)
     if (
         has_delays
@@ -211,7 +219,7 @@ def _hint_at_delays(run: Run, configurations: Sequence[Cell]) -> str:
 
 
 def _hidden_cost(
-    rows: Sequence[TrialRow], configurations: Sequence[Cell], about: Cell
+    rows: Sequence[TrialRow], configurations: Sequence[Configuration], about: Configuration
 ) -> Headline | None:
     """Return the headline if the machine hides the latency that this configuration's k adds."""
     compared = same_except_k(configurations, about)
@@ -252,7 +260,7 @@ def _hidden_cost(
 
 
 def _link_delay_and_overhead_ms(
-    rows: Sequence[TrialRow], configurations: Sequence[Cell]
+    rows: Sequence[TrialRow], configurations: Sequence[Configuration]
 ) -> tuple[float, float]:
     """Return the largest added latency that the links can cause, and the smallest overhead.
 
@@ -272,7 +280,7 @@ def _link_delay_and_overhead_ms(
     return (max(highs) - min(lows), min(overheads_ms)) if overheads_ms else (0.0, 0.0)
 
 
-def _expected_ms(configuration: Cell, row: TrialRow) -> tuple[float, float] | None:
+def _expected_ms(configuration: Configuration, row: TrialRow) -> tuple[float, float] | None:
     """Return bounds of the mean wait for a quorum; None if unknown.
 
     Both are the predicted mean if there is one, else the shortest and the longest link delay.

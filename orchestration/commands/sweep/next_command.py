@@ -19,7 +19,7 @@ from orchestration.text import exact
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
-    from orchestration.findings.cells import Cell
+    from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Run
 
 # The fraction of the machine's highest rate that leaves cores idle. It is low, because a single
@@ -43,7 +43,7 @@ class Suggestion(NamedTuple):
     command: str | None
 
 
-def suggest(run: Run, configurations: Sequence[Cell]) -> Suggestion:
+def suggest(run: Run, configurations: Sequence[Configuration]) -> Suggestion:
     """Return how to measure what the load generator or a busy machine has hidden."""
     change, options, dropped = _change(run, configurations)
     words = _original_command(run, configurations)
@@ -55,7 +55,9 @@ def suggest(run: Run, configurations: Sequence[Cell]) -> Suggestion:
     return Suggestion(f"Repeat the sweep {change}:", shlex.join([*unchanged, *added]))
 
 
-def _change(run: Run, configurations: Sequence[Cell]) -> tuple[str, dict[str, str], set[str]]:
+def _change(
+    run: Run, configurations: Sequence[Configuration]
+) -> tuple[str, dict[str, str], set[str]]:
     """Return the change in words, the options to set, and the options to remove."""
     first, rejected = run.rows[0], [row for row in run.rows if row.stamp != "ok"]
     is_seed = run.manifest.scenario.get("workload") == "seed"
@@ -81,7 +83,7 @@ def _change(run: Run, configurations: Sequence[Cell]) -> tuple[str, dict[str, st
     return change, {"--rate": _number(rate), "--duration": str(duration_s)}, {"--users"}
 
 
-def _original_command(run: Run, configurations: Sequence[Cell]) -> list[str] | None:
+def _original_command(run: Run, configurations: Sequence[Configuration]) -> list[str] | None:
     """Return a command that repeats the run, or None if there is none that can be shown."""
     command = run.manifest.command
     if any(has_password(word) for word in (*command, run.manifest.leader_url)):
@@ -112,7 +114,7 @@ def _has_plain_range(run: Run) -> bool:
     return {*first.links} <= {*uniform}
 
 
-def _cluster(run: Run, configurations: Sequence[Cell]) -> Iterator[tuple[str, ...]]:
+def _cluster(run: Run, configurations: Sequence[Configuration]) -> Iterator[tuple[str, ...]]:
     """Yield the options for a cluster like the run's, if another command started the sweep."""
     manifest, spec = run.manifest, run.manifest.cluster
     engine, is_started = wording.engine_of(manifest), spec.place == "local"
@@ -192,7 +194,7 @@ def _cores(run: Run) -> float | None:
     return min(filter(None, available), default=None)
 
 
-def _quiet_rate(run: Run, configurations: Sequence[Cell]) -> float:
+def _quiet_rate(run: Run, configurations: Sequence[Configuration]) -> float:
     """Return a tenth of the rate that would use all cores, but at most the run's own rate.
 
     Without a record of CPU time, it is a tenth of the highest achieved rate.

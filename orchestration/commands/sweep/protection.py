@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from orchestration.analysis.guarantees import guarantees, layout_of
-from orchestration.analysis.links import each_of, same_links
+from orchestration.analysis.links import links_per_follower, same_links
 from orchestration.engines.engine import OWN_RULE
 from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
@@ -29,7 +29,7 @@ class Protection(NamedTuple):
 
 def layout_in(trial: TrialRow, engine: Engine) -> Layout:
     """Return where the nodes of a trial were; without a link for each follower, in no zone."""
-    links = each_of(trial.links, trial.followers)
+    links = links_per_follower(trial.links, trial.followers)
     if len(links) != trial.followers:
         links = same_links(trial.followers, (0.0, 0.0))
     return layout_of(links, needs_majority=engine.needs_majority)

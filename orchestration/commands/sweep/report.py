@@ -15,7 +15,7 @@ from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
-from orchestration.findings.cells import PARITIES, response_times
+from orchestration.findings.configurations import PARITIES, response_times
 from orchestration.findings.threshold_results import result_line
 from orchestration.findings.validity import has_failed
 from orchestration.findings.wording import labels
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from orchestration.commands.sweep.results import Summary
     from orchestration.engines.replica_check import ReplicaParity
-    from orchestration.findings.cells import Cell
+    from orchestration.findings.configurations import Configuration
     from orchestration.report.document import Block, Words
     from orchestration.report.junit import Fault
     from orchestration.runs.records import Run, TrialRow
@@ -73,8 +73,8 @@ def document(run: Run, summary: Summary) -> Document:
         missing=summary.missing,
         notes=[
             *([QUICK] if _is_quick(run) else []),
-            *tables.cell_notes(run, summary.cells),
-            *wording.measured_again(run),
+            *tables.configuration_notes(run, summary.cells),
+            *wording.repeat_notes(run),
         ],
         blocks=_blocks(run, summary),
         footnote=wording.footnote(run),
@@ -105,7 +105,7 @@ def _measurement(summary: Summary) -> Judgement:
     return Judgement("Measurement", f"{text}{stopped}", "doubtful")
 
 
-def _unknown_contention(run: Run, configurations: Sequence[Cell]) -> list[str]:
+def _unknown_contention(run: Run, configurations: Sequence[Configuration]) -> list[str]:
     """Warn if an existing cluster may have competed with the load generator without notice."""
     is_local = wording.is_attached(run.manifest) and is_on_this_machine(run.manifest.leader_url)
     codes = {note.reason.code for configuration in configurations for note in configuration.remarks}
@@ -175,7 +175,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 # How a sweep was measured, and what it does not show.
 
 
-def method(run: Run, configurations: Sequence[Cell]) -> Terms:
+def method(run: Run, configurations: Sequence[Configuration]) -> Terms:
     has_model = any(configuration.theory_ms.mean is not None for configuration in configurations)
     order = "Each block ran one trial at every k, in random order."
     terms: dict[str, Words] = {
@@ -301,7 +301,7 @@ def files(run: Run, summary: Summary) -> dict[str, bytes]:
     }
 
 
-def _file_name(configuration: Cell, summary: Summary) -> str:
+def _file_name(configuration: Configuration, summary: Summary) -> str:
     """Return "k3", or "fsync_k3" if several configurations have this k."""
     same_k = [other for other in summary.cells if other.k == configuration.k]
     parts = [
@@ -396,7 +396,7 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
         yield Case("thresholds", outcome.text, 0.0, fault, outcome.status, *texts)
 
 
-def _fault(configuration: Cell, rows: Sequence[TrialRow]) -> tuple[Fault | None, str, str]:
+def _fault(configuration: Configuration, rows: Sequence[TrialRow]) -> tuple[Fault | None, str, str]:
     """Return a configuration's problem: a failure of the store, or a measurement error."""
     if configuration.parity == "mismatch":
         return "failure", "parity", Reason(Code.REPLICAS_DIFFER).describe(rows[0].engine)
@@ -409,7 +409,7 @@ def _fault(configuration: Cell, rows: Sequence[TrialRow]) -> tuple[Fault | None,
     return None, "", ""
 
 
-def _describe_results(configuration: Cell, decimals: int) -> str:
+def _describe_results(configuration: Configuration, decimals: int) -> str:
     rates = [
         f"{name} {rate:,.1f}/s"
         for name, rate in (

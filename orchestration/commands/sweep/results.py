@@ -16,7 +16,7 @@ from orchestration.commands.sweep.next_command import Suggestion, suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
-from orchestration.findings.cells import Cell, RunVerdict, cells_of
+from orchestration.findings.configurations import Configuration, RunVerdict, configurations_of
 from orchestration.findings.threshold_results import (
     RunResult,
     ThresholdResult,
@@ -67,13 +67,13 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     guarantees: list[str]
     advice: str
     next_command: str | None
-    cells: list[Cell]
+    cells: list[Configuration]
     thresholds: list[ThresholdResult]
 
 
 def summarise(run: Run) -> Summary:
     manifest, rows = run.manifest, run.rows
-    configurations = cells_of(rows, manifest.ack)
+    configurations = configurations_of(rows, manifest.ack)
     outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], configurations, rows)
     result = headline(run, configurations)
     advice, command = suggest(run, configurations) if result.was_busy else Suggestion("", None)
@@ -107,7 +107,7 @@ def summarise(run: Run) -> Summary:
     )
 
 
-def _guarantees(run: Run, configuration: Cell) -> list[str]:
+def _guarantees(run: Run, configuration: Configuration) -> list[str]:
     # A run in which replicas differ has refuted what its write quorum should guarantee.
     if any(row.parity.status == "mismatch" for row in run.rows):
         return []
@@ -118,7 +118,7 @@ def _guarantees(run: Run, configuration: Cell) -> list[str]:
     return [durability, availability, *warnings]
 
 
-def _verdict(configurations: Sequence[Cell], *, has_thresholds: bool) -> RunVerdict:
+def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:
     if any(configuration.parity == "mismatch" for configuration in configurations):
         return "violated"
     # Thresholds ask about single values of k, which need no baseline.
@@ -129,7 +129,7 @@ def _verdict(configurations: Sequence[Cell], *, has_thresholds: bool) -> RunVerd
     return "valid"
 
 
-def lacks_baseline(configurations: Sequence[Cell]) -> bool:
+def lacks_baseline(configurations: Sequence[Configuration]) -> bool:
     """Whether no added latency is known because the smallest k has no valid latency."""
     baselines = [
         same_except_k(configurations, configuration)[0] for configuration in configurations
@@ -169,10 +169,10 @@ def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
 
 def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, str]:
     code = exit_code(summary, is_strict=is_strict)
-    return code, why_not_good(summary) if code is not ExitCode.OK else ""
+    return code, describe_exit_reason(summary) if code is not ExitCode.OK else ""
 
 
-def why_not_good(summary: Summary) -> str:
+def describe_exit_reason(summary: Summary) -> str:
     """Return the most serious reason why the exit code of a run is not 0."""
     keys = [configuration.key for configuration in summary.cells]
     if differing := [

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from orchestration.analysis.links import each_of, nearest_first
+from orchestration.analysis.links import links_per_follower, nearest_first
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import OPERATIONS
 from orchestration.findings import wording
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from orchestration.analysis.stats import Estimate
-    from orchestration.findings.cells import Cell, Difference
+    from orchestration.findings.configurations import Configuration, Difference
     from orchestration.runs.records import Run, TrialRow
 
 # On a narrow terminal, the mean keeps its interval longest.
@@ -40,7 +40,7 @@ ZONES: Final = (
 MARGIN: Final = "The value after ± is the margin of the 95% confidence interval."
 
 
-def latency_table(run: Run, configurations: Sequence[Cell]) -> Table:
+def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     """Return the latency at each k. A diagnostic column appears only if it shows a problem."""
     decimals = page_decimals(configurations)
     zones = [zone_waited_for(_trial_of(run, configuration)) for configuration in configurations]
@@ -50,7 +50,7 @@ def latency_table(run: Run, configurations: Sequence[Cell]) -> Table:
             words(
                 "status",
                 [configuration.stamp for configuration in configurations],
-                tones=sections.STAMP_TONES,
+                tones=sections.STATUS_TONES,
             )
         )
     for name in sections.RESPONSE:
@@ -100,7 +100,7 @@ def latency_table(run: Run, configurations: Sequence[Cell]) -> Table:
 def zone_waited_for(trial: TrialRow) -> str:
     """Return the zone of the follower that usually completes the quorum: "b", "b or c", or ""."""
     links = recorded_engine(trial.engine).counting_links(
-        each_of(trial.links, trial.followers), trial.k, trial.engine_settings
+        links_per_follower(trial.links, trial.followers), trial.k, trial.engine_settings
     )
     if not 0 < trial.k <= len(links):
         return ""
@@ -109,11 +109,11 @@ def zone_waited_for(trial: TrialRow) -> str:
     return series(filter(None, dict.fromkeys(equally_far)), "or")
 
 
-def _trial_of(run: Run, configuration: Cell) -> TrialRow:
+def _trial_of(run: Run, configuration: Configuration) -> TrialRow:
     return next(row for row in run.rows if configuration.has(row))
 
 
-def _key_columns(configurations: Sequence[Cell]) -> list[Column]:
+def _key_columns(configurations: Sequence[Configuration]) -> list[Column]:
     settings = [
         words("ack", [configuration.ack for configuration in configurations]),
         Column("offered/s", [exact(configuration.rate or 0) for configuration in configurations]),
@@ -142,7 +142,7 @@ def _estimates(
     )
 
 
-def _caption(configurations: Sequence[Cell], shown: Sequence[Column]) -> str:
+def _caption(configurations: Sequence[Configuration], shown: Sequence[Column]) -> str:
     operations = series(
         dict.fromkeys(
             OPERATIONS[configuration.operation].plural for configuration in configurations
@@ -164,7 +164,7 @@ def _caption(configurations: Sequence[Cell], shown: Sequence[Column]) -> str:
     return " ".join(sentences)
 
 
-def cell_notes(run: Run, configurations: Sequence[Cell]) -> list[str]:
+def configuration_notes(run: Run, configurations: Sequence[Configuration]) -> list[str]:
     """Return each problem once, with its remedy and the configurations that have it."""
     notes = merge_notes(
         (note, configuration.key)
@@ -204,12 +204,12 @@ def cell_notes(run: Run, configurations: Sequence[Cell]) -> list[str]:
     return lines
 
 
-def _has_stalled(configuration: Cell) -> bool:
+def _has_stalled(configuration: Configuration) -> bool:
     corrected, uncorrected = configuration.response_ms.p99, configuration.uncorrected_ms.p99
     return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
 
 
-def added_latency_table(configurations: Sequence[Cell]) -> Table:
+def added_latency_table(configurations: Sequence[Configuration]) -> Table:
     """Return a row for each comparison of two configurations."""
     rows: list[tuple[str, str, Difference]] = []
     for label, configuration in zip(
@@ -240,7 +240,7 @@ def added_latency_table(configurations: Sequence[Cell]) -> Table:
     )
 
 
-def operations_table(configurations: Sequence[Cell]) -> Table:
+def operations_table(configurations: Sequence[Configuration]) -> Table:
     """Return a row for each further operation of each configuration."""
     rows = [
         (label, name, operation)
@@ -271,7 +271,7 @@ def operations_table(configurations: Sequence[Cell]) -> Table:
     )
 
 
-def diagnostics_table(configurations: Sequence[Cell]) -> Table:
+def diagnostics_table(configurations: Sequence[Configuration]) -> Table:
     """Return the checks of the measurement, which only a page shows if all is well."""
     decimals = page_decimals(configurations)
     latencies = {
@@ -286,7 +286,7 @@ def diagnostics_table(configurations: Sequence[Cell]) -> Table:
         words(
             "status",
             [configuration.stamp for configuration in configurations],
-            tones=sections.STAMP_TONES,
+            tones=sections.STATUS_TONES,
         ),
         *(
             Column(heading, [fixed(value, decimals) for value in values])

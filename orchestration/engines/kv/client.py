@@ -15,7 +15,7 @@ import httpx
 import msgspec
 
 from orchestration.analysis.links import Link as NetworkLink
-from orchestration.analysis.links import each_of
+from orchestration.analysis.links import links_per_follower
 from orchestration.engines.kv.refusals import refusal_of
 from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError, RefusedError
 from orchestration.system.terminal import one_line
@@ -108,7 +108,7 @@ def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any
             f"{count(len(urls), 'follower')}. Specify one link for all followers, or one per "
             "follower."
         )
-    pairs = zip(urls, each_of(links, len(urls)), strict=True) if links else ()
+    pairs = zip(urls, links_per_follower(links, len(urls)), strict=True) if links else ()
     return {url: {"delay_ms": link.delay_ms, "ack_ms": link.ack_ms} for url, link in pairs}
 
 

@@ -13,7 +13,7 @@ from orchestration.analysis import search as search_rules
 from orchestration.analysis.search import Answer, Attempt, Finding, Next, Search, next_step
 from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.replica_check import Parity
-from orchestration.findings.validity import judge_answers
+from orchestration.findings.validity import check_slo
 from orchestration.runs.records import OperationRow, TrialLatency, TrialRow
 
 if TYPE_CHECKING:
@@ -425,7 +425,7 @@ def row(**changes):
 )
 def test_answer_of_a_trial_depends_on_status_errors_and_slo(changes, answer):
     """Only a valid trial meets the SLO. The store is not blamed for the generator's problems."""
-    assert judge_answers(row(**changes), parse_threshold("p99 < 50ms", "--slo")) == answer
+    assert check_slo(row(**changes), parse_threshold("p99 < 50ms", "--slo")) == answer
 
 
 def _climb_to_confirmation():

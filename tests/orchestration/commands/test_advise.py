@@ -19,6 +19,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from matplotlib.text import Text
 from msgspec import structs
+from orchestration.findings.configurations import configurations_of
 from rich.console import Console
 
 from orchestration.analysis.links import same_links
@@ -36,7 +37,6 @@ from orchestration.engines.registry import find
 from orchestration.engines.runbook import Policy, runbook_of
 from orchestration.engines.spec import Attached
 from orchestration.errors import UsageError
-from orchestration.findings.cells import cells_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
@@ -138,7 +138,9 @@ def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
 
 def test_demand_that_costs_allow_is_met_by_the_smallest_k():
     """Here one that only the quicker ones meet, and only larger k are safe enough for."""
-    p99 = {cell.k: cell.response_ms.p99 or 0.0 for cell in cells_of(measured().rows, "memory")}
+    p99 = {
+        cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
+    }
     between = (p99[2] + p99[3]) / 2
     found = advice(f"p99<{between:.1f}ms and further_losses>=1")
     assert found.chosen == {"kv": 2}
@@ -250,7 +252,9 @@ def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
     tried = losses(60)
     goods = [one for one in tried.goods if one.k == 3]
     runs = [measured()], [structs.replace(tried, goods=goods)]
-    p99 = {cell.k: cell.response_ms.p99 or 0.0 for cell in cells_of(measured().rows, "memory")}
+    p99 = {
+        cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
+    }
     demand = KNOWN | {"requirements": parse(f"p99<{(p99[0] + p99[1]) / 2:.1f}ms", "--require")}
     found = advise(*runs, Conditions(**demand))
     assert [one.answer for one in found.options] == ["unknown", "missed", "missed", "missed"]

@@ -20,7 +20,7 @@ from orchestration.commands.compare.results import (
     compare,
     read_noise_floor,
     settings_that_differ,
-    trials_by_cell,
+    trials_by_configuration,
 )
 from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
@@ -216,7 +216,7 @@ def test_cell_that_may_not_be_quoted_is_unknown_with_the_reason(make, changes, r
     assert set(verdicts(found, 1).values()) == {"unknown"}
     assert found.cells[1].figures["mean"].reason == reason
     assert found.cells[1].figures["mean"].base is not None
-    assert found.has_unjudged_figures
+    assert found.has_uncompared_metrics
     assert "unknown" not in verdicts(found, 0).values()
 
 
@@ -227,7 +227,7 @@ def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
     figure = compare(base, new).cells[0].figures["p99"]
     assert figure.verdict == "unknown"
     assert re.fullmatch(r"BASE, like NEW, has no valid p99 \(.*1,000 .* 40\b.*\)", figure.reason)
-    assert not compare(base, new).has_unjudged_figures
+    assert not compare(base, new).has_uncompared_metrics
 
 
 def test_one_trial_is_quoted_but_not_judged(make):
@@ -237,7 +237,7 @@ def test_one_trial_is_quoted_but_not_judged(make):
     assert figure.base is not None
     assert (figure.verdict, figure.change_percent) == ("unknown", None)
     assert figure.reason == "BASE has only one trial (a confidence interval requires 2)"
-    assert compare(base, new).has_unjudged_figures
+    assert compare(base, new).has_uncompared_metrics
 
 
 def test_cells_of_only_one_run_are_listed(make):
@@ -247,8 +247,8 @@ def test_cells_of_only_one_run_are_listed(make):
     assert [cell.k for cell in found.cells] == [1]
     assert [cell.k for cell in found.only_in_base] == [0]
     assert [cell.k for cell in found.only_in_new] == [2]
-    assert found.has_unjudged_figures
-    assert not compare(new, make("both", simulated.sweep([1, 2, 3]))).has_unjudged_figures
+    assert found.has_uncompared_metrics
+    assert not compare(new, make("both", simulated.sweep([1, 2, 3]))).has_uncompared_metrics
 
 
 def test_rows_without_an_ack_take_that_of_their_manifest(make):
@@ -264,7 +264,7 @@ def test_rows_without_an_ack_take_that_of_their_manifest(make):
 def test_blocks_are_taken_in_their_order(make):
     """A run that was resumed has late rows of early blocks: each cell has them by time."""
     rows = simulated.sweep([1, 3], trials=8)
-    cells = trials_by_cell(make("run", rows[::2] + rows[1::2]))
+    cells = trials_by_configuration(make("run", rows[::2] + rows[1::2]))
     assert [[row.block for row in trials] for trials in cells.values()] == [list(range(8))] * 2
 
 
@@ -435,7 +435,7 @@ def test_shape_takes_four_trials_and_ten_samples_beyond_its_percentiles(
     for base, new in ((few, many), (many, few)):
         found = compare(base, new)
         assert found.cells[0].figures.keys() & {SPREAD, TAIL} == shapes
-        assert writes < 1_000 or not found.has_unjudged_figures
+        assert writes < 1_000 or not found.has_uncompared_metrics
 
 
 def test_run_without_histograms_has_no_spread(make):

@@ -11,7 +11,7 @@ from orchestration.commands.saturate import report as saturate_report
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.commands.saturate.results import SearchRun, summarise
-from orchestration.findings.validity import judge_answers
+from orchestration.findings.validity import check_slo
 from orchestration.runs.records import read_run
 from tests.orchestration.report.simulated_search import (
     LATE,
@@ -292,8 +292,8 @@ def test_busy_machine_hides_no_figure_of_what_it_sustains(folder, monkeypatch):
     """The limit of store and machine is what was looked for; the stamp stays in the table."""
     monkeypatch.setattr(
         saturate_results,
-        "judge_answers",
-        lambda row, of: judge_answers(replace(row, stamp="ok"), of),
+        "check_slo",
+        lambda row, of: check_slo(replace(row, stamp="ok"), of),
     )
     written = [
         row | ({"stamp": "machine-bound", "reason": "busy"} if row["rate"] > 850 else {})

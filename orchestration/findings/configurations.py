@@ -23,14 +23,14 @@ from orchestration.findings.validity import (
     reasons_of,
     refusal,
     samples_needed,
-    worst_stamp,
+    worst_status,
 )
 from orchestration.load.contract.results import decode_histogram
 from orchestration.runs.records import (
-    CellKey,
+    ConfigurationKey,
     OperationRow,
-    Stamp,
     TrialLatency,
+    TrialStatus,
     response_histogram,
 )
 from orchestration.trials.audit import FOREIGN_SHARE, generator_ms
@@ -74,14 +74,14 @@ class Operation(msgspec.Struct, frozen=True):
     response_ms: Latency
 
 
-class Cell(msgspec.Struct, frozen=True, kw_only=True):
+class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     scenario: str
     k: int
     ack: str
     operation: str
     rate: float | None
     users: int | None
-    stamp: Stamp
+    stamp: TrialStatus
     reason: str
     trials: int
     samples: int
@@ -107,8 +107,8 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     """The notes as codes and values."""
 
     @property
-    def key(self) -> CellKey:
-        return CellKey(self.scenario, self.ack, self.rate, self.users, self.k)
+    def key(self) -> ConfigurationKey:
+        return ConfigurationKey(self.scenario, self.ack, self.rate, self.users, self.k)
 
     def has(self, row: TrialRow) -> bool:
         return row.key.or_ack(self.ack) == self.key
@@ -119,9 +119,9 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
         return self.response_ms.mean is not None
 
 
-def cells_of(rows: Sequence[TrialRow], ack: str) -> list[Cell]:
+def configurations_of(rows: Sequence[TrialRow], ack: str) -> list[Configuration]:
     """Group trials into configurations. `ack` is the default for rows that have none."""
-    grouped: dict[CellKey, list[TrialRow]] = {}
+    grouped: dict[ConfigurationKey, list[TrialRow]] = {}
     for row in rows:
         grouped.setdefault(row.key, []).append(row)
     keys = sorted(grouped, key=_sort_key)
@@ -136,7 +136,7 @@ def cells_of(rows: Sequence[TrialRow], ack: str) -> list[Cell]:
     ]
 
 
-def _sort_key(key: CellKey) -> tuple[object, ...]:
+def _sort_key(key: ConfigurationKey) -> tuple[object, ...]:
     """Sort key: memory before disk, then by k."""
     ack = ACKS.index(key.ack) if key.ack in ACKS else len(ACKS)
     return key.scenario, ack, key.ack, key.rate or 0.0, key.users or 0, key.k
@@ -144,16 +144,16 @@ def _sort_key(key: CellKey) -> tuple[object, ...]:
 
 def _summarize_trials(
     trials: list[TrialRow], *, base: list[TrialRow], in_memory: list[TrialRow], ack: str
-) -> Cell:
+) -> Configuration:
     first = trials[0]
-    status = worst_stamp(trials)
+    status = worst_status(trials)
     timed = {name for name in STATISTICS if has_service_time(trials, name)}
     response = _response(trials)
     others = sorted({name for row in trials for name in row.operations} - {first.operation})
     predicted, error_ms = _predict_latency(trials)
     notes = notes_on(trials)
     fewest_uncorrected = min(row.uncorrected_samples for row in trials)
-    return Cell(
+    return Configuration(
         scenario=first.scenario,
         k=first.k,
         ack=ack,
@@ -311,7 +311,7 @@ def _distortion_ms(trial: TrialRow, name: str) -> float:
     return generator_ms(trial, name)
 
 
-def response_times(rows: Sequence[TrialRow], configuration: Cell) -> HdrHistogram:
+def response_times(rows: Sequence[TrialRow], configuration: Configuration) -> HdrHistogram:
     """Return the response times of a configuration's operation over all its trials, in ns."""
     parts = [
         row.operations[configuration.operation]
