@@ -22,7 +22,6 @@ from orchestration.text import series
 
 @command(
     examples={
-        "quorumeter up --followers 2 --delay 0": "Start three nodes without link delays.",
         "quorumeter up --engine postgres --followers 2 --delay 1:3": (
             "Start a PostgreSQL primary with two standbys."
         ),

@@ -6,7 +6,7 @@ from orchestration.engines.kv.promotion import ClusterView, PromotionPreview, fi
 def preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPreview:
     """Compute what nodes of the first version would do, since they cannot preview a promotion.
 
-    A majority of the electors has to answer, and the old leader or n - f + 1 followers.
+    A majority of the electors must be reachable, and so must the old leader or n - f + 1 followers.
     """
     newest = max(node.base_epoch for node in view.nodes.values())
     ahead = [node for node in view.nodes.values() if node.base_epoch == newest]

@@ -17,13 +17,13 @@ from orchestration.system.processes import ProcessMark
 
 
 def released_spec(text: bytes) -> spec.ClusterSpec:
-    """Return as much of the spec as such a file tells."""
+    """Return as much of the spec as such a file contains."""
     cluster = decode_cluster(text)
     location = spec.Compose(cluster.project) if cluster.engine == "compose" else spec.Local()
     return spec.ClusterSpec(engine=KV.name, location=location, followers=len(cluster.known_urls))
 
 
-# Schema 1 has start times by the clock, which may have been corrected a little since.
+# Schema 1 has wall-clock start times, and the clock may have been adjusted slightly since.
 _SAME_PROCESS_S = 1.0
 # The settings of these nodes; the rest of their environment is the user's.
 _FIRST_VARIABLES = (
@@ -67,7 +67,7 @@ def decode_first_schema(text: bytes) -> KeptCluster:
 
 
 def _completed_node(node: _FirstNode) -> KeptNode:
-    """A node with a mark of its process, which fits no process if that has ended."""
+    """Return the node with its process identity, which matches nothing if the process exited."""
     if node.process is None:
         return KeptNode(node.node_id, node.url, None)
     pid, ended = node.process.pid, ProcessMark(node.process.pid, started=-1)

@@ -144,6 +144,7 @@ def test_killed_supervisor_is_cleaned_up_after(tool, state, require_server, comm
     assert state.data_dir.exists()
     processes.freeze([processes.find(record.nodes[1].process)])  # so that it outlives its parent
     psutil.Process(record.supervisor.pid).kill()
+    wait_until(lambda: not processes.find_own(record.supervisor), "the supervisor has exited")
     assert "has exited. Run quorumeter down" in refuse(tool, "status")
     succeed(tool, *command)
     assert not any(map(processes.find_own, record.processes))

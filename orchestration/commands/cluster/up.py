@@ -31,7 +31,7 @@ def up(
     engine = request.selected_engine
     if request.attach_url is not None:
         raise UsageError(
-            "The scenario attaches to an existing cluster, but quorumeter up starts a new one. "
+            "The scenario attaches to an existing cluster, but this command starts a new one. "
             "Pass --engine to start a cluster with the scenario's other settings."
         )
     if not engine.is_kept:
@@ -117,12 +117,12 @@ def _announce(background: Background, engine: Engine, k: int | None, *, is_json:
         plural(engine.follower_noun): " ".join(follower_urls) or "none",
     }
     if password_file:
-        lines["password"] = f"in the file {password_file}; quorumeter commands read it from there"
+        lines["password"] = f"in the file {password_file}, where other commands find it"
     width = max(map(len, lines))
     for label, text in lines.items():
         print_line(f"{label.capitalize():{width}} {text}")
     if engine.quorum_is_of == "client" and k is not None:
-        print_line(f"Each client chooses its write quorum. quorumeter failover assumes k={k}.")
+        print_line(f"Each client chooses its write quorum. A failover assumes k={k}.")
     print_line("The cluster is running in the background. Stop it with: quorumeter down")
 
 

@@ -73,7 +73,7 @@ def current(alternative: str = "") -> Background:
     if (background := load(current_state())) is None:
         advice = f", or {alternative}" if alternative else ""
         raise ClusterError(
-            f"No background cluster is running. Start one with quorumeter up{advice}."
+            f"No background cluster is running. Start one with `quorumeter up`{advice}."
         )
     return background
 

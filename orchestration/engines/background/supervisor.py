@@ -170,9 +170,11 @@ class Supervisor:
                 f"`quorumeter node thaw {name}`."
             )
         if call.method == "start":
-            return self._lend(connection)
+            self._lend(connection)
+            return None
         if call.method == "stop":
-            return self._restore()
+            self._restore()
+            return None
         hints = get_type_hints(METHODS[call.method])
         arguments = {
             name: msgspec.convert(call.arguments[name], hints[name]) for name in call.arguments
@@ -268,10 +270,10 @@ def _log(text: str) -> None:
 
 def main() -> None:
     """Read a `Launch` from stdin, and write to stdout whether the cluster has started."""
-    # The pipe is closed after the start, so later output of an engine goes to the log instead.
+    # `up` closes the pipe after the start, so later output of an engine goes to the log instead.
     pipe = os.fdopen(os.dup(1), "wb", buffering=0)
     os.dup2(2, 1)
-    parent: Channel[Launch] = Channel(sys.stdin.buffer.raw, pipe, Launch)  # type: ignore[attr-defined] # it is buffered
+    parent: Channel[Launch] = Channel(os.fdopen(os.dup(0), "rb", buffering=0), pipe, Launch)
 
     def report(reply: Reply) -> None:
         with suppress(ChannelError):  # if `up` was killed, `down` still finds the cluster

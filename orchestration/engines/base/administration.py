@@ -149,7 +149,7 @@ class ClusterAdministration(Administration):
     def check_leader(self) -> LeaderPresent | LeaderMissing:
         if OWN_RULE in self._engine.promotes or not self._engine.promotes:
             raise UsageError(
-                f"quorumeter watch does not apply to {self._engine.name}. "
+                f"`quorumeter watch` does not apply to {self._engine.name}. "
                 f"{self._engine.manual.next_leader}"
             )
         status = status_of(self._cluster)
