@@ -124,12 +124,12 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
         folders, code = sweep_all(
             sweeps, guard, ends_at=("interrupted", "failed"), is_quiet=is_quiet
         )
-        every = [read_run(folder) for folder in folders]
-        runs = [run for run in every if run.manifest.status == "complete"]
+        all_runs = [read_run(folder) for folder in folders]
+        runs = [run for run in all_runs if run.manifest.status == "complete"]
         with guard.held():
             write_index(calibration.out)
             floor = noise_floor_of(runs, calibration.seed) if len(runs) >= RUNS_NEEDED else None
-            for line in without_floor(runs):
+            for line in explain_missing_floors(runs):
                 print_note(line)
             if floor is None or not floor.deviation:
                 tell(
@@ -152,14 +152,14 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
     return code
 
 
-def without_floor(runs: Sequence[Run]) -> list[str]:
+def explain_missing_floors(runs: Sequence[Run]) -> list[str]:
     """Return a sentence for each k without valid results in one of the runs."""
     reasons: dict[int, list[str]] = {}
     for run in runs:
         for key, trials in trials_by_configuration(run).items():
-            figures = [values_of(trials, name) for name in FIGURES]
-            if not any(figure.values for figure in figures):
-                reason = f"{run.manifest.run} {figures[0].reason}"
+            metrics = [values_of(trials, name) for name in FIGURES]
+            if not any(metric.values for metric in metrics):
+                reason = f"{run.manifest.run} {metrics[0].reason}"
                 reasons.setdefault(key.k, []).append(reason)
     return [
         f"There is no noise floor for k={k}, because {series(why)}."
@@ -191,8 +191,8 @@ def _print(floor: NoiseFloor, *, is_json: bool) -> None:
     for k, deviation in floor.deviation.items():
         scatter = [floor.of(k, ack, name) if name in deviation else None for name in FIGURES]
         shown = [
-            f"{fixed(found.floor_percent((trials, trials)), 1)}%" if found else ABSENT
-            for found in scatter
+            f"{fixed(noise.floor_percent((trials, trials)), 1)}%" if noise else ABSENT
+            for noise in scatter
         ]
         table.add_row(str(k), *shown)
     stdout.print(table)

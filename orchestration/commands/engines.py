@@ -62,7 +62,7 @@ class EnginesOptions:
     """Which engines to sweep, and how.
 
     If ``engines`` is None, these are all that can start here. Options that an engine does not have
-    are left out for it.
+    are omitted for it.
     """
 
     request: SweepRequest
@@ -72,15 +72,15 @@ class EnginesOptions:
 
     def sweeps(self) -> dict[str, SweepRequest]:
         """The sweep of each engine; refuses named engines that cannot start here."""
-        found = {}
+        requests = {}
         for name in all_engines() if self.engines is None else self.engines:
             engine = find(name)
             why = availability(engine).why_not
             if why and self.engines is not None:
                 raise UsageError(f"Cannot start {name} on this machine. {why}")
             if not why:
-                found[engine.name] = self.sweep_of(engine.name)
-        return found
+                requests[engine.name] = self.sweep_of(engine.name)
+        return requests
 
     def sweep_of(self, name: str) -> SweepRequest:
         """The sweep adapted to the engine: by sizes if k cannot be chosen."""
@@ -101,38 +101,38 @@ class EnginesOptions:
         return replace(self.request, cluster=cluster, out=self.out / FOLDER, seed=self.seed)
 
 
-def dry_run(order: EnginesOptions, *, is_json: bool) -> int:
+def dry_run(options: EnginesOptions, *, is_json: bool) -> int:
     """Print what would be swept and for how long; start nothing."""
-    sweeps = order.sweeps().items()
+    sweeps = options.sweeps().items()
     scenarios = {name: resolve(request, fresh_seed=0) for name, request in sweeps}
     for sentence in dict.fromkeys(chain(*map(foreseen, scenarios.values()))):
         tell(sentence)
     times_s = {name: expected_duration_s(scenario) for name, scenario in scenarios.items()}
     total_s = sum(times_s.values())
-    found = {
+    plan = {
         "engines": {name: round(time_s, 1) for name, time_s in times_s.items()},
-        "seed": order.seed,
+        "seed": options.seed,
         "expected_duration_s": round(total_s, 1),
     }
     parts = series(f"{format_duration(time_s)} for {name}" for name, time_s in times_s.items())
     text = f"The comparison will take about {format_duration(total_s)}: {parts}."
-    return print_plan(found, text, is_json=is_json)
+    return print_plan(plan, text, is_json=is_json)
 
 
-def run(order: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
-    """Sweep the engines, then compare the results, also after a stop."""
-    sweeps = order.sweeps()
+def run(options: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
+    """Sweep the engines, then compare the results, even if the run was interrupted."""
+    sweeps = options.sweeps()
     if not is_quiet:
         scenarios = [resolve(request, fresh_seed=0) for request in sweeps.values()]
         print_note(
             announcement(count(len(sweeps), "engine"), sum(map(expected_duration_s, scenarios)))
         )
-    lines = [f"Engine {at} of {len(sweeps)}: {name}" for at, name in enumerate(sweeps, 1)]
+    lines = [f"Engine {number} of {len(sweeps)}: {name}" for number, name in enumerate(sweeps, 1)]
     requests = dict(zip(lines, sweeps.values(), strict=True))
     with SignalGuard(watch_parent=True) as guard:
         folders, code = sweep_all(requests, guard, ends_at=("interrupted",), is_quiet=is_quiet)
         with guard.held():
-            return worst([code, compare(folders, order.out, is_quiet=is_quiet, is_json=is_json)])
+            return worst([code, compare(folders, options.out, is_quiet=is_quiet, is_json=is_json)])
 
 
 def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool) -> int:
@@ -198,21 +198,21 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
     measured: list[Measured] = []
     for run in runs:
         taken = {result.engine for result in measured}
-        measured += [_named_apart(result, taken) for result in _measured(run)]
+        measured += [_with_unique_name(result, taken) for result in _measured(run)]
     ks = sorted({result.cell.k for result in measured})
     engines = {run.manifest.engine: known(run.manifest.cluster.engine) for run in runs}
     return EngineComparison(
         runs=[run.manifest.run for run in runs],
         loads=list(dict.fromkeys(load(run.rows[0]) for run in runs if run.rows)),
         measured=measured,
-        orders={k: _order([result for result in measured if result.cell.k == k]) for k in ks},
+        orders={k: _rank([result for result in measured if result.cell.k == k]) for k in ks},
         promises={
             name: engine.promise for name, engine in engines.items() if engine and engine.promise
         },
     )
 
 
-def _named_apart(result: Measured, taken: Collection[str]) -> Measured:
+def _with_unique_name(result: Measured, taken: Collection[str]) -> Measured:
     """Number the engine if an earlier run has its name: "valkey (2)"."""
     names = [result.engine, *(f"{result.engine} ({number})" for number in range(2, len(taken) + 3))]
     return msgspec.structs.replace(result, engine=next(name for name in names if name not in taken))
@@ -224,12 +224,12 @@ def _measured(run: Run) -> list[Measured]:
     engine = known(name)
     cells = configurations_of(run.rows, manifest.ack)
     has_several = len({cell.ack for cell in cells}) > 1
-    found = []
+    measured = []
     for cell in cells:
         rows = [row for row in run.rows if cell.has(row)]
         times = [row.machine.generator_cpu_us for row in rows]
         known_times = [time for time in times if time is not None]
-        found.append(
+        measured.append(
             Measured(
                 engine=f"{name}, {cell.ack}" if has_several else name,
                 version=manifest.engine_version or str(manifest.versions.get("quorumeter", "")),
@@ -242,10 +242,10 @@ def _measured(run: Run) -> list[Measured]:
                 client_ms=sum(known_times) / len(known_times) / US_PER_MS if known_times else None,
             )
         )
-    return found
+    return measured
 
 
-def _order(measured: Sequence[Measured]) -> list[Step]:
+def _rank(measured: Sequence[Measured]) -> list[Step]:
     shown = [result for result in measured if result.cell.response_ms.p50 is not None]
     shown.sort(key=lambda result: result.cell.response_ms.p50 or 0.0)
     return [
@@ -271,7 +271,7 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 
 # With more engines than this, the first sentence gives only the range.
 NAMED_IN_HEADING = 2
-NOT_RESOLVED = "\N{ALMOST EQUAL TO}"
+NOT_SIGNIFICANT = "\N{ALMOST EQUAL TO}"
 
 
 def sentence(comparison: EngineComparison) -> str:
@@ -317,7 +317,7 @@ def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals
     }
     parts = [texts[steps[0].quicker]]
     for step in steps:
-        parts += ["<" if step.is_resolved else NOT_RESOLVED, texts[step.slower]]
+        parts += ["<" if step.is_resolved else NOT_SIGNIFICANT, texts[step.slower]]
     return " ".join(parts)
 
 
@@ -331,9 +331,9 @@ CAPTION = (
     "the load generator spent per request. It is part of every latency and depends on the "
     "engine's client library. The engine kv is the built-in store."
 )
-ORDER_CAPTION = (
-    f"Engines are sorted from fastest to slowest. The sign {NOT_RESOLVED} means that noise or the "
-    "client libraries could explain the difference."
+RANKING_CAPTION = (
+    f"Engines are sorted from fastest to slowest. The sign {NOT_SIGNIFICANT} means that noise or "
+    "the client libraries could explain the difference."
 )
 
 
@@ -365,8 +365,8 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
             ),
             Table(
                 heading="Engines ranked by latency",
-                columns=_orders(comparison),
-                caption=lambda _: ORDER_CAPTION,
+                columns=_rankings(comparison),
+                caption=lambda _: RANKING_CAPTION,
                 look="words",
             ),
             Table(
@@ -418,11 +418,11 @@ def _columns(comparison: EngineComparison) -> list[Column]:
     ]
 
 
-def _orders(comparison: EngineComparison) -> list[Column]:
+def _rankings(comparison: EngineComparison) -> list[Column]:
     measured = comparison.measured
     rankings = {
         k: order_in_words(
-            steps, [each for each in measured if each.cell.k == k], _decimals(measured)
+            steps, [result for result in measured if result.cell.k == k], _decimals(measured)
         )
         for k, steps in comparison.orders.items()
         if steps
@@ -486,20 +486,20 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
 def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int], decimals: int) -> None:
     base = measured[0].cell.response_ms.p50
     for cell in (result.cell for result in measured):
-        value = cell.response_ms.p50
-        if value is None:
+        median_ms = cell.response_ms.p50
+        if median_ms is None:
             # There is only room for the reason in the table.
             report_charts.mark_missing(axes, cell.k, "no valid result", size=9)
             continue
-        least = value if base is None else min(value, base)
+        least = median_ms if base is None else min(median_ms, base)
         axes.bar([cell.k], [least], BAR_WIDTH, color=PALE)
-        axes.bar([cell.k], [value - least], BAR_WIDTH, bottom=[least], color=BLUE)
+        axes.bar([cell.k], [median_ms - least], BAR_WIDTH, bottom=[least], color=BLUE)
         interval = cell.response_ms.ci95.get("p50")
         if interval:
             axes.plot([cell.k] * 2, interval, color=INK, lw=1.5, solid_capstyle="butt")
-        top = interval[1] if interval and interval[1] < axes.get_ylim()[1] else value
+        top = interval[1] if interval and interval[1] < axes.get_ylim()[1] else median_ms
         axes.annotate(
-            fixed(value, decimals),
+            fixed(median_ms, decimals),
             (cell.k, top),
             xytext=(0, 3),
             textcoords="offset points",

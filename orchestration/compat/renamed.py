@@ -79,16 +79,16 @@ def settings(
         names: from old to new.
         noted: receives each old name or value that was found, with the new one.
     """
-    found: dict[str, Any] = {}
+    translated: dict[str, Any] = {}
     for name, value in values.items():
         new = names.get(name, name)
         new = name if new in values else new
         new_value = VALUES.get(new, {}).get(value, value) if isinstance(value, str) else value
-        found[new] = new_value
+        translated[new] = new_value
         if noted is not None:
             pairs = (name, new), (value, new_value)
             noted.update({old: now for old, now in pairs if old != now})
-    return found
+    return translated
 
 
 def arguments(
@@ -101,7 +101,7 @@ def arguments(
         options: those of the command; only their old names are translated.
         noted: receives each old option or value that was found, with the new one.
     """
-    found: list[str] = []
+    translated: list[str] = []
     for word in words:
         option, equals, value = word.partition("=")
         new, has_value, new_value = OPTIONS.get(option, "").partition("=")
@@ -110,14 +110,14 @@ def arguments(
             option = new
             if has_value:
                 equals, value = has_value, new_value
-        chosen = option if equals else found[-1] if found else ""
+        chosen = option if equals else translated[-1] if translated else ""
         values = VALUES.get(chosen.removeprefix("--").replace("-", "_"), {})
         old = value if equals else option
         if old in values:
             noted[old] = values[old]
             option, value = (option, values[old]) if equals else (values[old], value)
-        found.append(f"{option}{equals}{value}")
-    return found
+        translated.append(f"{option}{equals}{value}")
+    return translated
 
 
 def warning(noted: Mapping[str, str]) -> str:
@@ -129,9 +129,15 @@ def manifest(values: Any) -> Any:
     """Translates a run's manifest; returns anything else unchanged, for its reader to refuse."""
     if not isinstance(values, dict) or not isinstance(values.get("scenario"), dict):
         return values
-    found = values["scenario"]
+    stored_scenario = values["scenario"]
     # `with_old_settings` has written renamed settings under both names.
-    scenario = settings({name: v for name, v in found.items() if SETTINGS.get(name) not in found})
+    scenario = settings(
+        {
+            name: v
+            for name, v in stored_scenario.items()
+            if SETTINGS.get(name) not in stored_scenario
+        }
+    )
     is_durable = scenario.pop("durable", False)
     if scenario.get("engine") in _PLACES:
         scenario.setdefault("place", scenario["engine"])
@@ -147,8 +153,8 @@ def row(values: Any) -> Any:
     if not isinstance(values, dict):
         return values
     is_first = "seen" in values and "uncorrected_samples" not in values
-    found = {ROW_FIELDS.get(name, name): value for name, value in values.items()}
-    return found | {"is_of_first_version": True} if is_first else found
+    translated = {ROW_FIELDS.get(name, name): value for name, value in values.items()}
+    return translated | {"is_of_first_version": True} if is_first else translated
 
 
 def rows_path(run_dir: Path) -> Path:
@@ -192,12 +198,12 @@ def with_old_names_within(value: Any) -> Any:
 
 def with_old_settings(values: Mapping[str, Any]) -> dict[str, Any]:
     """Adds the old names of renamed settings, with their old values."""
-    found = dict(values)
+    extended = dict(values)
     for old, new in SETTINGS.items():
         if new in values:
             old_values = {now: before for before, now in VALUES.get(new, {}).items()}
-            found[old] = old_values.get(values[new], values[new])
-    return found
+            extended[old] = old_values.get(values[new], values[new])
+    return extended
 
 
 def link_rows(path: Path) -> None:

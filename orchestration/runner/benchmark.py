@@ -103,7 +103,7 @@ def begin(
     run_type: str = SWEEP,
     **more: object,
 ) -> Benchmark:
-    """Check the machine, ask for consent if the cluster exists, and create the run.
+    """Check the machine, ask for confirmation on an existing cluster, and create the run.
 
     Args:
         planned_trials: None if unknown.

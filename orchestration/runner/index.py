@@ -143,7 +143,7 @@ def find_runs(root: Path) -> list[ListedRun]:
             part == LATEST_NAME or part[0] == "." for part in folder.parts
         ):
             continue
-        known = {
+        listed_fields = {
             "folder": folder.as_posix().encode(errors="replace").decode(),
             "started_at": datetime.fromtimestamp(path.stat().st_mtime, UTC),
             "kind": kind,
@@ -152,16 +152,16 @@ def find_runs(root: Path) -> list[ListedRun]:
         }
         try:
             for fields in _read(path, kind):
-                msgspec.convert(known | fields, ListedRun)
-                known |= fields
+                msgspec.convert(listed_fields | fields, ListedRun)
+                listed_fields |= fields
         except _DAMAGED:
-            if "verdict" not in known and not _TIMESTAMP.match(folder.name):
+            if "verdict" not in listed_fields and not _TIMESTAMP.match(folder.name):
                 continue  # another program's file of that name
-            known |= {
+            listed_fields |= {
                 "verdict": "damaged",
                 "sentence": "The run's manifest or results cannot be read.",
             }
-        runs.append(msgspec.convert(known, ListedRun))
+        runs.append(msgspec.convert(listed_fields, ListedRun))
     return sorted(runs, key=lambda run: (run.started_at.timestamp(), run.folder), reverse=True)
 
 

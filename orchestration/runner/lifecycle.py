@@ -183,8 +183,8 @@ def _check_same_environment(path: Path, recorded: Mapping[str, Any]) -> None:
             lacks is unknown, not different.
     """
     current = {**machine(), **versions()}
-    known = sorted((current.keys() & recorded.keys()) - {"quorumeter"})
-    if changed := [name for name in known if recorded[name] != current[name]]:
+    comparable = sorted((current.keys() & recorded.keys()) - {"quorumeter"})
+    if changed := [name for name in comparable if recorded[name] != current[name]]:
         raise UsageError(
             f"{path} cannot be resumed because it was measured on another machine or with other "
             f"software versions (changed: {series(changed)}). Start a new run."

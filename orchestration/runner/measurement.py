@@ -82,7 +82,7 @@ class Measurement:
     """The trials of one run, from its clusters' start to their end.
 
     Args:
-        run: receives the rows, and what the nodes report of themselves.
+        run: receives the rows, and the settings that the nodes report.
         clusters: started and stopped here.
         run_trial: the load generator.
         held: defers a stop signal while the clusters are stopped.
@@ -163,7 +163,7 @@ class Measurement:
         self.progress.trial_set_aside(trial, row)
 
     def check_leader(self) -> None:
-        """Raise `ClusterError` if the leader is gone after the last trial."""
+        """Raise `ClusterError` if the leader is down after the last trial."""
         try:
             self._clusters.used.check()
         except ClusterError as problem:

@@ -70,7 +70,7 @@ class RunType(Generic[Records, Summary]):
     def write(self, run_dir: Path) -> Report[Summary]:
         """Write all files that a reader of the run gets, into its folder.
 
-        Every file is replaced atomically, so an interrupted report leaves no half file.
+        Every file is replaced atomically, so an interrupted report leaves no partial file.
         """
         records = self.read(run_dir)
         summary = self.summarise(records)

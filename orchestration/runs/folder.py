@@ -35,7 +35,7 @@ SCHEMA = 2
 # This file marks a folder that quorumeter made, and may remove.
 _OWN_MARK = ".quorumeter"
 _VIOLATED = "violated_data"
-# For how many clusters that broke a promise the data are kept, which may be large.
+# How many clusters that violated a guarantee keep their data, which may be large.
 MOST_VIOLATED: Final = 3
 
 
@@ -86,7 +86,7 @@ class RunFolder:
             shutil.rmtree(self.node_data, ignore_errors=True)
 
     def keep_node_data(self, cluster: str) -> str:
-        """Keep the data of a cluster that broke a promise, for an investigation.
+        """Keep the data of a cluster that violated a guarantee, for an investigation.
 
         Of all runs of this scenario, only the newest `MOST_VIOLATED` clusters keep their data.
 
@@ -96,14 +96,14 @@ class RunFolder:
         data = self.node_data / cluster
         if not data.is_dir() or not any(data.iterdir()):  # other engines remove theirs
             return ""
-        kept = self.path / _VIOLATED / cluster
-        kept.parent.mkdir(exist_ok=True)
-        data.rename(kept)
-        known = self.path.parent.glob(f"*/{_VIOLATED}/*")
-        newest = sorted(known, key=lambda path: path.stat().st_mtime_ns, reverse=True)
+        destination = self.path / _VIOLATED / cluster
+        destination.parent.mkdir(exist_ok=True)
+        data.rename(destination)
+        saved = self.path.parent.glob(f"*/{_VIOLATED}/*")
+        newest = sorted(saved, key=lambda path: path.stat().st_mtime_ns, reverse=True)
         for old in newest[MOST_VIOLATED:]:
             shutil.rmtree(old, ignore_errors=True)
-        return kept.relative_to(self.path).as_posix()
+        return destination.relative_to(self.path).as_posix()
 
     @property
     def owns_node_data(self) -> bool:
@@ -137,7 +137,7 @@ def timestamp(now: datetime) -> str:
 def run_type_name(run_dir: Path) -> str:
     """Return the type of the run in a folder; "sweep" if its manifest names none.
 
-    In the first version, a search for the highest rate had an objective instead.
+    In the first version, a saturate run had an objective instead.
     """
     try:
         manifest = msgspec.json.decode((run_dir / "manifest.json").read_bytes(), type=dict)
@@ -299,7 +299,7 @@ def _rows(trial: Path) -> list[TimelineRow]:
 
 
 def to_json(value: object) -> bytes:
-    """Serialise; values without a JSON form become text."""
+    """Serialize; values without a JSON form become text."""
     plain = msgspec.json.decode(msgspec.json.encode(value, enc_hook=str))
     text = msgspec.json.encode(renamed.with_old_names_within(plain))
     return msgspec.json.format(text, indent=2) + b"\n"

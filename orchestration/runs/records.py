@@ -24,7 +24,7 @@ from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
 
-# From best to worst: a cell has the stamp of its worst trial.
+# From best to worst: a configuration has the status of its worst trial.
 TrialStatus = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
 WRITE = "write"
 OPERATIONS = (WRITE, "read", "scan", "read_modify_write", "delete")
@@ -45,7 +45,7 @@ class TrialLatency(msgspec.Struct, frozen=True):
 
 
 class OperationRow(msgspec.Struct, frozen=True):
-    """One operation's share of a trial: successes, errors by code, encoded histograms in ns."""
+    """One operation's results in a trial: successes, errors by code, encoded histograms in ns."""
 
     ok: int = 0
     errors: dict[str, int] = {}
@@ -74,7 +74,7 @@ class MachineUse(msgspec.Struct, frozen=True):
 
 
 class ConfigurationKey(msgspec.Struct, frozen=True):
-    """What the trials of a cell have in common, within a run and from run to run."""
+    """What the trials of a configuration have in common, within a run and from run to run."""
 
     scenario: str
     ack: str
@@ -91,10 +91,10 @@ class ConfigurationKey(msgspec.Struct, frozen=True):
 
 
 class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One line of ``trials.jsonl``: one trial of one cell.
+    """One line of ``trials.jsonl``: one trial of one configuration.
 
     Attributes:
-        ack: Empty in a run with only one kind, which is in its manifest.
+        ack: Empty in a run with only one level, which is in its manifest.
         rate: None for a closed loop of `users`.
         delay_ms: None for an existing cluster that kept its own delays.
         measured_s: None in runs of versions that did not record it.
@@ -181,10 +181,10 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def headline_ok(self) -> int:
         """Successes of the `operation` after warm-up."""
-        found = self.operations.get(self.operation)
-        if found is None:
+        counts = self.operations.get(self.operation)
+        if counts is None:
             return 0 if self.operations else self.samples
-        return found.ok
+        return counts.ok
 
 
 class Settings(msgspec.Struct, frozen=True):
@@ -297,7 +297,7 @@ class Run(msgspec.Struct, frozen=True):
     manifest: Manifest
     rows: list[TrialRow]
     lost_line: bool = False
-    """Whether the last line of ``trials.jsonl`` was cut off when written, and is left out."""
+    """Whether the last line of ``trials.jsonl`` was truncated, and is therefore ignored."""
     set_aside: list[TrialRow] = []
     """Burn-ins, and attempts that were repeated: nothing is computed from them."""
     timeline: list[TrialSecond] = []
@@ -318,8 +318,8 @@ def read_run(run_dir: Path) -> Run:
     """Return the run in this folder; without ``trials.jsonl`` it has no rows.
 
     Raises:
-        UnreadableRunError: There is no manifest, or a file is unreadable, damaged (except for a cut
-            off last line), or of a newer schema.
+        UnreadableRunError: There is no manifest, or a file is unreadable, damaged (except for a
+            truncated last line), or of a newer schema.
     """
     try:
         manifest = msgspec.convert(read_manifest(run_dir), Manifest)
@@ -345,7 +345,7 @@ def read_run(run_dir: Path) -> Run:
 
 
 def _read_timeline(path: Path) -> list[TrialSecond]:
-    """No figure comes from this file: if it is missing or damaged, a report only lacks a chart."""
+    """No result depends on this file: if it is missing or damaged, a report only lacks a chart."""
     try:
         with path.open(encoding="utf-8-sig", newline="") as file:
             return [msgspec.convert(row, TrialSecond, strict=False) for row in csv.DictReader(file)]

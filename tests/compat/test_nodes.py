@@ -34,8 +34,8 @@ LOG_ENTRIES = 20
 
 def led_by(cluster, node):
     """The same nodes, of which another one leads."""
-    others = [one for one in cluster.nodes.values() if one is not node]
-    nodes = {"leader": node} | {f"follower{i}": one for i, one in enumerate(others, 1)}
+    others = [other for other in cluster.nodes.values() if other is not node]
+    nodes = {"leader": node} | {f"follower{i}": other for i, other in enumerate(others, 1)}
     return replace(cluster, nodes=nodes)
 
 
@@ -53,8 +53,8 @@ def wait_equal(cluster):
 
     def digests():
         own = [cluster.client.get(f"{node.url}/digest").json() for node in cluster.nodes.values()]
-        told = cluster.client.get(f"{cluster.leader.url}/admin/digests").json().values()
-        return {json.dumps(one["buckets"]) for one in (*own, *told)}
+        reported = cluster.client.get(f"{cluster.leader.url}/admin/digests").json().values()
+        return {json.dumps(digest["buckets"]) for digest in (*own, *reported)}
 
     wait_until(lambda: len(digests()) == 1, "all nodes hold the same")
 
@@ -130,15 +130,17 @@ class Writers:
         """Lets them write for as long as the block lasts."""
         stopped, before = threading.Event(), len(self.times_s)
         with ThreadPoolExecutor(WRITERS) as pool:
-            done = [pool.submit(self._run, f"load-{one}", stopped) for one in range(WRITERS)]
+            futures = [
+                pool.submit(self._run, f"load-{number}", stopped) for number in range(WRITERS)
+            ]
             try:
                 yield
             finally:
                 stopped.set()
-        for one in done:
-            one.result()
+        for future in futures:
+            future.result()
         times_s = sorted(self.times_s[before:])
-        self.pauses_s.append(max(later - one for one, later in pairwise(times_s)))
+        self.pauses_s.append(max(later - earlier for earlier, later in pairwise(times_s)))
 
     def _run(self, name, stopped):
         urls = cycle(self.urls)

@@ -44,13 +44,13 @@ def loads(leader_url, tmp_path_factory):
         "b25db94": "-f erase.py,heard.py --rate 100 --duration 0.5 --keys 50 --key-choice hotset",
         "7f12491": "-f erase.py,swap.py --rate 0 --users 2 --spawn-rate 2 --record-count 1",
     }
-    given = ("--headless", "--only-summary", "--host", leader_url, "--warmup", "0")
+    common_options = ("--headless", "--only-summary", "--host", leader_url, "--warmup", "0")
     with ExitStack() as ended:
         started = {}
         for version, options in chosen.items():
             results = ("--results-dir", str(folder / version))
             started[version] = process = subprocess.Popen(
-                [sys.executable, "-m", "locust", *options.split(), *given, *results],
+                [sys.executable, "-m", "locust", *options.split(), *common_options, *results],
                 cwd=HERE / version,
                 env={**os.environ, "HEARD": str(folder / "heard")},
                 stdout=subprocess.PIPE,
@@ -71,27 +71,27 @@ def loads(leader_url, tmp_path_factory):
 
 
 def test_the_workload_of_the_oldest_page_runs(loads):
-    done = loads["b25db94"]
-    assert done.code == 0, done.said
-    errors = {name: one.errors for name, one in done.operations.items()}
+    load = loads["b25db94"]
+    assert load.code == 0, load.said
+    errors = {name: operation.errors for name, operation in load.operations.items()}
     assert errors == {"write": {}, "delete": {}}
-    assert sum(one.ok for one in done.operations.values()) == 50
+    assert sum(operation.ok for operation in load.operations.values()) == 50
 
 
 def test_a_listener_hears_of_each_request(loads):
-    told = [json.loads(line) for line in loads["b25db94"].heard.read_text().splitlines()]
-    assert len(told) == 50
-    for _, *others in told:
+    events = [json.loads(line) for line in loads["b25db94"].heard.read_text().splitlines()]
+    assert len(events) == 50
+    for _, *others in events:
         assert others == ["key-value store", True, 0, None, {"requests": 1}]
 
 
 def test_operations_and_steps_run_until_a_mistake_ends_locust(loads):
-    done = loads["7f12491"]
-    assert done.code == 1, done.said
-    assert "ValueError('the key is gone')" in done.said
-    assert done.operations["delete"].ok
-    assert done.operations["swap"].ok
-    assert not any(one.errors for one in done.operations.values())
+    load = loads["7f12491"]
+    assert load.code == 1, load.said
+    assert "ValueError('the key is gone')" in load.said
+    assert load.operations["delete"].ok
+    assert load.operations["swap"].ok
+    assert not any(operation.errors for operation in load.operations.values())
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_a_command_line_is_carried_out_with_a_line_on_what_is_other(
     assert told in printed.err
     plan = json.loads(printed.out)
     if "--k" in typed:
-        assert {one["k"] for one in plan["trials"]} == {0}
+        assert {trial["k"] for trial in plan["trials"]} == {0}
     if "--durable" in typed:
         assert plan["scenario"]["acks"] == ["fsync"]
 
@@ -126,12 +126,14 @@ def test_every_option_is_there_with_its_values(version):
     for line in (HERE / version / "options.txt").read_text().splitlines():
         name, option, *values = line.split()
         command = cli if name == "quorumeter" else cli.commands[name]
-        found = {word: param for param in command.params for word in param.opts} | {"--help": None}
+        parameters = {word: param for param in command.params for word in param.opts} | {
+            "--help": None
+        }
         typed = [f"{option}={value}" for value in values] or [option]
-        for word in renamed.arguments(typed, found, {}):
+        for word in renamed.arguments(typed, parameters, {}):
             today, _, value = word.partition("=")
-            assert today in found, line
-            assert not values or value in found[today].type.choices, line
+            assert today in parameters, line
+            assert not values or value in parameters[today].type.choices, line
 
 
 def test_every_session_of_nox_is_there():

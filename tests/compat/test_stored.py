@@ -20,6 +20,7 @@ from typing import Any
 
 import psutil
 import pytest
+from tests.orchestration.commands.test_old_runs import measure_nothing
 
 from orchestration.cli.main import run
 from orchestration.commands.chaos import command as chaos
@@ -29,7 +30,6 @@ from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, wait_until
-from tests.orchestration.commands.test_before import measure_nothing
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 
@@ -128,8 +128,8 @@ def kept(stored, tmp_path, monkeypatch):
 @pytest.mark.extended  # it starts nodes of that version
 def test_a_kept_cluster_goes_on(kept, capsys):
     """It is found, compared, led by another node after a loss, and ended."""
-    found = printed(capsys, "status")
-    assert [node["node_id"] for node in found["nodes"]] == ["leader", "follower1", "follower2"]
+    reported = printed(capsys, "status")
+    assert [node["node_id"] for node in reported["nodes"]] == ["leader", "follower1", "follower2"]
     assert printed(capsys, "parity")["status"] == "match"
     assert run(["up"]) == 2
     assert "A cluster runs already" in capsys.readouterr().err
@@ -165,9 +165,9 @@ def test_a_report_keeps_what_a_sweep_has_found(stored, capsys):
     folder = run_in(stored / "finished")
     before = json.loads((folder / "summary.json").read_text())
     (status,) = (threshold["status"] for threshold in before["thresholds"])
-    found = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
-    assert [threshold["status"] for threshold in found["thresholds"]] == [status]
-    old, new = before["cells"][-1], found["cells"][-1]
+    reported = printed(capsys, "report", folder, code={"passed": 0, "unknown": 2}[status])
+    assert [threshold["status"] for threshold in reported["thresholds"]] == [status]
+    old, new = before["cells"][-1], reported["cells"][-1]
     for name, value in old["response_ms"].items():
         assert name == "ci95" or new["response_ms"][name] == pytest.approx(value)
     for name in ("writes", "difference_ms", "over_memory_ms"):
@@ -180,9 +180,9 @@ def test_a_report_keeps_what_a_search_has_found(stored, capsys):
     """The rate that each k sustains."""
     folder = run_in(stored / "saturate")
     before = json.loads((folder / "saturation.json").read_text())
-    found = printed(capsys, "report", folder)
-    assert found["sentence"].split("; ")[1:] == before["sentence"].split("; ")[1:]
-    for old, new in zip(before["results"], found["results"], strict=True):
+    reported = printed(capsys, "report", folder)
+    assert reported["sentence"].split("; ")[1:] == before["sentence"].split("; ")[1:]
+    for old, new in zip(before["results"], reported["results"], strict=True):
         for name in ("found", "rate", "confirmed", "next_rate", "trials"):
             assert new[name] == old[name], name
 
@@ -219,8 +219,8 @@ def here_and_now(folder):
     path = folder / "manifest.json"
     manifest = json.loads(path.read_text())
     for part, now in (("machine", machine()), ("versions", versions())):
-        known = manifest[part].keys() - {"quorumeter"}
-        manifest[part] |= {name: now[name] for name in known & now.keys()}
+        recorded = manifest[part].keys() - {"quorumeter"}
+        manifest[part] |= {name: now[name] for name in recorded & now.keys()}
     path.write_text(json.dumps(manifest))
 
 
@@ -230,7 +230,9 @@ def test_a_chaos_run_is_resumed_with_its_plan(tmp_path, monkeypatch):
     before = json.loads((folder / "manifest.json").read_text())
     started = []
     monkeypatch.setattr(chaos, "_check_engine", lambda _: None)
-    monkeypatch.setattr(chaos, "_on_cluster", lambda cluster_run, *_: started.append(cluster_run))
+    monkeypatch.setattr(
+        chaos, "_run_on_cluster", lambda cluster_run, *_: started.append(cluster_run)
+    )
     assert run(["chaos", "--resume", str(folder), "--kills", "1", "--quiet"]) == 1
     specs = {cluster_run.plan.cluster for cluster_run in started}
     assert [(spec.engine, spec.ack, spec.delay_ms) for spec in specs] == [
@@ -251,9 +253,9 @@ def test_a_stopped_sweep_is_finished_or_says_why_not(stored, monkeypatch, capsys
         return
     measured = measure_nothing(monkeypatch)
     has_busy_trial = stored.name == "7f12491"
-    found = printed(capsys, "sweep", "--resume", folder, code=2 if has_busy_trial else 0)
+    reported = printed(capsys, "sweep", "--resume", folder, code=2 if has_busy_trial else 0)
     assert measured == [(2, 1)]
-    assert (found["status"], found["trials_done"]) == ("complete", 3)
+    assert (reported["status"], reported["trials_done"]) == ("complete", 3)
 
 
 @pytest.mark.parametrize("has_runs", [True, False])
@@ -264,13 +266,13 @@ def test_a_noise_floor_is_used(stored, capsys, *, has_runs):
     if not has_runs:
         runs = shutil.move(root / "calibration", stored / "elsewhere")
         base, new = (Path(runs) / path.relative_to(root / "calibration") for path in (base, new))
-    found = printed(capsys, "compare", base, new, "--noise", root / "noise_floor.json")
-    (cell,) = found["cells"]
+    comparison = printed(capsys, "compare", base, new, "--noise", root / "noise_floor.json")
+    (cell,) = comparison["cells"]
     sources = {name: figure["floor_source"] for name, figure in cell["figures"].items()}
     assert sources["mean"] == "calibrated"
     assert "assumed" not in sources.values()
-    told = json.loads((stored / "compared" / "comparison.json").read_text())
-    words = {figure["verdict"] for figure in told["cells"][0]["figures"].values()}
+    expected = json.loads((stored / "compared" / "comparison.json").read_text())
+    words = {figure["verdict"] for figure in expected["cells"][0]["figures"].values()}
     assert words <= {"no change", "within noise", "unclear", "unknown"}
 
 
@@ -289,9 +291,9 @@ def test_no_change_is_not_claimed_without_a_margin_that_is_met(stored, capsys):
 
 def test_a_plan_has_the_old_names(stored, capsys):
     """Of a scenario file in that version's words, which are understood."""
-    found = printed(capsys, "sweep", "--dry-run", "--scenario", stored / "scenario.toml")
-    assert found["cells"] == found["trials"]
-    settings = found["scenario"]
+    plan = printed(capsys, "sweep", "--dry-run", "--scenario", stored / "scenario.toml")
+    assert plan["cells"] == plan["trials"]
+    settings = plan["scenario"]
     assert (settings["keys"], settings["key_choice"]) == (500, "hotset")
     assert (settings["record_count"], settings["request_distribution"]) == (500, "hotspot")
     assert settings["total_writes"] == settings["total_requests"]

@@ -1,1 +1,1 @@
-"""What each write quorum costs, and what it buys, on one page."""
+"""Recommends a write quorum from its measured latency, data loss and throughput."""

@@ -22,7 +22,7 @@ from orchestration.commands.advise.results import (
     Conditions,
     advise,
     name_of,
-    special_of,
+    unusual_options,
 )
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.chaos.results import summarise
@@ -74,54 +74,54 @@ def run(
     """Join the runs, write the page, print it, and return the exit code.
 
     Args:
-        runs: Folders of sweeps, runs with faults, and searches; without any the newest of each
-            engine below the root.
+        runs: Folders of sweep, chaos and saturate runs. If empty, the newest runs of each engine
+            below the root are used.
         root: Folder of all runs; receives the page.
     """
     (sweeps, losses, searches, folders), skipped = (_read(runs), {}) if runs else _newest(root)
     if not is_quiet:
         _print_skipped(skipped)
     if not sweeps or not losses:
-        lacking = " and ".join(
+        missing = " and ".join(
             ["`quorumeter sweep`"] * (not sweeps) + ["`quorumeter chaos`"] * (not losses)
         )
         raise UsageError(
-            f"Advice requires a latency measurement and a failover test. Run {lacking} first, or "
+            f"Advice requires a latency measurement and a failover test. Run {missing} first, or "
             "pass the folders of existing runs."
         )
     advice = advise(sweeps, losses, conditions, searches, folders)
-    own = join(["quorumeter", *sys.argv[1:]])
-    advice = replace(advice, commands=[*advice.commands, own])
+    own_command = join(["quorumeter", *sys.argv[1:]])
+    advice = replace(advice, commands=[*advice.commands, own_command])
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
     page = document(advice, _footnote(sweeps))
     report_page(root / FOLDER, "advice.json", advice, page, output)
     if not is_quiet and advice.chosen:
         print_note(f"Memo for a pull request: {root / FOLDER / 'summary.md'}")
-    code = _code(advice)
+    code = _exit_code(advice)
     if code is not ExitCode.OK:
         tell(report.sentence(advice))
     return code
 
 
-def _typed(path: Path) -> str:
-    """Return a path as the user can type it here."""
+def _shell_path(path: Path) -> str:
+    """Return a path quoted for a shell, relative to the working directory if it is inside it."""
     path, here = path.resolve(), Path.cwd()
     return quote(str(path.relative_to(here) if path.is_relative_to(here) else path))
 
 
 def _footnote(sweeps: Sequence[Run]) -> str:
-    """The conditions of latencies: in full for one engine, a line each for several."""
+    """Return the measurement conditions: in full for one engine, or one line per engine."""
     notes = {name_of(run): wording.footnote(run) for run in sweeps if run.rows}
     if len(notes) == 1:
         return f"Conditions of the latency results: {next(iter(notes.values()))}"
     return "\n".join(f"{name}: {note.splitlines()[0]}" for name, note in notes.items())
 
 
-def _code(advice: Advice) -> ExitCode:
+def _exit_code(advice: Advice) -> ExitCode:
     if advice.chosen:
         # Without requirements, the advice has to include what the chosen k costs.
-        is_whole = all(option.added_ms is not None for option in advice.chosen_options)
-        return ExitCode.OK if is_whole or advice.conditions.requirements else ExitCode.UNKNOWN
+        is_complete = all(option.added_ms is not None for option in advice.chosen_options)
+        return ExitCode.OK if is_complete or advice.conditions.requirements else ExitCode.UNKNOWN
     return ExitCode.UNKNOWN if advice.is_open else ExitCode.BREACHED
 
 
@@ -141,16 +141,16 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
     for path, search in searches.items():
         obstacles[path] = (
             _why_incomplete(search.run)
-            or "its workload has reads" * (not _is_of_writes(search))
+            or "its workload has reads" * (not _is_write_only(search))
             or _why_unfit(clusters_of_benchmark(search.run), references, ("--followers",))
             or _keep_newest(used_searches, name_of(search.run), search)
         )
 
     used_losses: dict[tuple[str, int], ChaosSummary] = {}
     for path, summary in losses.items():
-        clusters, special = clusters_of_chaos(summary), special_of(summary)
+        clusters, unusual = clusters_of_chaos(summary), unusual_options(summary)
         obstacles[path] = _why_unfit(clusters, references, ("--followers", "--ack")) or (
-            special and f"it used unusual faults ({special})"
+            unusual and f"it used unusual faults ({unusual})"
         )
         if not obstacles[path]:
             references[summary.engine] = clusters  # older chaos runs must match this one
@@ -167,11 +167,11 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
         path, newest = next(iter(losses.items()))
         chosen_losses, obstacles[path] = [newest], ""
 
-    folders = {summary.run: _typed(path) for path, summary in losses.items()}
+    folders = {summary.run: _shell_path(path) for path, summary in losses.items()}
     runs = Runs(
         [*used_sweeps.values()][::-1], chosen_losses, [*used_searches.values()][::-1], folders
     )
-    return runs, {_typed(path): why for path, why in obstacles.items() if why}
+    return runs, {_shell_path(path): why for path, why in obstacles.items() if why}
 
 
 def _read_all(root: Path) -> StoredRuns:
@@ -198,9 +198,9 @@ def _read_all(root: Path) -> StoredRuns:
     return StoredRuns(sweeps, searches, losses, obstacles)
 
 
-def _keep_newest(kept: dict[Key, Value], key: Key, value: Value) -> str:
-    """Keep a value unless a newer one is there already; return why it was not kept."""
-    return "" if kept.setdefault(key, value) is value else SUPERSEDED
+def _keep_newest(newest: dict[Key, Value], key: Key, value: Value) -> str:
+    """Store a value unless the key already has a newer one; return why it was not stored."""
+    return "" if newest.setdefault(key, value) is value else SUPERSEDED
 
 
 def _why_unfit(
@@ -235,7 +235,7 @@ def _print_skipped(reasons: Mapping[str, str]) -> None:
         print_note(f"Skipped {runs}: {SUPERSEDED}.")
 
 
-def _is_of_writes(search: SearchRun) -> bool:
+def _is_write_only(search: SearchRun) -> bool:
     return search.run.manifest.scenario.get("workload", "") in WRITES_ONLY
 
 
@@ -248,9 +248,9 @@ def _read(runs: Sequence[Path]) -> Runs:
         run_type = folder.run_type_name(path)
         if run_type == folder.CHAOS:
             summary = summarise(chaos_results.read(path))
-            _check_other(summary, losses, path)
+            _check_no_overlap(summary, losses, path)
             losses.append(summary)
-            folders[summary.run] = _typed(path)
+            folders[summary.run] = _shell_path(path)
         elif run_type == folder.SWEEP:
             sweep = read_run(path)
             if sweeps.setdefault(name_of(sweep), sweep) is not sweep:
@@ -259,7 +259,7 @@ def _read(runs: Sequence[Path]) -> Runs:
                 )
         elif run_type == folder.SATURATE:
             search = read_search(path)
-            if not _is_of_writes(search):
+            if not _is_write_only(search):
                 raise UsageError(
                     f"{path} measured a workload with reads, but advice requires write throughput. "
                     "Run `quorumeter saturate --workload writes`."
@@ -276,12 +276,15 @@ def _read(runs: Sequence[Path]) -> Runs:
     return Runs([*sweeps.values()], losses, [*searches.values()], folders)
 
 
-def _check_other(new: ChaosSummary, known: Sequence[ChaosSummary], path: Path) -> None:
-    """Check that two runs with faults have no write quorum in common."""
+def _check_no_overlap(new: ChaosSummary, earlier: Sequence[ChaosSummary], path: Path) -> None:
+    """Check that two chaos runs have no write quorum in common."""
     ks = {
-        outcome.k for summary in known if summary.engine == new.engine for outcome in summary.goods
+        outcome.k
+        for summary in earlier
+        if summary.engine == new.engine
+        for outcome in summary.goods
     }
-    if again := sorted(outcome.k for outcome in new.goods if outcome.k in ks):
+    if duplicate_ks := sorted(outcome.k for outcome in new.goods if outcome.k in ks):
         raise UsageError(
-            f"{path} is a second chaos run of {new.engine} at k={again[0]}. Pass only one."
+            f"{path} is a second chaos run of {new.engine} at k={duplicate_ks[0]}. Pass only one."
         )

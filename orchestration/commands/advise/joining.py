@@ -96,7 +96,7 @@ def mismatches(run: RunClusters, reference: RunClusters) -> list[Mismatch]:
 def join(runs: Sequence[RunClusters]) -> Join:
     """Compare each run with the first chaos run of its engine, or else with its first run.
 
-    A sweep or search with another acknowledgment level is only warned of: the advice ignores it.
+    A sweep or search with another acknowledgment level is ignored, with a warning.
 
     Raises:
         UsageError: Runs of one engine differ in followers, or chaos runs in their level.

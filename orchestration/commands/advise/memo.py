@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from orchestration.engines.runbook import Runbook, Step
 
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
-SURE_SHARE = 0.05
+TIGHT_LOSS_BOUND = 0.05
 FAULT_NAMES = {
     "crash": "a crash",
     "isolate": "a network partition",
@@ -75,8 +75,8 @@ def sections(option: Option, advice: Advice) -> list[Section]:
         passages = [Passage(text) for text in texts if text]
         return Section(heading=prefix + heading, passages=passages, is_on_console=is_on_console)
 
-    def steps(heading: str, of: Iterable[Step], **flags: bool) -> Section:
-        passages = [Passage(step.text, step.code, step.language) for step in of]
+    def steps(heading: str, runbook_steps: Iterable[Step], **flags: bool) -> Section:
+        passages = [Passage(step.text, step.code, step.language) for step in runbook_steps]
         return Section(heading=prefix + heading, passages=passages, **flags)
 
     parts = [
@@ -117,8 +117,8 @@ def reasons(option: Option, advice: Advice) -> str:
         )
     if policy.wait.among:
         sentences.append(f"Only {plural(engine.follower_noun)} in other zones count.")
-    priced = _priced_as(option, advice, policy)
-    cost = priced.price.cost_ms if priced and priced.price else None
+    equivalent = _option_with_same_latency(option, advice, policy)
+    cost = equivalent.price.cost_ms if equivalent and equivalent.price else None
     if cost is not None and cost.p50 is not None:
         about = "about " * bool(policy.wait.among)
         sentences.append(
@@ -129,7 +129,7 @@ def reasons(option: Option, advice: Advice) -> str:
             "Its added latency is not known, because the sweep has no valid latency for it. "
             "Run `quorumeter sweep` again."
         )
-    return " ".join([*sentences, *_losses_seen(option), *_blocking_zones(policy)])
+    return " ".join([*sentences, *_observed_losses(option), *_blocking_zones(policy)])
 
 
 def _measured_ack(option: Option) -> str:
@@ -168,7 +168,7 @@ def _weaker_runs(
 # --- latency --------------------------------------------------------------------------------------
 
 
-def _priced_as(option: Option, advice: Advice, policy: Policy) -> Option | None:
+def _option_with_same_latency(option: Option, advice: Advice, policy: Policy) -> Option | None:
     """Return the measured option that takes as long as the policy.
 
     To wait for k followers in other zones takes as long as to wait for those k and all nearer ones.
@@ -191,16 +191,16 @@ def has_p99_baseline(option: Option, advice: Advice) -> bool:
 
 
 def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
-    priced = _priced_as(option, advice, policy)
-    cost = priced.price.cost_ms if priced and priced.price else None
+    equivalent = _option_with_same_latency(option, advice, policy)
+    cost = equivalent.price.cost_ms if equivalent and equivalent.price else None
     p50, p99 = (cost.estimate(name) if cost else None for name in ("p50", "p99"))
-    if priced is None or cost is None or p50 is None:
+    if equivalent is None or cost is None or p50 is None:
         yield "The added latency is not known. It requires a valid sweep of this k and of k=0."
         return
-    if priced.k != option.k:
-        yield f"The results are those of k={priced.k}, which also waits for another zone."
+    if equivalent.k != option.k:
+        yield f"The results are those of k={equivalent.k}, which also waits for another zone."
     yield f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
-    if not has_p99_baseline(priced, advice):
+    if not has_p99_baseline(equivalent, advice):
         yield (
             "The change in p99 latency is not known: the sweep has no valid p99 at "
             f"k={cost.against}."
@@ -240,10 +240,10 @@ def _guarantees(policy: Policy) -> Iterator[str]:
         )
         return
     others = guarantees(policy.layout, policy.k).failures_without_loss - 1
-    further = f" together with {_followers(policy, others)}" * (others > 0)
+    with_followers = f" together with {_followers(policy, others)}" * (others > 0)
     yield (
         f"Every acknowledged write is on the {leader} and at least {_followers(policy, policy.k)}, "
-        f"so it survives the failure of the {leader}{further}."
+        f"so it survives the failure of the {leader}{with_followers}."
     )
     if not policy.zones:
         yield (
@@ -263,37 +263,43 @@ def _guarantees(policy: Policy) -> Iterator[str]:
         yield f"That no longer holds after a failover to {series(exposed, 'or')}."
 
 
-def _losses_seen(option: Option) -> list[str]:
-    goods = option.goods
-    if goods is None or not goods.faults:
+def _observed_losses(option: Option) -> list[str]:
+    outcome = option.goods
+    if outcome is None or not outcome.faults:
         return []
-    highest = loss_bound(goods)
+    highest = loss_bound(outcome)
     if highest is None:
         return ["In testing, writes were lost that could not be attributed to a failover."]
     # At k=0 the bound holds for the links of this run only.
     bound = f" (95% upper bound: {share(highest)} per failover)" * (option.k > 0)
-    return [f"In testing, {goods.losing} of {count(goods.faults, 'failover')} lost data{bound}."]
+    return [
+        f"In testing, {outcome.losing} of {count(outcome.faults, 'failover')} lost data{bound}."
+    ]
 
 
 def _tested(option: Option) -> Iterator[str]:
-    goods = option.goods
-    if goods is None or not goods.faults:
+    outcome = option.goods
+    if outcome is None or not outcome.faults:
         return
-    yield from _losses_seen(option)
-    if zone := goods.outages.get("zone"):
-        losing = len(goods.lost_by_fault.get("zone", ()))
+    yield from _observed_losses(option)
+    if zone := outcome.outages.get("zone"):
+        losing = len(outcome.lost_by_fault.get("zone", ()))
         yield f"Of these, {zone.faults} followed a zone failure, and {losing} of those lost data."
-    if goods.idle:
+    if outcome.idle:
         yield (
-            f"The total omits {count(goods.idle, 'fault')} that occurred while no write was in "
+            f"The total omits {count(outcome.idle, 'fault')} that occurred while no write was in "
             "progress, because counting such easy cases would understate the risk."
         )
-    if goods.forced:
+    if outcome.forced:
         yield (
-            f"{goods.forced} of the promotions had to be forced, because no reachable node was "
+            f"{outcome.forced} of the promotions had to be forced, because no reachable node was "
             "guaranteed to have every acknowledged write."
         )
-    if option.k and not goods.losing and (goods.losing_share_at_most or 0) >= SURE_SHARE + 0.005:
+    if (
+        option.k
+        and not outcome.losing
+        and (outcome.losing_share_at_most or 0) >= TIGHT_LOSS_BOUND + 0.005
+    ):
         yield f"To tighten the bound, run {resume_command(option.folder, 60)}."
 
 
@@ -301,19 +307,19 @@ def _tested(option: Option) -> Iterator[str]:
 
 
 def _downtime(option: Option, policy: Policy, runbook: Runbook) -> Iterator[str]:
-    goods, engine = option.goods, policy.engine
-    if goods is None or not goods.outages:
+    outcome, engine = option.goods, policy.engine
+    if outcome is None or not outcome.outages:
         yield "No failover was measured."
         return
     names = {
         fault: FAULT_NAMES.get(fault, fault).format(follower=engine.follower_noun)
-        for fault in goods.outages
+        for fault in outcome.outages
     }
-    blocked = [fault for fault, outage in goods.outages.items() if outage.blocked]
+    blocked = [fault for fault, outage in outcome.outages.items() if outage.blocked]
     medians = [
-        f"{goods.outage_in_words(fault)} after {names[fault]}"
-        for fault in goods.outages
-        if fault not in blocked and not goods.is_split_brain(fault)
+        f"{outcome.outage_in_words(fault)} after {names[fault]}"
+        for fault in outcome.outages
+        if fault not in blocked and not outcome.is_split_brain(fault)
     ]
     if medians:
         yield f"Median write downtime was {series(medians)}."

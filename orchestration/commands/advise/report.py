@@ -161,11 +161,13 @@ def _judgement(advice: Advice) -> Judgement:
         return Judgement(
             " and ".join(requirement.text for requirement in requirements), "yes", "good"
         )
-    taken = [option.goods for option in advice.chosen_options if option.goods is not None]
-    faults = min(outcome.faults for outcome in taken)
-    is_sure = all((outcome.losing_share_at_most or 0.0) <= memo.SURE_SHARE for outcome in taken)
+    outcomes = [option.goods for option in advice.chosen_options if option.goods is not None]
+    faults = min(outcome.faults for outcome in outcomes)
+    is_bound_tight = all(
+        (outcome.losing_share_at_most or 0.0) <= memo.TIGHT_LOSS_BOUND for outcome in outcomes
+    )
     return Judgement(
-        "Failovers with data loss", f"0 of {faults}", "good" if is_sure else "doubtful"
+        "Failovers with data loss", f"0 of {faults}", "good" if is_bound_tight else "doubtful"
     )
 
 
@@ -174,7 +176,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
     options = advice.options
     costs = [option.price.cost_ms if option.price else None for option in options]
     decimals = latency_decimals(cost.p50 for cost in costs if cost)
-    has_needs = advice.conditions.requirements or advice.rate_needed
+    has_requirements = advice.conditions.requirements or advice.rate_needed
     engines = [f"{option.engine} " * advice.has_several_engines for option in options]
     quorums = [
         f"{name}{option.k} of {option.followers}"
@@ -183,7 +185,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
     key = Column("k", quorums, is_key=True)
     evidence = [
         key,
-        _answers(options) if has_needs else _assessments(options),
+        _answers(options) if has_requirements else _assessments(options),
         Column("added p50 (ms)", [_added(option, "p50", decimals) for option in options]),
         Column("failovers with data loss", [_lost(option) for option in options]),
         Column("forced promotions", [_forced(option) for option in options]),
@@ -196,7 +198,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         key,
         *[Column("added p99 (ms)", added_p99)] * any(text != ABSENT for text in added_p99),
         words("writes lost", [_writes_lost(option) for option in options]),
-        words("write downtime", [_outage(option) for option in options]),
+        words("write downtime", [_downtime(option) for option in options]),
         Column(
             "max followers down",
             [
@@ -306,7 +308,7 @@ def _writes_lost(option: Option) -> str:
         return "unknown" if option.goods.lost else "none"
     scaled = " (scaled to your rate)" if option.is_scaled else ""
     by_fault = option.goods.lost_by_fault
-    if len(by_fault) < 2:  # noqa: PLR2004 - one kind, or a run that does not tell them apart
+    if len(by_fault) < 2:  # noqa: PLR2004 - one fault type, or a run without counts by type
         median, most = option.writes_lost
         return f"median {median:,.0f}, max {most:,.0f}{scaled}"
     scale = option.writes_lost[1] / max(map(max, by_fault.values()))
@@ -318,7 +320,7 @@ def _writes_lost(option: Option) -> str:
     return f"{'; '.join(texts)}{scaled}"
 
 
-def _outage(option: Option) -> str:
+def _downtime(option: Option) -> str:
     return (
         downtimes_in_words(option.goods, recorded_engine(option.engine))
         if option.goods
@@ -332,7 +334,7 @@ def _reasons(advice: Advice) -> list[Column]:
     rows: dict[tuple[str, str], list[int]] = {}
     for option in options:
         also = (
-            [_instead(option)]
+            [_describe_alternative(option)]
             if option.answer == MET and option.k != advice.chosen.get(option.engine)
             else []
         )
@@ -348,7 +350,7 @@ def _reasons(advice: Advice) -> list[Column]:
     ]
 
 
-def _instead(option: Option) -> str:
+def _describe_alternative(option: Option) -> str:
     """Return what this larger k would cost, and what it would add."""
     text = "also qualifies"
     if option.added_ms is not None:
@@ -370,7 +372,7 @@ def _instead(option: Option) -> str:
 # The chart: the risk that remains with each k, against the latency that it adds.
 
 PERCENT = 100.0
-# Labels overlap if their dots are this near: a share of the x axis, and percent on the y axis.
+# Labels overlap if their dots are this close: a fraction of the x axis, and percent on the y axis.
 NEAR = 0.15
 NEAR_PERCENT = 20.0
 
@@ -404,35 +406,45 @@ def _draw_panel(axes: Axes, options: Sequence[Option], chosen: int | None) -> No
     highest = max((option.added_ms or 0.0 for option in options if option.goods), default=0.0)
     labels: list[tuple[float, float]] = []
     for option in options:
-        outcome, at = option.goods, option.added_ms
-        if outcome is None or at is None or not outcome.faults:
+        outcome, added_ms = option.goods, option.added_ms
+        if outcome is None or added_ms is None or not outcome.faults:
             continue
         share = PERCENT * outcome.losing / outcome.faults
-        most = PERCENT * (outcome.losing_share_at_most or 0.0)
+        upper = PERCENT * (outcome.losing_share_at_most or 0.0)
         colour = (
             BLUE if option.k == chosen else VERMILLION if outcome.losing or outcome.forced else GREY
         )
-        axes.plot([at, at], [share, most], color=colour, lw=3, alpha=0.45, solid_capstyle="butt")
-        axes.plot([at], [share], "o", color=colour, ms=9, clip_on=False)
+        axes.plot(
+            [added_ms, added_ms],
+            [share, upper],
+            color=colour,
+            lw=3,
+            alpha=0.45,
+            solid_capstyle="butt",
+        )
+        axes.plot([added_ms], [share], "o", color=colour, ms=9, clip_on=False)
         label = f"k={option.k}"
         if outcome.forced:
             forced = PERCENT * outcome.forced / outcome.faults
-            axes.plot([at, at], [share, forced], color=colour, lw=1, ls=":")
-            axes.plot([at], [forced], "^", color=colour, ms=10, mfc="white", mew=2, clip_on=False)
-            most, label = max(most, forced), f"{label}: {forced:.0f}% forced"
-        # Labels that would overlap stand above one another.
+            axes.plot([added_ms, added_ms], [share, forced], color=colour, lw=1, ls=":")
+            axes.plot(
+                [added_ms], [forced], "^", color=colour, ms=10, mfc="white", mew=2, clip_on=False
+            )
+            upper, label = max(upper, forced), f"{label}: {forced:.0f}% forced"
+        # Labels that would overlap are stacked.
         near = [
             label_at
             for label_at in labels
-            if abs(label_at[0] - at) < NEAR * highest and abs(label_at[1] - most) < NEAR_PERCENT
+            if abs(label_at[0] - added_ms) < NEAR * highest
+            and abs(label_at[1] - upper) < NEAR_PERCENT
         ]
-        labels.append((at, most))
+        labels.append((added_ms, upper))
         axes.annotate(
             label,
-            (at, most),
+            (added_ms, upper),
             xytext=(0, 9 + 14 * len(near)),
             textcoords="offset points",
-            ha="left" if outcome.forced and at < NEAR * highest else "center",
+            ha="left" if outcome.forced and added_ms < NEAR * highest else "center",
             color=INK,
             size=12,
             weight="bold" if option.k == chosen else "normal",
@@ -447,7 +459,7 @@ def _draw_panel(axes: Axes, options: Sequence[Option], chosen: int | None) -> No
 
 
 ANSWERS: Final[Mapping[str, str]] = {MET: "yes", MISSED: "no", UNKNOWN: "not known"}
-# A lower bound below this share of the upper one is left out: "at most 0.1", not "0.0004 to 0.1".
+# A lower bound below this fraction of the upper one is omitted: "at most 0.1", not "0.0004 to 0.1".
 LEAST_SHOWN: Final = 0.005
 
 

@@ -1,4 +1,4 @@
-"""Cost, losses and highest rate of each write quorum, and whether they meet the requirements.
+"""Latency, data loss and throughput of each write quorum, checked against the requirements.
 
 docs/reference/run-files.md explains each field of ``advice.json``.
 """
@@ -44,8 +44,7 @@ if TYPE_CHECKING:
     from orchestration.engines.engine import Engine
     from orchestration.runs.records import Run
 
-    # An engine and a write quorum.
-    At = tuple[str, int]
+    EngineQuorum = tuple[str, int]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -70,8 +69,8 @@ class Requirement:
 
     Attributes:
         quantity: a response time (p99 ...) or ``outage``, in ms; ``loss_events/yr``; ``rate``, the
-            highest writes/s that meet an objective; or ``further_losses``, how many nodes can be
-            lost after the leader before data are lost.
+            maximum writes/s that meet an SLO; or ``further_losses``, how many followers can fail
+            together with the leader without data loss.
         limit: in ms if the quantity is a time.
         text: as the user wrote it.
     """
@@ -94,7 +93,7 @@ class Requirement:
 
 
 def parse(text: str, name: str) -> tuple[Requirement, ...]:
-    """The requirements in a text, all of which must be met."""
+    """Return the requirements in a text, all of which must be met."""
     requirements = []
     for part in re.split(r"\s+and\s+|,", text.strip()):
         reader = Reader(part.strip(), name, EXAMPLE)
@@ -107,7 +106,7 @@ def parse(text: str, name: str) -> tuple[Requirement, ...]:
 
 
 # --------------------------------------------------------------------------------------------------
-# The advice as records. ``price`` is what a write quorum costs, ``goods`` what it protects.
+# The advice as records. ``price`` is a write quorum's latency, and ``goods`` its failover results.
 
 MET, MISSED, UNKNOWN = "met", "missed", "unknown"
 
@@ -121,7 +120,7 @@ class Conditions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sustained(msgspec.Struct, frozen=True, kw_only=True):
-    """The highest rate at which a write quorum met an objective, from ``saturation.json``."""
+    """The maximum throughput at which a write quorum met an SLO, from ``saturation.json``."""
 
     objective: str
     found: SearchOutcome
@@ -184,12 +183,12 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def rate_needed(self) -> float | None:
         """The user's writes/s; None if unknown, or if no search was made."""
-        is_known = any(option.sustained for option in self.options)
-        return self.conditions.writes_per_s if is_known else None
+        has_search = any(option.sustained for option in self.options)
+        return self.conditions.writes_per_s if has_search else None
 
 
 # --------------------------------------------------------------------------------------------------
-# Joins sweeps, runs with faults and searches for the highest rate by write quorum; pure.
+# Joins sweep, chaos and saturate runs by write quorum; pure.
 
 USUAL_RULES = {"quorum", OWN_RULE}
 
@@ -201,10 +200,10 @@ def advise(
     searches: Sequence[SearchRun] = (),
     folders: Mapping[str, str] = {},
 ) -> Advice:
-    """Join sweeps, runs with faults and searches by engine and write quorum, and judge each.
+    """Join the runs by engine and write quorum, and check each k against the requirements.
 
     Args:
-        folders: by the name of a run with faults, its folder as the user can type it.
+        folders: the folder of each chaos run, quoted for a shell, by the name of the run.
 
     Raises:
         UsageError: Runs of one engine differ in followers or acknowledgments.
@@ -214,13 +213,13 @@ def advise(
         [*map(clusters_of_benchmark, timed), *map(clusters_of_chaos, losses)]
     )
     acks = {engine: str(spec.ack) for engine, spec in clusters.items()}
-    prices = _prices(sweeps, acks)
-    tried = {
+    latencies = _latencies(sweeps, acks)
+    tested = {
         (summary.engine, outcome.k): (outcome, folders.get(summary.run, "FOLDER"))
         for summary in losses
         for outcome in summary.goods
     }
-    sustained = _highest_rates(searches, acks)
+    sustained = _max_throughputs(searches, acks)
     searched = {engine for engine, _ in sustained}
     zones = {summary.engine: summary.zones for summary in losses if summary.zones} | {
         name_of(run): zones
@@ -228,12 +227,12 @@ def advise(
         if (zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower))
     }
     options = [
-        judged(
+        check_requirements(
             _option(
                 at,
                 clusters[at[0]].followers,
-                prices.get(at, (None, None)),
-                tried.get(at, (None, "")),
+                latencies.get(at, (None, None)),
+                tested.get(at, (None, "")),
                 sustained.get(at),
                 conditions,
             ),
@@ -241,7 +240,7 @@ def advise(
             is_searched=at[0] in searched,
             zones=zones.get(at[0], {}),
         )
-        for at in sorted(prices.keys() | tried.keys() | sustained.keys())
+        for at in sorted(latencies.keys() | tested.keys() | sustained.keys())
     ]
     commands = [*(run.manifest.command for run in timed), *(summary.command for summary in losses)]
     chosen: dict[str, int] = {}
@@ -294,7 +293,9 @@ def _repeat_commands(
         name: {
             ack: list(
                 dict.fromkeys(
-                    _with_ack(command, ack) for of, command in runs if of == name and command
+                    _with_ack(command, ack)
+                    for engine, command in runs
+                    if engine == name and command
                 )
             )
             for ack in recorded_engine(name).acks
@@ -308,53 +309,57 @@ def _with_ack(command: Sequence[str], ack: str) -> str:
     if any(word.partition("=")[0] == "--attach" for word in command):
         return shlex.join(command)  # the deployment's own settings decide
     dropped = {"--ack", *["--k"] * (ack == "majority")}  # a majority is only one k
-    kept = [
+    remaining = [
         word
         for before, word in zip(["", *command], command, strict=False)
         if before not in dropped and word.partition("=")[0] not in {*dropped, "--durable"}
     ]
-    return shlex.join([*kept, "--ack", ack])
+    return shlex.join([*remaining, "--ack", ack])
 
 
 def name_of(run: Run) -> str:
     return run.manifest.cluster.engine
 
 
-def special_of(losses: ChaosSummary) -> str:
+def unusual_options(losses: ChaosSummary) -> str:
     """Return the options that make a run lose more writes than usual, such as ``--after-ack``.
 
     Zone failures are not unusual: a user who names zones wants them considered.
     """
     rule = "" if losses.rule in USUAL_RULES else f"--rule {losses.rule}"
     has_zones = any("zone" in outcome.outages for outcome in losses.goods)
-    further = "--follower-failures" * bool(losses.most_taken and not has_zones)
+    follower_failures = "--follower-failures" * bool(losses.most_taken and not has_zones)
     faults = {fault for outcome in losses.goods for fault in outcome.outages}
     no_failover = f"--faults {SILENT_FOLLOWER}" * (faults == {SILENT_FOLLOWER})
-    return " ".join(filter(None, ["--after-ack" * losses.is_aimed, further, rule, no_failover]))
+    return " ".join(
+        filter(None, ["--after-ack" * losses.is_aimed, follower_failures, rule, no_failover])
+    )
 
 
-def _prices(
+def _latencies(
     sweeps: Sequence[Run], acks: Mapping[str, str]
-) -> dict[At, tuple[Configuration, float | None]]:
-    """The response times of each k, and what k adds to the median of the smallest k."""
-    prices: dict[At, tuple[Configuration, float | None]] = {}
+) -> dict[EngineQuorum, tuple[Configuration, float | None]]:
+    """Return the latency of each k, and what it adds to the median of the smallest k."""
+    latencies: dict[EngineQuorum, tuple[Configuration, float | None]] = {}
     for run in sweeps:
         name = name_of(run)
         cells = [
             cell for cell in configurations_of(run.rows, run.manifest.ack) if cell.ack == acks[name]
         ]
-        least = min((cell.k for cell in cells), default=0)
-        prices |= {(name, cell.k): (cell, _added_ms(cell, least)) for cell in cells}
-    return prices
+        smallest_k = min((cell.k for cell in cells), default=0)
+        latencies |= {(name, cell.k): (cell, _added_ms(cell, smallest_k)) for cell in cells}
+    return latencies
 
 
-def _added_ms(price: Configuration, least: int) -> float | None:
-    if price.k == least:
-        return None if price.response_ms.p50 is None else 0.0
-    return price.cost_ms.p50 if price.cost_ms else None
+def _added_ms(configuration: Configuration, smallest_k: int) -> float | None:
+    if configuration.k == smallest_k:
+        return None if configuration.response_ms.p50 is None else 0.0
+    return configuration.cost_ms.p50 if configuration.cost_ms else None
 
 
-def _highest_rates(searches: Sequence[SearchRun], acks: Mapping[str, str]) -> dict[At, Sustained]:
+def _max_throughputs(
+    searches: Sequence[SearchRun], acks: Mapping[str, str]
+) -> dict[EngineQuorum, Sustained]:
     return {
         (name_of(search.run), result.k): _sustained(search.goal.objective, result)
         for search in searches
@@ -375,55 +380,55 @@ def _sustained(objective: str, result: QuorumResult) -> Sustained:
 
 def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
     warnings = [
-        f"{summary.engine}: {literal(summary.run)} used unusual faults ({special}), so its data "
+        f"{summary.engine}: {literal(summary.run)} used unusual faults ({unusual}), so its data "
         "loss may not be typical."
         for summary in losses
-        if (special := special_of(summary))
+        if (unusual := unusual_options(summary))
     ]
     warnings += [
-        f"{summary.engine}: k={goods.k} lost no acknowledged write, but {goods.why[0]}."
+        f"{summary.engine}: k={outcome.k} lost no acknowledged write, but {outcome.why[0]}."
         for summary in losses
-        for goods in summary.goods
-        if _has_only_old_reads(goods)
+        for outcome in summary.goods
+        if _has_only_stale_reads(outcome)
     ]
     return warnings
 
 
 def _option(
-    at: At,
+    at: EngineQuorum,
     followers: int,
-    priced: tuple[Configuration | None, float | None],
-    tried: tuple[QuorumOutcome | None, str],
+    measured: tuple[Configuration | None, float | None],
+    tested: tuple[QuorumOutcome | None, str],
     sustained: Sustained | None,
     conditions: Conditions,
 ) -> Option:
-    """The figures of a k, not judged yet."""
+    """Return the results of a k, not yet checked against the requirements."""
     engine, k = at
-    price, added_ms = priced
-    goods, folder = tried
+    latency, added_ms = measured
+    outcome, folder = tested
     events = lost = None
-    if goods is not None and goods.losing_share_at_most is not None:
+    if outcome is not None and outcome.losing_share_at_most is not None:
         events = (
-            conditions.failures_per_year * least_share(goods.losing, goods.faults),
-            conditions.failures_per_year * goods.losing_share_at_most,
+            conditions.failures_per_year * least_share(outcome.losing, outcome.faults),
+            conditions.failures_per_year * outcome.losing_share_at_most,
         )
-        if k == 0 or goods.lost > sum(goods.lost_in_a_fault):
+        if k == 0 or outcome.lost > sum(outcome.lost_in_a_fault):
             # Any failure may lose writes: at k=0 that depends on the user's network, and at other k
             # some writes were lost without a known fault.
             events = (events[0], conditions.failures_per_year)
-        if goods.lost_in_a_fault:
+        if outcome.lost_in_a_fault:
             scale = 1 / WATCHED_SHARE
-            if conditions.writes_per_s and goods.writes_per_s:
-                scale *= conditions.writes_per_s / goods.writes_per_s
-            worst = max(goods.lost_in_a_fault) * scale
-            lost = (statistics.median(goods.lost_in_a_fault) * scale, worst)
+            if conditions.writes_per_s and outcome.writes_per_s:
+                scale *= conditions.writes_per_s / outcome.writes_per_s
+            worst = max(outcome.lost_in_a_fault) * scale
+            lost = (statistics.median(outcome.lost_in_a_fault) * scale, worst)
     return Option(
         engine=engine,
         k=k,
         followers=followers,
-        price=price,
+        price=latency,
         added_ms=added_ms,
-        goods=goods,
+        goods=outcome,
         loss_events=events,
         writes_lost=lost,
         is_scaled=conditions.writes_per_s is not None,
@@ -437,8 +442,8 @@ def _option(
 
 # A k is recommended if at most this fraction of failovers lose data, with 95% confidence. Nine
 # failovers without data loss show that; a run has 10 by default.
-LARGEST_SHARE: Final = 0.3
-NOT_TRIED = "failovers were not tested; run `quorumeter chaos` with this k"
+MAX_LOSS_PROBABILITY: Final = 0.3
+NOT_TESTED = "failovers were not tested; run `quorumeter chaos` with this k"
 NOT_MEASURED = "not measured; run `quorumeter sweep`"
 NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
 AT_K0 = "at k=0 any failover can lose data, depending on replication lag"
@@ -447,19 +452,22 @@ BELOW_MAJORITY = (
 )
 
 
-def judged(
+def check_requirements(
     option: Option, conditions: Conditions, *, is_searched: bool, zones: Mapping[str, str]
 ) -> Option:
     """Return the option with an answer to each requirement, and the reasons.
 
-    If the highest rates of its engine were searched for, the user's own rate is a requirement, too.
+    If the engine has a saturate run, the user's own write rate is also a requirement.
     """
-    answers = [_judge(requirement, option, conditions) for requirement in conditions.requirements]
+    answers = [
+        _check_requirement(requirement, option, conditions)
+        for requirement in conditions.requirements
+    ]
     if not conditions.requirements:
-        answers = [_judge_losses(option, zones)]
+        answers = [_check_data_loss(option, zones)]
     if (rate := conditions.writes_per_s) and is_searched:
         answers.append(
-            _judge_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} writes/s"), option)
+            _check_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} writes/s"), option)
         )
     engine = recorded_engine(option.engine)
     if engine.needs_majority and option.k < _majority(option.followers):
@@ -468,8 +476,8 @@ def judged(
         # A recommendation needs both: what k costs, and what it protects.
         answers += [
             (UNKNOWN, why)
-            for known, why in ((option.price, NOT_MEASURED), (option.goods, NOT_TRIED))
-            if known is None
+            for evidence, why in ((option.price, NOT_MEASURED), (option.goods, NOT_TESTED))
+            if evidence is None
         ]
     return replace(
         option,
@@ -496,46 +504,57 @@ def leaving_zone(engine: str, zones: Mapping[str, str], ack: str) -> int:
     return k if k in store.quorums(len(others), [ack]) and not store.takes_names else 0
 
 
-def _judge_losses(option: Option, zones: Mapping[str, str]) -> tuple[str, str]:
+def _check_data_loss(option: Option, zones: Mapping[str, str]) -> tuple[str, str]:
     """Check the default requirement: the failure of the leader must not lose acknowledged writes.
 
     The same goes for its zone, even if the test lost nothing, because other followers may lag.
     """
-    k, goods = option.k, option.goods
-    if goods is None or not goods.faults:
-        return UNKNOWN, NOT_TRIED
+    k, outcome = option.k, option.goods
+    if outcome is None or not outcome.faults:
+        return UNKNOWN, NOT_TESTED
     if 0 < k < leaving_zone(option.engine, zones, option.price.ack if option.price else ""):
-        forced = f"; {goods.forced} of {goods.faults} promotions had to be forced"
+        forced = f"; {outcome.forced} of {outcome.faults} promotions had to be forced"
         return MISSED, (
             f"all copies of a write can be in zone {literal(zones['leader'])}, so a failure of "
-            f"that zone can lose it{forced * bool(goods.forced)}"
+            f"that zone can lose it{forced * bool(outcome.forced)}"
         )
-    if goods.losing or goods.lost:
+    if outcome.losing or outcome.lost:
         return MISSED, "acknowledged writes were lost"
     if k == 0:
         return UNKNOWN, f"no write was lost in testing, but {AT_K0}"
-    verdict, why = ("valid", []) if _has_only_old_reads(goods) else (goods.verdict, goods.why)
+    verdict, why = (
+        ("valid", []) if _has_only_stale_reads(outcome) else (outcome.verdict, outcome.why)
+    )
     answer = {"valid": MET, "violated": MISSED}.get(verdict, UNKNOWN)
-    if answer == MET and (missing := _faults_needed(LARGEST_SHARE, 1.0) - goods.faults) > 0:
+    if (
+        answer == MET
+        and (missing := _faults_needed(MAX_LOSS_PROBABILITY, 1.0) - outcome.faults) > 0
+    ):
         return UNKNOWN, (
-            f"no write was lost, but the test had only {count(goods.faults, 'failover')}; add more "
-            f"with {resume_command(option.folder, missing)}"
+            f"no write was lost, but the test had only {count(outcome.faults, 'failover')}; add "
+            f"more with {resume_command(option.folder, missing)}"
         )
     return answer, "; ".join(why)
 
 
-def _has_only_old_reads(goods: QuorumOutcome) -> bool:
-    """Whether stale reads are the only fault, on a store that promises no linearizable reads."""
-    return goods.history == "violated" and goods.model != "linearizable" and len(goods.why) == 1
+def _has_only_stale_reads(outcome: QuorumOutcome) -> bool:
+    """Whether stale reads are the only violation, where linearizability is not guaranteed."""
+    return (
+        outcome.history == "violated" and outcome.model != "linearizable" and len(outcome.why) == 1
+    )
 
 
-def _judge(requirement: Requirement, option: Option, conditions: Conditions) -> tuple[str, str]:
+def _check_requirement(
+    requirement: Requirement, option: Option, conditions: Conditions
+) -> tuple[str, str]:
     """Whether a requirement is met, and why not; unknown if the limit is within the interval."""
     if requirement.quantity == RATE:
-        return _judge_rate(requirement, option)
-    price, goods, events = option.price, option.goods, option.loss_events
+        return _check_rate(requirement, option)
+    latency, outcome, events = option.price, option.goods, option.loss_events
     if requirement.is_latency:
-        estimate = price.response_ms.estimate(requirement.quantity) if price is not None else None
+        estimate = (
+            latency.response_ms.estimate(requirement.quantity) if latency is not None else None
+        )
         if estimate is None:
             return UNKNOWN, f"{requirement.text}: {NOT_MEASURED}"
         if estimate.interval is None:
@@ -545,11 +564,11 @@ def _judge(requirement: Requirement, option: Option, conditions: Conditions) -> 
             )
         low, high = estimate.interval
         hint = "; run longer trials to narrow the interval"
-    elif goods is None or events is None:
-        return UNKNOWN, f"{requirement.text}: {NOT_TRIED}"
+    elif outcome is None or events is None:
+        return UNKNOWN, f"{requirement.text}: {NOT_TESTED}"
     else:
-        low, high = _span(requirement, goods, events)
-        hint = _hint(requirement, goods, conditions.failures_per_year, option.folder)
+        low, high = _failover_bounds(requirement, outcome, events)
+        hint = _hint(requirement, outcome, conditions.failures_per_year, option.folder)
     answer = _answer(requirement, low, high)
     decimals = latency_decimals([low, high] if math.isfinite(high) else [])
     ends = (fixed(end, decimals) if requirement.unit else estimated(end) for end in (low, high))
@@ -560,11 +579,11 @@ def _judge(requirement: Requirement, option: Option, conditions: Conditions) -> 
     return answer, why + hint * (answer == UNKNOWN)
 
 
-def _judge_rate(requirement: Requirement, option: Option) -> tuple[str, str]:
+def _check_rate(requirement: Requirement, option: Option) -> tuple[str, str]:
     sustained = option.sustained
     if sustained is None:
         return UNKNOWN, f"{requirement.text}: {NOT_SEARCHED}"
-    span = _rates(sustained)
+    span = _rate_bounds(sustained)
     if span is None:
         return UNKNOWN, f"{requirement.text}: not known, because {sustained.why}"
     answer = _answer(requirement, *span)
@@ -578,13 +597,13 @@ def _answer(requirement: Requirement, low: float, high: float) -> str:
     return UNKNOWN if len(is_met) > 1 else MET if True in is_met else MISSED
 
 
-def _rates(sustained: Sustained) -> tuple[float, float] | None:
-    """The bounds of the highest rate; None if unknown."""
+def _rate_bounds(sustained: Sustained) -> tuple[float, float] | None:
+    """Return the bounds of the maximum throughput; None if unknown."""
     if sustained.found == "unknown":
         return None
     highest = math.inf
     if sustained.found != "at-least" and sustained.next_rate:
-        # The next rate itself missed the objective.
+        # The next rate itself missed the SLO.
         highest = math.nextafter(sustained.next_rate, 0.0)
     return sustained.rate or 0.0, highest
 
@@ -598,30 +617,30 @@ def _describe_rate(sustained: Sustained) -> str:
     return f"the maximum throughput with {sustained.objective} is {least}{rate}/s; {sustained.why}"
 
 
-def _span(
-    requirement: Requirement, goods: QuorumOutcome, events: tuple[float, float]
+def _failover_bounds(
+    requirement: Requirement, outcome: QuorumOutcome, events: tuple[float, float]
 ) -> tuple[float, float]:
     if requirement.quantity == LOSS_EVENTS:
         return events
     if requirement.quantity == FURTHER_LOSSES:
-        return goods.further_losses, goods.further_losses
+        return outcome.further_losses, outcome.further_losses
     downtimes_ms = (
-        math.inf if outage.blocked else outage.median_ms for outage in goods.outages.values()
+        math.inf if outage.blocked else outage.median_ms for outage in outcome.outages.values()
     )
     worst = max(downtimes_ms, default=math.inf)
     return worst, worst
 
 
 def _hint(
-    requirement: Requirement, goods: QuorumOutcome, failures_per_year: float, folder: str
+    requirement: Requirement, outcome: QuorumOutcome, failures_per_year: float, folder: str
 ) -> str:
-    """Which run would decide the requirement, if any can."""
+    """Return a clause on which run would decide the requirement, if any can."""
     if requirement.quantity != LOSS_EVENTS:
         return ""
-    if not goods.k:
+    if not outcome.k:
         return f"; {AT_K0}"
-    more = _faults_needed(requirement.limit, failures_per_year) - goods.faults
-    if more <= 0 or goods.losing:
+    more = _faults_needed(requirement.limit, failures_per_year) - outcome.faults
+    if more <= 0 or outcome.losing:
         return ""
     return (
         f"; {count(more, 'more failover')} without data loss would meet it, so run "
@@ -635,6 +654,6 @@ def resume_command(folder: str, failovers: int) -> str:
 
 
 def _faults_needed(limit: float, failures_per_year: float) -> int:
-    """How many faults without a lost write prove at most ``limit`` loss events per year."""
+    """Return how many failovers without data loss bound the yearly loss events at ``limit``."""
     share = limit / failures_per_year if failures_per_year else 1.0
     return math.ceil(math.log(1 - CONFIDENCE) / math.log(1 - share)) if 0 < share < 1 else 0

@@ -52,9 +52,9 @@ if TYPE_CHECKING:
 
 
 PROMOTE_LIMIT_S = 30.0
-WHOLE_LIMIT_S = 60.0  # until all nodes follow the leader
+HEALTHY_LIMIT_S = 60.0  # until all nodes follow the leader
 POLL_S = 0.02
-# How long lagging followers are cut off before the leader fails.
+# How long lagging followers are partitioned before the leader fails.
 LAG_S = 0.5
 # How long half of the clients still write to the old leader once its fault has ended.
 LINGER_S = 0.3
@@ -133,7 +133,7 @@ class Campaign:
             stack.push(_forget_stopped_nodes)
             spec = self._cluster_run.plan.cluster_to_open
             self._cluster = for_failovers(stack.enter_context(open_cluster(spec, self._context)))
-            self._wait_whole()
+            self._wait_until_healthy()
             self._cluster.set_quorum(self._cluster_run.k)
             self._clients = tuple(self._start_clients(group, stack) for group in "ab")
             self._stack = stack.pop_all()
@@ -142,7 +142,7 @@ class Campaign:
     def _start_clients(self, group: str, stack: ExitStack) -> Clients:
         with self._cluster_run.guard.held():
             clients = Clients(
-                self._plan_of(group), self._logs / f"clients-{group}.log", self._secret
+                self._clients_plan(group), self._logs / f"clients-{group}.log", self._secret
             )
             stack.callback(clients.kill)
         clients.move(self._leader())
@@ -162,21 +162,21 @@ class Campaign:
             ClusterError: No node could be promoted, or not all nodes follow it in the end.
         """
         time.sleep(planned.after_s)  # under load
-        self._wait_whole()  # nodes may have chosen another leader meanwhile
+        self._wait_until_healthy()  # nodes may have chosen another leader meanwhile
         old, cluster = self._leader(), self._cluster
         others = [node for node in cluster.nodes if node.node_id != old.node_id]
         if planned.fault == faults.SILENT_FOLLOWER:
             self.rounds.append(self._silence(others[0]))
             return
-        further = [others[number] for number in planned.followers]
-        self._cut_off([others[number] for number in planned.lagging])
-        began_ns, aim_ms = self._begin_fault(planned.fault, old, further)
+        also_failing = [others[number] for number in planned.followers]
+        self._partition([others[number] for number in planned.lagging])
+        began_ns, aim_ms = self._begin_fault(planned.fault, old, also_failing)
         self._reconnect()
         if planned.fault not in faults.PARTITIONS:
             # An operator promotes after all that was sent has arrived.
             _sleep_until(began_ns, self._cluster_run.plan.delay_ms[1] / 1_000)
         is_refused = self._promote()
-        led_ns = self._record_promotion(is_forced=is_refused)
+        promoted_ns = self._record_promotion(is_forced=is_refused)
         new = self._leader()
         movers, stayers = self._clients
         movers.move(new)
@@ -189,24 +189,27 @@ class Campaign:
             faults.end(planned.fault, cluster, old)
             time.sleep(LINGER_S)
         with self._cluster_run.guard.held():
-            for node in (old, *further):
+            for node in (old, *also_failing):
                 cluster.restart(node.node_id)
             journal.record_nodes(self._cluster_run.plan.engine.name, cluster.nodes)
         stayers.move(new)
-        self._wait_whole()
+        self._wait_until_healthy()
         if self._leader() != new:
             self._move_all()
         self._current_fault = None
-        measured = self._round(planned.fault, old, began_ns, led_ns, is_blocked=is_blocked)
+        measured = self._round(planned.fault, old, began_ns, promoted_ns, is_blocked=is_blocked)
         self.rounds[-1] = replace(measured, aim_ms=aim_ms, is_refused=is_refused)
 
     def _record_promotion(self, *, is_forced: bool) -> int:
         """Add the promotion to the record of the current fault, and return its time in ns."""
-        led_ns, current = time.perf_counter_ns(), self.rounds[-1]
+        promoted_ns, current = time.perf_counter_ns(), self.rounds[-1]
         self.rounds[-1] = replace(
-            current, led_ns=led_ns, whole_ns=led_ns, is_refused=current.is_refused or is_forced
+            current,
+            led_ns=promoted_ns,
+            whole_ns=promoted_ns,
+            is_refused=current.is_refused or is_forced,
         )
-        return led_ns
+        return promoted_ns
 
     def _silence(self, follower: Node) -> Round:
         """Freeze a follower until writes resume without it, or turn out to be blocked."""
@@ -218,7 +221,7 @@ class Campaign:
         is_blocked = not self._do_writes_resume(faults.SILENT_FOLLOWER)
         resumed_ns = time.perf_counter_ns()
         self._reconnect()
-        self._wait_whole()
+        self._wait_until_healthy()
         self._move_all()
         return self._round(
             faults.SILENT_FOLLOWER, follower, began_ns, resumed_ns, is_blocked=is_blocked
@@ -236,7 +239,7 @@ class Campaign:
         return self._clients[0].await_write(limit_s) is not None
 
     def _round(
-        self, fault: Fault, node: Node, began_ns: int, led_ns: int, *, is_blocked: bool
+        self, fault: Fault, node: Node, began_ns: int, promoted_ns: int, *, is_blocked: bool
     ) -> Round:
         """Read the acknowledged writes again, and return the record of a fault."""
         checks = [clients.check_writes() for clients in self._clients]
@@ -246,7 +249,7 @@ class Campaign:
             fault=fault,
             node=node.node_id,
             began_ns=began_ns,
-            led_ns=led_ns,
+            led_ns=promoted_ns,
             whole_ns=time.perf_counter_ns(),
             checked=sum(check.read for check in checks),
             lost=[key for check in checks for key in check.lost],
@@ -261,7 +264,7 @@ class Campaign:
         """Inject a fault into the leader, and crash these followers with it.
 
         Returns:
-            When, in ns; and if it was aimed, how many ms after a write's acknowledgment.
+            The time of the fault in ns and, with ``--after-ack``, the ms since the acknowledgment.
         """
         injections = [
             faults.prepare(fault, self._cluster, leader),
@@ -295,8 +298,8 @@ class Campaign:
             inject()
         return began_ns, None if aimed_ns is None else (began_ns - aimed_ns) / 1e6
 
-    def _cut_off(self, nodes: Sequence[Node]) -> None:
-        """Isolate these followers until `_reconnect`, so that they lack the latest writes."""
+    def _partition(self, nodes: Sequence[Node]) -> None:
+        """Isolate these followers until `_reconnect`, so that they miss the latest writes."""
         for node in nodes:
             self._lagging.append(node)
             self._cluster.isolate(node.node_id, is_on=True)
@@ -312,13 +315,13 @@ class Campaign:
             self._lagging.pop()
 
     def heal(self) -> None:
-        """Repair the cluster after an interrupted `inject`, so that its writes can be judged."""
+        """Repair the cluster after an interrupted `inject`, so that its writes can be checked."""
         self._reconnect()
         if self._current_fault is None:
-            self._wait_whole()
+            self._wait_until_healthy()
             return
         (fault, old), cluster = self._current_fault, self._cluster
-        with suppress(ClusterError):  # the fault may have ended its process
+        with suppress(ClusterError):  # the fault may have killed its process
             faults.end(fault, cluster, old)
         # A second promotion completes an interrupted one. Members that elect their leader
         # need none: they may keep the old one, now that its fault has ended.
@@ -327,7 +330,7 @@ class Campaign:
         for node in cluster.nodes:
             if node.process is None or processes.find(node.process) is None or node == old:
                 cluster.restart(node.node_id)
-        self._wait_whole()
+        self._wait_until_healthy()
         self._move_all()
 
     def _move_all(self) -> None:
@@ -349,7 +352,7 @@ class Campaign:
         """Promote another node; retry while that is refused, as an operator would.
 
         Returns:
-            Whether it took force, since too few nodes were left to surely have each write.
+            Whether it was forced, because no reachable node was guaranteed to have every write.
         """
         deadline_s = time.monotonic() + PROMOTE_LIMIT_S
         old, plan = self._cluster.leader_url, self._cluster_run.plan
@@ -362,7 +365,7 @@ class Campaign:
         )
         while True:
             try:
-                # After an interrupt here, we would not know which node leads.
+                # After an interrupt here, we would not know which node is the leader.
                 with self._cluster_run.guard.held():
                     promotion = self._cluster.promote(rule)
             except ClusterError:
@@ -378,16 +381,16 @@ class Campaign:
         url = self._cluster.leader_url
         return next(node for node in self._cluster.nodes if node.url == url)
 
-    def _wait_whole(self) -> None:
+    def _wait_until_healthy(self) -> None:
         hint = f"their logs are in {self._logs}"
         if self._cluster_run.plan.cluster.attached:
             hint = f"check them with `quorumeter status --attach {self._cluster.leader_url}`"
         leader = self._cluster_run.plan.engine.leader_noun
         problem = f"some nodes are not replicating from the {leader} ({hint})"
-        wait_until(self._cluster.is_whole, problem, WHOLE_LIMIT_S)
+        wait_until(self._cluster.is_whole, problem, HEALTHY_LIMIT_S)
         journal.record_nodes(self._cluster_run.plan.engine.name, self._cluster.nodes)
 
-    def _plan_of(self, group: str) -> ClientsPlan:
+    def _clients_plan(self, group: str) -> ClientsPlan:
         cluster_run, plan, engine = (
             self._cluster_run,
             self._cluster_run.plan,
@@ -403,7 +406,7 @@ class Campaign:
             rate_per_s=plan.rate_per_s / 2,
             keys=KEYS,
             seed=plan.seed + cluster_run.part,
-            is_linearizable=promises_linearizability(plan, cluster_run.k),
+            is_linearizable=is_linearizability_guaranteed(plan, cluster_run.k),
             is_idempotent=engine.is_idempotent,
             history=str(folder / f"{cluster_run.name}-{group}.jsonl"),
             tag=self._tag,
@@ -420,7 +423,7 @@ def _sleep_until(began_ns: int, after_s: float) -> None:
     time.sleep(max(0.0, after_s - (time.perf_counter_ns() - began_ns) / NS_PER_S))
 
 
-def promises_linearizability(plan: ChaosPlan, k: int) -> bool:
+def is_linearizability_guaranteed(plan: ChaosPlan, k: int) -> bool:
     """Whether reads have to be linearizable.
 
     They do not if a fault can take down every copy of a write. That includes k=0, where a leader
@@ -430,7 +433,7 @@ def promises_linearizability(plan: ChaosPlan, k: int) -> bool:
 
 
 # --------------------------------------------------------------------------------------------------
-# The history of one cluster, judged: its faults, its reads, and its final contents.
+# Checks the history of one cluster: its faults, its reads, and its final contents.
 
 NS_PER_MS = 1e6
 NS_PER_S = 1_000_000_000
@@ -442,40 +445,44 @@ class Writes:
     """The writes of a history as arrays; ``acked_ns`` is when they were acknowledged, ascending."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
-        writes = [one for one in operations if one.is_write]
-        self.start_ns = np.array([one.start_ns for one in writes], np.int64)
-        self.end_ns = np.array([one.end_ns or 0 for one in writes], np.int64)
-        is_ok = np.array([one.is_ok for one in writes], np.bool_)
+        writes = [operation for operation in operations if operation.is_write]
+        self.start_ns = np.array([operation.start_ns for operation in writes], np.int64)
+        self.end_ns = np.array([operation.end_ns or 0 for operation in writes], np.int64)
+        is_ok = np.array([operation.is_ok for operation in writes], np.bool_)
         order = np.argsort(self.end_ns[is_ok])
         self.acked_ns = self.end_ns[is_ok][order]
-        self._once_ns = {one.key: one.end_ns or 0 for one in writes if one.is_ok and _is_once(one)}
+        self._once_ns = {
+            operation.key: operation.end_ns or 0
+            for operation in writes
+            if operation.is_ok and _is_written_once(operation)
+        }
         self._took_ms = (self.acked_ns - self.start_ns[is_ok][order]) / NS_PER_MS
 
-    def measure(self, one: Round, whole_since_ns: int = 0) -> Round:
-        """Fill in the round's outage, and its writes in flight and just before the fault.
+    def measure(self, round_: Round, healthy_since_ns: int = 0) -> Round:
+        """Fill in the round's downtime, and the writes in flight and just before the fault.
 
-        Their rate counts from the end of the fault before, which is often less than a second ago.
+        The rate is measured since the previous fault ended, often less than a second earlier.
         """
-        began_ns = one.began_ns
-        until_ns = began_ns if one.fault in {"crash", "wipe"} else one.led_ns
-        since_ns = began_ns if one.k else began_ns - REPLICATION_NS
+        began_ns = round_.began_ns
+        until_ns = began_ns if round_.fault in {"crash", "wipe"} else round_.led_ns
+        since_ns = began_ns if round_.k else began_ns - REPLICATION_NS
         acked = self.acked_ns
-        first, last = np.searchsorted(acked, (began_ns, one.whole_ns))
+        first, last = np.searchsorted(acked, (began_ns, round_.whole_ns))
         gaps_ns = np.diff(acked[max(first - 1, 0) : last + 1])
-        calm = acked[np.searchsorted(acked, whole_since_ns) : first]
+        calm = acked[np.searchsorted(acked, healthy_since_ns) : first]
         return replace(
-            one,
+            round_,
             writes_per_s=round((calm.size - 1) * NS_PER_S / int(began_ns - calm[0]), 1)
             if calm.size
             else None,
-            lost_late=sum(self._once_ns.get(key, 0) > one.led_ns for key in one.lost),
+            lost_late=sum(self._once_ns.get(key, 0) > round_.led_ns for key in round_.lost),
             in_flight=int(((self.start_ns < until_ns) & (self.end_ns > since_ns)).sum()),
             recent=int(first - np.searchsorted(acked, began_ns - NS_PER_S)),
             outage_ms=float(gaps_ns.max(initial=0) / NS_PER_MS),
         )
 
     def timeline(self, rounds: Sequence[Round], fault: str) -> list[float | None]:
-        """Mean acknowledged writes/s around one kind of fault, a figure for each `STEP_S`."""
+        """Return the mean acknowledged writes/s around one type of fault, per `STEP_S`."""
         return [
             round(sum(map(len, step)) / len(step) / STEP_S, 1) if step else None
             for step in self._steps(rounds, fault)
@@ -492,23 +499,23 @@ class Writes:
         }
 
     def _steps(self, rounds: Sequence[Round], fault: str) -> list[list[list[float]]]:
-        """For each step and each fault of a kind, the times of the writes acknowledged then.
+        """For each step and each fault of a type, the latencies of the writes acknowledged then.
 
         A fault counts until the next one: if all are followed within 4 s, later steps are empty.
         """
         shown = [round_ for round_ in rounds if round_.fault == fault and not round_.is_interrupted]
-        led_s = max(round_.led_ns - round_.began_ns for round_ in shown) / NS_PER_S
-        until_s = max(SHOWN_S[1], led_s + SHOWN_AFTER_S)
+        promotion_s = max(round_.led_ns - round_.began_ns for round_ in shown) / NS_PER_S
+        until_s = max(SHOWN_S[1], promotion_s + SHOWN_AFTER_S)
         edges = np.round(np.arange(SHOWN_S[0], until_s, STEP_S) * NS_PER_S).astype(np.int64)
         last_ns = int(self.acked_ns[-1]) if self.acked_ns.size else 0
         ends_ns = [round_.began_ns for round_ in rounds[1:]] + [last_ns]
         return [
             [
-                self._took_ms[slice(*self.acked_ns.searchsorted(one.began_ns + step))].tolist()
-                for one, end_ns in zip(rounds, ends_ns, strict=True)
-                if one.fault == fault
-                and not one.is_interrupted
-                and one.began_ns + step[1] <= end_ns
+                self._took_ms[slice(*self.acked_ns.searchsorted(round_.began_ns + step))].tolist()
+                for round_, end_ns in zip(rounds, ends_ns, strict=True)
+                if round_.fault == fault
+                and not round_.is_interrupted
+                and round_.began_ns + step[1] <= end_ns
             ]
             for step in map(np.array, pairwise(edges))
         ]
@@ -520,52 +527,65 @@ def judge_part(
     histories: Sequence[str],
     state: FinalState | None,
 ) -> tuple[list[Round], Part]:
-    """Judge one cluster, and merge its history into one file.
+    """Check the history of one cluster, and merge it into one file.
 
     Args:
         histories: the files that its clients wrote; they are removed.
-        state: after the last write; None if the clients were killed before they had ended.
+        state: after the last write; None if the clients were killed before they finished.
     """
-    operations = [one for path in histories for one in read_history(Path(path))]
-    operations.sort(key=lambda one: one.start_ns)
+    operations = [operation for path in histories for operation in read_history(Path(path))]
+    operations.sort(key=lambda operation: operation.start_ns)
     final = [] if state is None else _final_reads(operations, state.contents)
-    is_linearizable = promises_linearizability(cluster_run.plan, cluster_run.k)
-    found = judge([*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION)
+    is_linearizable = is_linearizability_guaranteed(cluster_run.plan, cluster_run.k)
+    judgment = judge(
+        [*operations, *final], Model.LINEARIZABLE if is_linearizable else Model.SESSION
+    )
     writes = Writes(operations)
-    rounds = _with_final_losses(rounds, found.endings.lost)
+    rounds = _with_final_losses(rounds, judgment.endings.lost)
     rounds = [*map(writes.measure, rounds, [0, *(round_.whole_ns for round_ in rounds)])]
     name = f"{HISTORIES}/{cluster_run.name}.jsonl.gz"
     write_history(cluster_run.run.path / name, [*operations, *final])
     for path in histories:
         Path(path).unlink()
-    known = {key for round_ in rounds for key in round_.lost}
-    findings = found.findings
-    witness = found.contradiction
+    attributed = {key for round_ in rounds for key in round_.lost}
+    findings = judgment.findings
+    witness = judgment.contradiction
     verdict = Verdict.VIOLATED if witness else findings.verdict
     reason = witness.sentence if witness else ""
     if state is None:
-        # Killed clients left out some writes: a read of one would look like an error of the store.
+        # Killed clients did not record all writes, so a correct read could look like a violation.
         verdict, reason, witness = Verdict.UNKNOWN, "the history is incomplete", None
-    kinds = dict.fromkeys(round_.fault for round_ in rounds if not round_.is_interrupted)
+    fault_types = dict.fromkeys(round_.fault for round_ in rounds if not round_.is_interrupted)
     part = Part(
         part=cluster_run.part,
         k=cluster_run.k,
         seed=cluster_run.plan.seed,
         history=name,
         operations=len(operations),
-        acknowledged=sum(one.is_ok and one.is_write and _is_once(one) for one in operations),
-        lost_unseen=[str(one.key) for one in found.endings.lost if one.key not in known],
+        acknowledged=sum(
+            operation.is_ok and operation.is_write and _is_written_once(operation)
+            for operation in operations
+        ),
+        lost_unseen=[
+            str(operation.key)
+            for operation in judgment.endings.lost
+            if operation.key not in attributed
+        ],
         model="linearizable" if is_linearizable else "session",
         verdict=verdict,
         reason=reason,
-        witness=[asdict(one) for one in witness.operations] if witness else [],
+        witness=[asdict(operation) for operation in witness.operations] if witness else [],
         reads=findings.reads,
         stale=findings.stale if isinstance(findings, SessionFindings) else None,
-        contradiction=_contradiction([*operations, *final], found) if state is not None else None,
+        contradiction=_contradiction([*operations, *final], judgment)
+        if state is not None
+        else None,
         replicas=state.replicas if state is not None else "error",
-        unknown=sum(one.is_write and one.outcome is Outcome.UNKNOWN for one in operations),
-        timeline={fault: writes.timeline(rounds, fault) for fault in kinds},
-        response_ms={fault: writes.response_ms(rounds, fault) for fault in kinds},
+        unknown=sum(
+            operation.is_write and operation.outcome is Outcome.UNKNOWN for operation in operations
+        ),
+        timeline={fault: writes.timeline(rounds, fault) for fault in fault_types},
+        response_ms={fault: writes.response_ms(rounds, fault) for fault in fault_types},
     )
     return rounds, part
 
@@ -579,15 +599,15 @@ def _with_final_losses(rounds: Sequence[Round], lost: Sequence[Operation]) -> Se
     if not rounds or not rounds[-1].is_interrupted:
         return rounds
     *complete, interrupted = rounds
-    known = {key for earlier in complete for key in earlier.lost}
+    attributed = {key for earlier in complete for key in earlier.lost}
     since_ns = complete[-1].began_ns if complete else 0
-    keys = [str(op.key) for op in lost if op.key not in known and op.done_by_ns > since_ns]
+    keys = [str(op.key) for op in lost if op.key not in attributed and op.done_by_ns > since_ns]
     return [*complete, replace(interrupted, lost=keys)]
 
 
-def _contradiction(operations: Sequence[Operation], found: Judgment) -> Contradiction | None:
+def _contradiction(operations: Sequence[Operation], judgment: Judgment) -> Contradiction | None:
     """Return the operations that show the first lost write, or else a contradiction of reads."""
-    witness = first_loss(operations, found.endings) or found.contradiction
+    witness = first_loss(operations, judgment.endings) or judgment.contradiction
     if witness is None:
         return None
     return Contradiction(
@@ -597,15 +617,21 @@ def _contradiction(operations: Sequence[Operation], found: Judgment) -> Contradi
     )
 
 
-def _is_once(operation: Operation) -> bool:
+def _is_written_once(operation: Operation) -> bool:
     """Whether its key is written only once: then no later write hides a loss."""
     return str(operation.key).startswith(ONCE)
 
 
 def _final_reads(operations: Sequence[Operation], contents: Mapping[str, str]) -> list[Operation]:
     """A read of each key that is written once, as if a client had made it at the end."""
-    end_ns = max((one.end_ns or one.start_ns for one in operations), default=0) + 1
-    keys = dict.fromkeys(str(one.key) for one in operations if one.is_write and _is_once(one))
+    end_ns = (
+        max((operation.end_ns or operation.start_ns for operation in operations), default=0) + 1
+    )
+    keys = dict.fromkeys(
+        str(operation.key)
+        for operation in operations
+        if operation.is_write and _is_written_once(operation)
+    )
     return [
         Operation(
             process="final",

@@ -106,8 +106,8 @@ def _confirm(plan: ChaosPlan, *, is_confirmed: bool) -> None:
 
 def _print_leader(plan: ChaosPlan) -> None:
     """Print which node of an existing cluster is the leader now, and how to switch back."""
-    location, before = plan.cluster.attached, plan.membership
-    if location is None or before is None:
+    location, original = plan.cluster.attached, plan.membership
+    if location is None or original is None:
         return
     try:
         with _inspected(plan.cluster_to_open) as cluster:
@@ -118,11 +118,11 @@ def _print_leader(plan: ChaosPlan) -> None:
     except ClusterError as problem:
         tell(f"Could not determine the cluster's current leader. {problem}")
         return
-    if leader != before.leader:
+    if leader != original.leader:
         nodes = [word for url in urls for word in ("--node", url)]
-        command = shlex.join(["quorumeter", "failover", *nodes, "--to", before.leader])
+        command = shlex.join(["quorumeter", "failover", *nodes, "--to", original.leader])
         tell(
-            f"The node {leader} is now the leader. To switch back to the node {before.leader}, "
+            f"The node {leader} is now the leader. To switch back to the node {original.leader}, "
             f"run: {command}"
         )
 
@@ -169,7 +169,7 @@ def chaos(
     _check_engine(plan)
     _confirm(plan, is_confirmed=is_confirmed)
     run = create_run(out, plan, label=label)
-    return _carry_out(run, plan, OutputOptions(is_quiet=is_quiet, is_json=is_json))
+    return _run_and_report(run, plan, OutputOptions(is_quiet=is_quiet, is_json=is_json))
 
 
 def _check_engine(plan: ChaosPlan) -> None:
@@ -206,10 +206,10 @@ def resume(
     _confirm(plan, is_confirmed=is_confirmed)
     run.manifest["plan"] |= plan.as_dict()
     run.manifest.setdefault("clusters", msgspec.to_builtins([plan.cluster]))
-    return _carry_out(run, plan, OutputOptions(is_quiet=is_quiet, is_json=is_json))
+    return _run_and_report(run, plan, OutputOptions(is_quiet=is_quiet, is_json=is_json))
 
 
-def _carry_out(run: ActiveRun, plan: ChaosPlan, output: OutputOptions) -> int:
+def _run_and_report(run: ActiveRun, plan: ChaosPlan, output: OutputOptions) -> int:
     with SignalGuard(watch_parent=True) as guard:
         outcome = run_plan(run, plan, guard, is_quiet=output.is_quiet)
         with guard.held():
@@ -232,12 +232,12 @@ def run_plan(run: ActiveRun, plan: ChaosPlan, guard: SignalGuard, *, is_quiet: b
         ):
             for part, (k, kills) in enumerate(plan.clusters(), first_part):
                 cluster_run = ClusterRun(plan, run.folder, part, k, guard)
-                _on_cluster(cluster_run, plan.planned_faults(k, part, kills), run, progress)
+                _run_on_cluster(cluster_run, plan.planned_faults(k, part, kills), run, progress)
 
     return run.execute(inject_all, held=guard.held)
 
 
-def _on_cluster(
+def _run_on_cluster(
     cluster_run: ClusterRun,
     planned_faults: Sequence[PlannedFault],
     run: ActiveRun,

@@ -53,8 +53,8 @@ ROUND_S: dict[Fault, float] = {
 WITHOUT_ELECTION = frozenset({"crash-server", "silent-follower"})
 START_S = 5.0
 
-# After this many faults a new cluster is started: it has so few data that a node that restarts
-# catches up soon. 1 to 4 kinds of faults divide 24; of five, the last comes once less.
+# After this many faults a new cluster is started: it holds so little data that a restarted node
+# catches up quickly. 24 divides evenly among 1 to 4 fault types; of five, the last runs once less.
 MOST_KILLS = 24
 
 
@@ -63,7 +63,7 @@ class PlannedFault(NamedTuple):
 
     Attributes:
         followers: those that crash with the leader, as indices into the followers at that time.
-        lagging: those that are cut off before the fault, so that they lack the latest writes.
+        lagging: those that are partitioned before the fault, so that they miss the latest writes.
     """
 
     fault: Fault
@@ -82,7 +82,7 @@ class Membership:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChaosPlan:
-    """A run with faults.
+    """The settings of a chaos run.
 
     Attributes:
         cluster: the cluster under test. That of an existing cluster includes the acknowledgment
@@ -122,7 +122,7 @@ class ChaosPlan:
         return self.cluster.delay_ms or NO_DELAY_MS
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the plan as run files have it."""
+        """Return the plan as it is stored in run files."""
         return manifests.plan_fields(self, self.cluster)
 
     @property
@@ -172,10 +172,10 @@ class ChaosPlan:
     def expected_s(self) -> float:
         election_s = self.engine.election_s
         rounds_s = [
-            ROUND_S[one] + election_s * (one not in WITHOUT_ELECTION) for one in self.faults
+            ROUND_S[fault] + election_s * (fault not in WITHOUT_ELECTION) for fault in self.faults
         ]
-        each = sum(rounds_s) / len(rounds_s)
-        return sum(START_S + kills * each for _, kills in self.clusters())
+        mean_round_s = sum(rounds_s) / len(rounds_s)
+        return sum(START_S + kills * mean_round_s for _, kills in self.clusters())
 
     @property
     def most_kills(self) -> int:
@@ -203,7 +203,9 @@ class ChaosPlan:
         def planned(fault: Fault) -> PlannedFault:
             after_s = source.uniform(*QUIET_S)
             zone = self.neighbours if fault == "zone" else ()
-            others = [one for one in range(self.cluster.followers) if one not in zone]
+            others = [
+                follower for follower in range(self.cluster.followers) if follower not in zone
+            ]
             chosen = tuple(source.sample(others, self.further + self.lagging))
             return PlannedFault(
                 fault, after_s, zone + chosen[: self.further], chosen[self.further :]
@@ -295,7 +297,7 @@ def notes_on_defaults(request: ClusterRequest, plan: ChaosPlan) -> list[str]:
 
 
 def _check_survivors(plan: ChaosPlan, engine: Engine) -> None:
-    """Refuse faults after which no other node can lead."""
+    """Refuse faults after which no other node can be promoted."""
     most = plan.cluster.followers - 1 - plan.lagging
     if engine.agent_of:  # it refuses to promote a follower that may lack a write
         most = min(engine.failures_without_force(plan.cluster.followers, k) for k in plan.quorums)
@@ -378,7 +380,7 @@ def _rule(name: str | None, engine: Engine) -> str:
 
 
 def check_place(request: ChaosRequest) -> None:
-    """Refuse what is impossible where the cluster runs."""
+    """Refuse options that do not apply to this kind of cluster, local or existing."""
     cluster = request.cluster
     if cluster.attach_url is None:
         if cluster.follower_urls or request.allowed is not None:
@@ -389,11 +391,13 @@ def check_place(request: ChaosRequest) -> None:
         return
     engine = cluster.selected_engine
     if not engine.attached_faults:
-        able = [other.display_name for other in all_engines().values() if other.attached_faults]
+        supported = [
+            other.display_name for other in all_engines().values() if other.attached_faults
+        ]
         raise UsageError(
             f"chaos cannot inject faults into an existing {engine.name} cluster. --attach works "
-            f"only with {series(able)}. To test a local cluster instead, replace --attach with "
-            f"--engine {engine.name}."
+            f"only with {series(supported)}. To test a local cluster instead, replace --attach "
+            f"with --engine {engine.name}."
         )
     if cluster.to_spec().links:
         raise UsageError(

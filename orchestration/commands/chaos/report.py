@@ -130,7 +130,8 @@ def _tone(plan: ChaosPlan, summary: ChaosSummary) -> Tone:
     if summary.verdict != "valid" and not summary.is_loss_expected:
         return TONES[summary.verdict]
     was_lucky = any(
-        at.faults and not at.lost and not plan.keeps_writes(at.k) for at in summary.goods
+        outcome.faults and not outcome.lost and not plan.keeps_writes(outcome.k)
+        for outcome in summary.goods
     )
     return "doubtful" if was_lucky else "good"
 
@@ -192,32 +193,41 @@ def _interruption(fault: Round, engine: Engine) -> str:
 # Tables.
 
 
-def _quorums(goods: Sequence[QuorumOutcome]) -> Column:
-    return Column("k", [str(outcome.k) for outcome in goods], is_key=True)
+def _quorums(outcomes: Sequence[QuorumOutcome]) -> Column:
+    return Column("k", [str(outcome.k) for outcome in outcomes], is_key=True)
 
 
 def _loss_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    goods = summary.goods
-    columns = [_quorums(goods)]
+    outcomes = summary.goods
+    columns = [_quorums(outcomes)]
     sentences = []
     if plan.leader_faults:
-        losses = [*map(results.failovers_with_loss, goods)]
+        losses = [*map(results.failovers_with_loss, outcomes)]
         columns.append(Column("failovers with data loss", losses))
     if plan.leader_faults and plan.rule != OWN_RULE:
-        forced = [f"{at.forced:,} of {at.faults:,}" if at.faults else ABSENT for at in goods]
+        forced = [
+            f"{outcome.forced:,} of {outcome.faults:,}" if outcome.faults else ABSENT
+            for outcome in outcomes
+        ]
         columns.append(Column("forced promotions", forced))
         sentences.append(
             "A promotion is forced when no reachable node is guaranteed to have every acknowledged "
             "write, so it risks data loss even if none was observed."
         )
-    columns.append(Column("lost writes", [f"{at.lost:,} of {at.acknowledged:,}" for at in goods]))
+    columns.append(
+        Column(
+            "lost writes", [f"{outcome.lost:,} of {outcome.acknowledged:,}" for outcome in outcomes]
+        )
+    )
     sentences.append("Lost writes were acknowledged to a client and later found missing.")
     sentences.append("The verdict is valid if no write was lost and all consistency checks passed.")
     bounds = Column(
-        "95% upper bound", [results.share(results.loss_bound(at)) for at in goods], rank=1
+        "95% upper bound",
+        [results.share(results.loss_bound(outcome)) for outcome in outcomes],
+        rank=1,
     )
     columns += [bounds] * bool(plan.leader_faults)
-    columns.append(words("verdict", [outcome.verdict for outcome in goods], tones=TONES))
+    columns.append(words("verdict", [outcome.verdict for outcome in outcomes], tones=TONES))
 
     def caption(shown: Sequence[Column]) -> str:
         bound = "The upper bound applies to the probability that a failover loses data."
@@ -227,15 +237,15 @@ def _loss_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
 
 
 def _zone_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    goods = [outcome for outcome in summary.goods if outcome.forecast is not None]
+    outcomes = [outcome for outcome in summary.goods if outcome.forecast is not None]
     zone, _ = leaders_zone(plan.cluster.link_per_follower)
     name = f" ({literal(zone)})" * bool(zone)
     return Table(
         heading="Lost writes per zone failure",
         columns=[
-            _quorums(goods),
-            Column("measured", [_writes(_lost_per_zone_failure(outcome)) for outcome in goods]),
-            Column("predicted", [_writes(outcome.forecast) for outcome in goods]),
+            _quorums(outcomes),
+            Column("measured", [_writes(_lost_per_zone_failure(outcome)) for outcome in outcomes]),
+            Column("predicted", [_writes(outcome.forecast) for outcome in outcomes]),
         ],
         caption=lambda _: (
             "Both are the mean number of acknowledged writes lost when the "
@@ -257,9 +267,9 @@ def _writes(mean: float | None) -> str:
 
 
 def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    goods, engine = summary.goods, plan.engine
-    faults = dict.fromkeys(fault for outcome in goods for fault in outcome.outages)
-    measured = [(outcome, fault) for outcome in goods for fault in outcome.outages]
+    outcomes, engine = summary.goods, plan.engine
+    faults = dict.fromkeys(fault for outcome in outcomes for fault in outcome.outages)
+    measured = [(outcome, fault) for outcome in outcomes for fault in outcome.outages]
     sentences = {
         "Write downtime is the time without any acknowledged write. The table shows the median "
         "for each type of fault.": True,
@@ -272,39 +282,39 @@ def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     downtimes = [
         Column(
             f"downtime ({fault_name(fault, engine)})",
-            [outcome.outage_in_words(fault) for outcome in goods],
+            [outcome.outage_in_words(fault) for outcome in outcomes],
         )
         for fault in faults
     ]
     return Table(
         heading="Write downtime (RTO)",
-        columns=[_quorums(goods), *downtimes] if downtimes else [],
+        columns=[_quorums(outcomes), *downtimes] if downtimes else [],
         caption=lambda _: " ".join(text for text, applies in sentences.items() if text and applies),
     )
 
 
 def _operations_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    goods = summary.goods
+    outcomes = summary.goods
     columns = [
-        _quorums(goods),
-        words("read consistency", [*map(_read_consistency, goods)]),
-        Column("reads checked", [f"{outcome.reads:,}" for outcome in goods]),
+        _quorums(outcomes),
+        words("read consistency", [*map(_read_consistency, outcomes)]),
+        Column("reads checked", [f"{outcome.reads:,}" for outcome in outcomes]),
     ]
     sentences = []
-    if any(outcome.stale is not None for outcome in goods):
-        columns.append(Column("stale reads", [fixed(outcome.stale, 0) for outcome in goods]))
+    if any(outcome.stale is not None for outcome in outcomes):
+        columns.append(Column("stale reads", [fixed(outcome.stale, 0) for outcome in outcomes]))
         sentences.append(
             "Where linearizable reads are not guaranteed, the check requires only session "
             "consistency: for each key, a client sees its own writes and never sees an older value "
             "than before. A stale read misses a write that was already acknowledged. That does not "
             "affect the verdict unless it breaks one of these two rules."
         )
-    columns.append(Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in goods]))
+    columns.append(Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in outcomes]))
     sentences.append("Writes/s is the median throughput just before a fault.")
     if plan.engine.is_idempotent:
         columns += [
-            Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in goods]),
-            Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in goods]),
+            Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in outcomes]),
+            Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in outcomes]),
         ]
         sentences.append(
             "A write is in doubt if its client never learned the outcome. A retry after the "
@@ -535,9 +545,10 @@ def _chart_caption(run: ChaosRun) -> str:
     plan, faults = run.manifest.plan, {*_drawn_faults(run)}
     sentences = {
         "Writes in the hatched area were acknowledged and then lost.": any(
-            fault.k == 0 and fault.lost and fault.fault in results.LEADS_ON for fault in run.rounds
+            fault.k == 0 and fault.lost and fault.fault in results.SPLIT_BRAIN_FAULTS
+            for fault in run.rounds
         ),
-        plan.engine.promotion_note: bool({*results.LEADS_ON, "pause"} & faults),
+        plan.engine.promotion_note: bool({*results.SPLIT_BRAIN_FAULTS, "pause"} & faults),
         "Blocked writes resume in the chart only because the run restored the failed nodes.": any(
             fault.is_blocked for fault in run.rounds
         ),
@@ -598,21 +609,21 @@ def _draw_panels(figure: Figure, run: ChaosRun, faults: Sequence[str]) -> None:
 def _draw_panel(axes: Axes, run: ChaosRun, fault: str, *, is_wide: bool) -> None:
     plan = run.manifest.plan
     axes.set_title(fault_name(fault, plan.engine).capitalize(), size=12, loc="left")
-    led_s = _led_s(run, fault)
+    promotion_s = _median_promotion_s(run, fault)
     if fault != SILENT_FOLLOWER:
-        axes.axvspan(0, led_s, color=PALE, alpha=0.6, lw=0)
+        axes.axvspan(0, promotion_s, color=PALE, alpha=0.6, lw=0)
     for k in plan.quorums:
         timelines = [part.timeline.get(fault, ()) for part in run.parts if part.k == k]
         points = [(at_s, rate) for at_s, rate in _mean_line(timelines) if rate is not None]
         if not points:
             continue
         axes.plot(*zip(*points, strict=True), color=_colour(run, k), lw=1.8, label=f"k={k}")
-        partitioned = [point for point in points if 0 <= point[0] <= led_s]
+        partitioned = [point for point in points if 0 <= point[0] <= promotion_s]
         has_lost = any(
             round_.lost for round_ in run.rounds if (round_.k, round_.fault) == (k, fault)
         )
-        if partitioned and has_lost and k == 0 and fault in results.LEADS_ON:
-            has_room = is_wide and led_s >= LONG_LABEL_S
+        if partitioned and has_lost and k == 0 and fault in results.SPLIT_BRAIN_FAULTS:
+            has_room = is_wide and promotion_s >= LONG_LABEL_S
             _draw_lost(axes, partitioned, "acknowledged, then lost" if has_room else "lost")
     axes.set_ylim(bottom=0)
 
@@ -621,20 +632,20 @@ def _colour(run: ChaosRun, k: int) -> str:
     return report_charts.quorum_colour(k, max(run.manifest.plan.quorums))
 
 
-def _led_s(run: ChaosRun, fault: str) -> float:
+def _median_promotion_s(run: ChaosRun, fault: str) -> float:
     """Return the median time from a fault to the promotion."""
     rounds = [
         round_ for round_ in run.rounds if round_.fault == fault and not round_.is_interrupted
     ]
-    return statistics.median((one.led_ns - one.began_ns) / 1e9 for one in rounds)
+    return statistics.median((round_.led_ns - round_.began_ns) / 1e9 for round_ in rounds)
 
 
 def _mean_line(lines: Sequence[Sequence[float | None]]) -> list[Point]:
     """Return the mean over clusters for each step around a fault."""
-    steps = ([one for one in step if one is not None] for step in zip_longest(*lines))
+    steps = ([mean for mean in step if mean is not None] for step in zip_longest(*lines))
     return [
-        (round(SHOWN_S[0] + STEP_S * (index + 0.5), 2), statistics.fmean(known) if known else None)
-        for index, known in enumerate(steps)
+        (round(SHOWN_S[0] + STEP_S * (index + 0.5), 2), statistics.fmean(means) if means else None)
+        for index, means in enumerate(steps)
     ]
 
 
@@ -649,13 +660,15 @@ def _response_times(run: ChaosRun, fault: str) -> Curves:
         * has_failover,
         views={
             name: {
-                f"k={k}": _mean_line([one.response_ms[fault][name] for one in parts if one.k == k])
+                f"k={k}": _mean_line(
+                    [part.response_ms[fault][name] for part in parts if part.k == k]
+                )
                 for k in dict.fromkeys(part.k for part in parts)
             }
             for name in sections.PERCENTILES
         },
         x_label="seconds since the fault",
-        shades=[(0, _led_s(run, fault))] * has_failover,
+        shades=[(0, _median_promotion_s(run, fault))] * has_failover,
         colours={f"k={k}": _colour(run, k) for k in run.manifest.plan.quorums},
     )
 
@@ -676,7 +689,7 @@ def _draw_lost(axes: Axes, points: Sequence[tuple[float, float]], label: str) ->
 
 
 # --------------------------------------------------------------------------------------------------
-# A run with faults as a kind of run.
+# The exit code, the files and the `RunType` of a chaos run.
 
 _FAULTS: dict[str, Fault] = {"violated": "failure", "unknown": "error"}
 
@@ -702,7 +715,7 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
             "followers": str(summary.followers),
             "rule": summary.rule,
         },
-        cases=[_case(one) for one in summary.goods],
+        cases=[_case(outcome) for outcome in summary.goods],
         sentence=summary.sentence,
         settings=_settings(run.manifest.plan),
         usual=_usual_settings(summary.engine),
@@ -727,14 +740,14 @@ def _usual_settings(engine: str) -> dict[str, Any]:
     return _settings(plan) | {"engine": DEFAULT_ENGINE.name}
 
 
-def _case(one: QuorumOutcome) -> Case:
+def _case(outcome: QuorumOutcome) -> Case:
     return junit.Case(
         "quorums",
-        f"k={one.k} keeps acknowledged writes",
-        fault=_FAULTS.get(one.verdict),
-        kind=one.verdict,
-        details="; ".join(one.why),
-        text=results.losses_in_words(one),
+        f"k={outcome.k} keeps acknowledged writes",
+        fault=_FAULTS.get(outcome.verdict),
+        kind=outcome.verdict,
+        details="; ".join(outcome.why),
+        text=results.losses_in_words(outcome),
     )
 
 

@@ -37,15 +37,15 @@ if TYPE_CHECKING:
 
 
 # --------------------------------------------------------------------------------------------------
-# The records of a run with faults: a line for each fault, and one for each cluster.
+# The records of a chaos run: a line for each fault, and one for each cluster.
 
 ROUNDS_FILE = "rounds.jsonl"
 PARTS_FILE = "parts.jsonl"
 HISTORIES = "histories"
-# An aimed fault counts if it came within this time after the acknowledgment of a write.
+# With --after-ack, a fault counts if it came within this time after the acknowledgment of a write.
 MOST_AIM_MS = 5.0
 # Writes are shown from 1 s before a fault to 5 s after it, in steps of 0.1 s. After a slow
-# failover they are shown for 3 s from when another node led.
+# failover they are shown for 3 s after the promotion.
 SHOWN_S = (-1.0, 5.0)
 SHOWN_AFTER_S = 3.0
 STEP_S = 0.1
@@ -80,9 +80,9 @@ class Round(msgspec.Struct, kw_only=True):
 
     @property
     def counts(self) -> bool:
-        """Whether the fault could cost a write: some were in flight, and some just acknowledged.
+        """Whether the fault could lose a write: some were in flight, and some just acknowledged.
 
-        An aimed fault has to come within `MOST_AIM_MS` after an acknowledgment.
+        With ``--after-ack``, it has to come within `MOST_AIM_MS` after an acknowledgment.
         """
         if self.is_interrupted:
             return False
@@ -174,23 +174,28 @@ def read(run_dir: Path) -> ChaosRun:
         ) from problem
     return ChaosRun(
         manifest=manifest,
-        rounds=[_completed(one, manifest.plan) for one in _lines(run_dir / ROUNDS_FILE, Round)],
-        parts=[_reworded(part) for part in _lines(run_dir / PARTS_FILE, Part)],
+        rounds=[
+            _completed(round_, manifest.plan)
+            for round_ in _read_records(run_dir / ROUNDS_FILE, Round)
+        ],
+        parts=[_reworded(part) for part in _read_records(run_dir / PARTS_FILE, Part)],
     )
 
 
-def _completed(one: Round, plan: ChaosPlan) -> Round:
+def _completed(round_: Round, plan: ChaosPlan) -> Round:
     """Return a round with what versions up to 0.2.0 did not record, as it follows from the plan.
 
     They counted no promotion at k=0 as forced, although each is. And they restored failed nodes at
     once, which ended a downtime that would have lasted.
     """
-    if one.is_blocked is not None:
-        return one
-    is_short = plan.followers_left(one.fault) < one.k and not manifests.lowered_k(plan.cluster)
+    if round_.is_blocked is not None:
+        return round_
+    is_short = plan.followers_left(round_.fault) < round_.k and not manifests.lowered_k(
+        plan.cluster
+    )
     return replace(
-        one,
-        is_refused=one.is_refused or (one.k == 0 and plan.rule != OWN_RULE),
+        round_,
+        is_refused=round_.is_refused or (round_.k == 0 and plan.rule != OWN_RULE),
         is_blocked=is_short and plan.engine.fallback_s is None,
     )
 
@@ -202,8 +207,8 @@ def _reworded(part: Part) -> Part:
         reason = unwritten(witness[0])
     elif witness and part.model == "session":
         reason = behind(witness[-1], witness[0]).sentence
-    elif again := check_register(witness).witness:
-        reason = again.sentence
+    elif rechecked := check_register(witness).witness:
+        reason = rechecked.sentence
     drawn = part.contradiction
     if drawn is not None:
         # The chart shows the same violation, or else a lost write.
@@ -217,28 +222,28 @@ def append(path: Path, record: Round | Part) -> None:
         file.write(msgspec.json.encode(record) + b"\n")
 
 
-def _lines(path: Path, kind: Any) -> list[Any]:
-    """The records of a file; a last line that was cut off is left out."""
+def _read_records(path: Path, record_type: Any) -> list[Any]:
+    """Return the records of a file, without a truncated last line."""
     try:
         lines = path.read_bytes().split(b"\n")[:-1]
     except OSError:
         return []
-    return [msgspec.json.decode(line, type=kind) for line in lines]
+    return [msgspec.json.decode(line, type=record_type) for line in lines]
 
 
 # --------------------------------------------------------------------------------------------------
-# The results of a run with faults, as records: ``summary.json``.
+# The results of a chaos run, as records: ``summary.json``.
 
 SCHEMA = 1
 
 
 MS_PER_S = 1_000.0
-# After these faults the old leader goes on acknowledging at k=0, until clients find the new one.
-LEADS_ON = ("isolate", "long-isolate")
+# After these faults the old leader keeps acknowledging at k=0, until clients find the new one.
+SPLIT_BRAIN_FAULTS = ("isolate", "long-isolate")
 
 
 class Outage(msgspec.Struct, frozen=True, kw_only=True):
-    """For how long no write was acknowledged after one kind of fault.
+    """The write downtime after one type of fault.
 
     ``blocked`` counts the faults after which writes did not resume until the run restored the
     failed nodes. If there are any, the times show only how soon it did that.
@@ -287,7 +292,7 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
     def is_split_brain(self, fault: str) -> bool:
         """Whether the old leader kept acknowledging writes, so that clients saw no downtime."""
-        return self.k == 0 and fault in LEADS_ON
+        return self.k == 0 and fault in SPLIT_BRAIN_FAULTS
 
     def outage_in_words(self, fault: str) -> str:
         """Return the median write downtime for a table cell: "0.52 s", or "until repaired"."""
@@ -326,28 +331,28 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 # --------------------------------------------------------------------------------------------------
-# The results of a run with faults, computed for each write quorum.
+# The results of a chaos run, computed for each write quorum.
 
-# The share of faults that have to hit writes; else the result is unknown.
-LEAST_SHARE = 0.5
+# The result is unknown unless this fraction of the faults occurs while writes are in flight.
+MIN_COUNTED_FRACTION = 0.5
 
 
 def summarise(run: ChaosRun) -> ChaosSummary:
     manifest, plan = run.manifest, run.manifest.plan
     engine = plan.engine
-    goods = []
+    outcomes = []
     for k in plan.quorums:
         rounds = [round_ for round_ in run.rounds if round_.k == k]
-        parts = [one for one in run.parts if one.k == k]
+        parts = [part for part in run.parts if part.k == k]
         if parts:
             exposed_ms = manifest.forecast_ms.get(k)
-            goods.append(_outcome_at(k, plan, rounds, parts, exposed_ms))
-    verdict = _worst(one.verdict for one in goods)
-    if len(goods) < len(plan.quorums) and verdict == "valid":
+            outcomes.append(_outcome_at(k, plan, rounds, parts, exposed_ms))
+    verdict = _worst(outcome.verdict for outcome in outcomes)
+    if len(outcomes) < len(plan.quorums) and verdict == "valid":
         verdict = "unknown"
     return ChaosSummary(
         run=manifest.run,
-        sentence=sentence(goods, plan),
+        sentence=sentence(outcomes, plan),
         verdict=verdict,
         status=manifest.status,
         engine=plan.cluster.engine,
@@ -359,26 +364,26 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         delay_ms=plan.delay_ms,
         seed=plan.seed,
         most_taken=plan.most_taken,
-        is_loss_expected=_is_loss_expected(goods, plan),
+        is_loss_expected=_is_loss_expected(outcomes, plan),
         settings=plan.cluster.assignments,
         zones=zones_of_nodes(plan.cluster.link_per_follower),
         cluster=plan.cluster,
-        goods=goods,
+        goods=outcomes,
         command=manifest.command,
     )
 
 
-def _is_loss_expected(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> bool:
+def _is_loss_expected(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> bool:
     """Whether data was lost only where k does not protect it, while the other k were valid."""
-    failed = [outcome for outcome in goods if outcome.verdict != "valid"]
-    return 0 < len(failed) < len(goods) and all(
+    failed = [outcome for outcome in outcomes if outcome.verdict != "valid"]
+    return 0 < len(failed) < len(outcomes) and all(
         outcome.lost and not plan.keeps_writes(outcome.k) for outcome in failed
     )
 
 
 def _worst(verdicts: Iterable[str]) -> str:
-    found = set(verdicts)
-    return next((bad for bad in ("violated", "unknown") if bad in found), "valid")
+    distinct = set(verdicts)
+    return next((bad for bad in ("violated", "unknown") if bad in distinct), "valid")
 
 
 def _outcome_at(
@@ -412,14 +417,14 @@ def _outcome_at(
         losing_share_at_most=greatest_share(len(losing), len(failovers)) if failovers else None,
         acknowledged=sum(part.acknowledged for part in parts),
         writes_per_s=writes_per_s,
-        lost=unseen + sum(len(one.lost) for one in losing),
-        lost_in_a_fault=sorted(len(one.lost) for one in losing),
+        lost=unseen + sum(len(round_.lost) for round_ in losing),
+        lost_in_a_fault=sorted(len(round_.lost) for round_ in losing),
         outages={
             fault: _outage(counted, fault)
-            for fault in _kinds([round_ for round_ in counted if not round_.is_interrupted])
+            for fault in _fault_types([round_ for round_ in counted if not round_.is_interrupted])
         },
-        survived=sum(one.survived for one in rounds),
-        vanished=sum(one.vanished for one in rounds),
+        survived=sum(round_.survived for round_ in rounds),
+        vanished=sum(round_.vanished for round_ in rounds),
         unknown=sum(part.unknown for part in parts),
         model=parts[0].model,
         history=_worst(part.verdict for part in parts),
@@ -429,12 +434,12 @@ def _outcome_at(
         further_losses=_further_failures(plan.cluster.followers, k),
         losses_without_force=plan.engine.failures_without_force(plan.cluster.followers, k),
         lost_by_fault={
-            fault: sorted(len(one.lost) for one in losing if one.fault == fault)
-            for fault in _kinds(losing)
+            fault: sorted(len(round_.lost) for round_ in losing if round_.fault == fault)
+            for fault in _fault_types(losing)
         },
-        lost_late=sum(one.lost_late for one in rounds),
-        refused=sum(one.is_refused for one in rounds),
-        forced=sum(one.is_refused for one in failovers),
+        lost_late=sum(round_.lost_late for round_ in rounds),
+        refused=sum(round_.is_refused for round_ in rounds),
+        forced=sum(round_.is_refused for round_ in failovers),
         forecast=exposed_ms and exposed_ms / MS_PER_S * writes_per_s * WATCHED_SHARE,
     )
 
@@ -460,7 +465,7 @@ def _doubts(rounds: Sequence[Round], counted: Sequence[Round], parts: Sequence[P
     clauses = []
     if not rounds:
         clauses.append("no fault was completed")
-    elif len(counted) < LEAST_SHARE * len(rounds):
+    elif len(counted) < MIN_COUNTED_FRACTION * len(rounds):
         is_aimed = any(fault.aim_ms is not None for fault in rounds)
         clauses.append(
             f"{'only ' * bool(counted)}{len(counted):,} of {count(len(rounds), 'fault')} occurred "
@@ -473,25 +478,27 @@ def _doubts(rounds: Sequence[Round], counted: Sequence[Round], parts: Sequence[P
     return clauses
 
 
-def _kinds(rounds: Sequence[Round]) -> list[str]:
-    return list(dict.fromkeys(one.fault for one in rounds))
+def _fault_types(rounds: Sequence[Round]) -> list[str]:
+    return list(dict.fromkeys(round_.fault for round_ in rounds))
 
 
 def _outage(rounds: Sequence[Round], fault: str) -> Outage:
-    of_kind = [round_ for round_ in rounds if round_.fault == fault]
-    timed = [one for one in of_kind if not one.is_interrupted]
-    outages_ms = [one.outage_ms for one in timed]
+    of_type = [round_ for round_ in rounds if round_.fault == fault]
+    timed = [round_ for round_ in of_type if not round_.is_interrupted]
+    outages_ms = [round_.outage_ms for round_ in timed]
     return Outage(
-        faults=len(of_kind),
+        faults=len(of_type),
         median_ms=round(statistics.median(outages_ms), 1),
         longest_ms=round(max(outages_ms), 1),
-        cycle_s=round(statistics.median((one.whole_ns - one.began_ns) / 1e9 for one in timed), 2),
-        blocked=sum(bool(one.is_blocked) for one in timed),
+        cycle_s=round(
+            statistics.median((round_.whole_ns - round_.began_ns) / 1e9 for round_ in timed), 2
+        ),
+        blocked=sum(bool(round_.is_blocked) for round_ in timed),
     )
 
 
 # --------------------------------------------------------------------------------------------------
-# The results of a run with faults, in sentences.
+# The results of a chaos run, in sentences.
 
 TWO_DIGITS = 10
 # Templates for `in_own_words`.
@@ -526,11 +533,11 @@ def counting_condition(*, is_aimed: bool) -> str:
     return "while writes were in flight"
 
 
-def sentence(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
+def sentence(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
     """Return the headline: at which k failovers lost data, and at which they did not."""
     engine = plan.engine
-    losing = [outcome for outcome in goods if outcome.lost]
-    safe = [outcome for outcome in goods if not outcome.lost and outcome.faults]
+    losing = [outcome for outcome in outcomes if outcome.lost]
+    safe = [outcome for outcome in outcomes if not outcome.lost and outcome.faults]
     sentences = []
     if losing:
         sentences.append(f"Failovers lost data at {series(map(_loss_at, losing))}.")
@@ -545,10 +552,10 @@ def sentence(goods: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
         sentences.append(f"Each time, {others} crashed together with the {engine.leader_noun}.")
     if sentences:
         return " ".join(sentences)
-    if silenced := [outcome for outcome in goods if SILENT_FOLLOWER in outcome.outages]:
+    if silenced := [outcome for outcome in outcomes if SILENT_FOLLOWER in outcome.outages]:
         effects = series(map(_silence_at, silenced))
         return f"With an {fault_name(SILENT_FOLLOWER, engine)}, writes {effects}."
-    if not any(outcome.idle for outcome in goods):
+    if not any(outcome.idle for outcome in outcomes):
         return "The result is unknown, because no fault was completed."
     condition = counting_condition(is_aimed=plan.is_aimed)
     return f"The result is unknown, because no fault occurred {condition}."

@@ -1,4 +1,4 @@
-"""Advice on a write quorum: prices and losses joined, and held to what a user demands."""
+"""``quorumeter advise``: joins latency and data loss, and checks the user's requirements."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from matplotlib.text import Text
 from msgspec import structs
-from orchestration.findings.configurations import configurations_of
 from rich.console import Console
 
 from orchestration.analysis.links import same_links
@@ -37,6 +36,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.runbook import Policy, runbook_of
 from orchestration.engines.spec import Attached
 from orchestration.errors import UsageError
+from orchestration.findings.configurations import configurations_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
@@ -60,7 +60,7 @@ def losses(faults, *, losing_at_0=True, **plan):
 
 
 def run_with_losses(faults, *, losing_at_0=True, **plan):
-    """A run with faults at k = 0 to 3, of which only k = 0 loses writes."""
+    """A chaos run at k = 0 to 3, in which only k = 0 loses writes."""
     rounds, parts = [], []
     for k in range(4):
         lost = ["once-a-1"] * 5 if losing_at_0 and k == 0 else []
@@ -75,7 +75,7 @@ KNOWN: dict[str, Any] = {"failures_per_year": 2.0, "writes_per_s": None, "requir
 
 
 def advice(require="", faults=60, **known):
-    """Of a sweep and of such a run."""
+    """Return the advice for a sweep and such a chaos run."""
     conditions = Conditions(
         failures_per_year=known.get("failures_per_year", 2.0),
         writes_per_s=known.get("writes_per_s"),
@@ -84,15 +84,15 @@ def advice(require="", faults=60, **known):
     return advise([measured()], [losses(faults)], conditions)
 
 
-def columns(found):
-    return [column for table in advise_report.tables(found) for column in table.columns]
+def columns(advised):
+    return [column for table in advise_report.tables(advised) for column in table.columns]
 
 
-def test_without_a_demand_the_smallest_k_that_lost_nothing_is_taken():
-    """With its price beside what it buys, and the bound of a zero."""
-    found = advice()
-    assert found.chosen == {"kv": 1}
-    sentence = advise_report.sentence(found)
+def test_without_requirements_the_smallest_k_without_data_loss_is_chosen():
+    """The advice shows its added latency, its durability, and the upper bound on data loss."""
+    advised = advice()
+    assert advised.chosen == {"kv": 1}
+    sentence = advise_report.sentence(advised)
     assert sentence.startswith("Use k=1. This is the smallest measured write quorum that prevents")
     assert "It adds 13.4 ms to median latency compared with k=0." in sentence
     assert "0 of 60 failovers lost data (95% upper bound: 4.9% per failover)" in sentence
@@ -118,43 +118,49 @@ def test_few_faults_are_no_yes():
         assert (judgement.text, judgement.tone) == (f"0 of {faults}", tone)
     few = advice(faults=3)
     assert not few.chosen
-    assert any("--resume FOLDER --kills 6" in why for one in few.options for why in one.why)
+    assert any("--resume FOLDER --kills 6" in why for option in few.options for why in option.why)
 
 
-def test_smallest_k_costs_nothing_more_and_an_unknown_price_is_said():
+def test_smallest_k_adds_no_latency_and_an_unknown_latency_is_reported():
     """A dash would leave open which of the two it is."""
-    found = advise([measured()], [losses(60)], Conditions(**KNOWN))
-    prices = {column.heading: column.texts for column in columns(found)}["added p50 (ms)"]
+    advised = advise([measured()], [losses(60)], Conditions(**KNOWN))
+    prices = {column.heading: column.texts for column in columns(advised)}["added p50 (ms)"]
     assert prices[0].strip("0.") == ""
     unpriced = [
-        structs.replace(one, price=None, added_ms=None) if one.k == 2 else one
-        for one in found.options
+        structs.replace(option, price=None, added_ms=None) if option.k == 2 else option
+        for option in advised.options
     ]
     prices = {
-        column.heading: column.texts for column in columns(structs.replace(found, options=unpriced))
+        column.heading: column.texts
+        for column in columns(structs.replace(advised, options=unpriced))
     }["added p50 (ms)"]
     assert prices[2] == "not measured"
 
 
-def test_demand_that_costs_allow_is_met_by_the_smallest_k():
+def test_smallest_k_that_meets_the_requirements_is_chosen():
     """Here one that only the quicker ones meet, and only larger k are safe enough for."""
     p99 = {
         cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
     }
     between = (p99[2] + p99[3]) / 2
-    found = advice(f"p99<{between:.1f}ms and further_losses>=1")
-    assert found.chosen == {"kv": 2}
-    assert [one.answer for one in found.options] == ["missed", "missed", "met", "missed"]
+    advised = advice(f"p99<{between:.1f}ms and further_losses>=1")
+    assert advised.chosen == {"kv": 2}
+    assert [option.answer for option in advised.options] == ["missed", "missed", "met", "missed"]
     assert advice("p99<0.001ms").chosen == {}
     assert advise_report.sentence(advice("p99<0.001ms")) == "No k meets p99<0.001ms."
 
 
-def test_too_few_faults_leave_a_demand_open_and_say_how_many_would_do():
+def test_too_few_faults_leave_a_requirement_open_and_say_how_many_are_needed():
     """Two failures a year, and at most one loss in ten years: 5% of them."""
     demand = "loss_events/yr<0.1"
     open_ = advice(demand, faults=10)
     assert open_.chosen == {}
-    assert [one.answer for one in open_.options] == ["missed", "unknown", "unknown", "unknown"]
+    assert [option.answer for option in open_.options] == [
+        "missed",
+        "unknown",
+        "unknown",
+        "unknown",
+    ]
     more = "so run `quorumeter chaos --resume FOLDER --kills 49`"
     assert more in open_.options[1].why[0]
     assert advice(demand, faults=59).chosen == {"kv": 1}
@@ -188,7 +194,7 @@ def test_lost_writes_are_scaled_to_the_users_rate_and_marked():
         "p99<80ms or mean<3ms",
     ],
 )
-def test_demand_that_cannot_be_read_is_refused_with_an_example(text):
+def test_invalid_requirement_is_refused_with_an_example(text):
     """What it measures is named too."""
     with pytest.raises(UsageError, match="p99<80ms and loss_events/yr"):
         parse(text, "--require")
@@ -206,11 +212,11 @@ def test_memo_has_its_sections_in_order_and_no_table_has_more_than_five_columns(
 
 
 def test_losses_that_no_fault_explains_are_no_small_risk():
-    """And a run that was violated otherwise keeps no promise either."""
+    """A run with any other violation does not qualify either."""
     for changes in ({"lost_unseen": ["once-a-9"]}, {"replicas": "mismatch"}):
         run = run_of([lost_leader(number) for number in range(60)], cluster(**changes))
-        found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
-        assert found.chosen == {}, changes
+        advised = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+        assert advised.chosen == {}, changes
     lost = run_of([lost_leader(number) for number in range(60)], cluster(lost_unseen=["once-a-9"]))
     demand = KNOWN | {"requirements": parse("loss_events/yr<0.1", "--require")}
     assert advise([measured()], [summarise(lost)], Conditions(**demand)).chosen == {}
@@ -221,12 +227,12 @@ def test_old_read_is_a_warning_where_the_store_does_not_rule_it_out(model, chose
     """As MongoDB's just after an election: its writes are all there."""
     part = cluster(model=model, verdict="violated", reason="process 3 read 1 after 2")
     run = run_of([lost_leader(number) for number in range(60)], part)
-    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
-    assert found.chosen == chosen
-    assert any("process 3 read 1" in one for one in found.warnings) == bool(chosen)
+    advised = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert advised.chosen == chosen
+    assert any("process 3 read 1" in warning for warning in advised.warnings) == bool(chosen)
 
 
-def test_clusters_of_another_size_are_told_apart():
+def test_clusters_of_another_size_are_distinguished():
     """K of three is more than k of five."""
     run = run_of([lost_leader()])
     run.manifest.plan = changed_plan(run.manifest.plan, followers=3)
@@ -237,36 +243,41 @@ def test_clusters_of_another_size_are_told_apart():
 
 
 def test_zero_losses_at_k0_are_no_promise():
-    """No other node need have a write: on a quick link it mostly has, on the user's it may not."""
+    """At k=0 a fast link usually replicates a write in time, but the user's link may not."""
     runs = [measured()], [losses(300, losing_at_0=False)]
     assert advise(*runs, Conditions(**KNOWN)).chosen == {"kv": 1}
     demand = KNOWN | {"requirements": parse("loss_events/yr<0.1", "--require")}
-    found = advise(*runs, Conditions(**demand))
-    assert (found.chosen, found.options[0].answer) == ({"kv": 1}, "unknown")
-    shown = [advise_report.loss_events(one) for one in found.options[:2]]
+    advised = advise(*runs, Conditions(**demand))
+    assert (advised.chosen, advised.options[0].answer) == ({"kv": 1}, "unknown")
+    shown = [advise_report.loss_events(option) for option in advised.options[:2]]
     assert shown == ["depends on replication lag", "at most 0.02"]
 
 
 def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
-    """It meets a demand on latency, but nobody knows what it would lose."""
+    """It meets a latency requirement, but its data loss is unknown."""
     tried = losses(60)
-    goods = [one for one in tried.goods if one.k == 3]
-    runs = [measured()], [structs.replace(tried, goods=goods)]
+    outcomes = [outcome for outcome in tried.goods if outcome.k == 3]
+    runs = [measured()], [structs.replace(tried, goods=outcomes)]
     p99 = {
         cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
     }
     demand = KNOWN | {"requirements": parse(f"p99<{(p99[0] + p99[1]) / 2:.1f}ms", "--require")}
-    found = advise(*runs, Conditions(**demand))
-    assert [one.answer for one in found.options] == ["unknown", "missed", "missed", "missed"]
-    shown = document(found, "").tables
+    advised = advise(*runs, Conditions(**demand))
+    assert [option.answer for option in advised.options] == [
+        "unknown",
+        "missed",
+        "missed",
+        "missed",
+    ]
+    shown = document(advised, "").tables
     assert any("not tested" in text for table in shown for row in table.rows for text in row)
 
 
 def test_larger_k_that_would_do_too_says_what_speaks_for_it():
     """The smallest is no order: another node may be lost with a larger one."""
     page = document(advice(), "")
-    told = [text for table in page.tables for row in table.rows for text in row]
-    assert any(text.startswith("also qualifies, and adds") for text in told)
+    texts = [text for table in page.tables for row in table.rows for text in row]
+    assert any(text.startswith("also qualifies, and adds") for text in texts)
 
 
 STORES = {
@@ -280,15 +291,17 @@ STORES = {
 @cache
 def searched(**manifest):
     """A search for the highest rate of each k at which p99 < 50 ms."""
-    found = goal(STORES)
+    search_goal = goal(STORES)
     with tempfile.TemporaryDirectory() as folder:
-        return read_search(write_search(Path(folder), found, rows(found, STORES), **manifest))
+        return read_search(
+            write_search(Path(folder), search_goal, rows(search_goal, STORES), **manifest)
+        )
 
 
-def with_rates(require="", **known):
-    """Advice of a sweep, a run with faults, and that search."""
-    known |= {"requirements": parse(require, "--require") if require else ()}
-    return advise([measured()], [losses(60)], Conditions(**KNOWN | known), [searched()])
+def with_rates(require="", **fields):
+    """Return the advice for a sweep, a chaos run, and that search."""
+    fields |= {"requirements": parse(require, "--require") if require else ()}
+    return advise([measured()], [losses(60)], Conditions(**KNOWN | fields), [searched()])
 
 
 def test_highest_rates_keep_what_is_not_sure_of_them():
@@ -310,35 +323,35 @@ def test_highest_rates_keep_what_is_not_sure_of_them():
         ("rate>=2000/s", ["unknown", "missed", "missed", "unknown"]),
     ],
 )
-def test_demand_on_the_rate_is_held_to_what_is_known(require, answers):
+def test_rate_requirement_is_checked_against_the_measured_bounds(require, answers):
     """A lower bound meets it or leaves it open; it never misses it."""
-    found = with_rates(require)
-    assert [one.answer for one in found.options] == answers
+    advised = with_rates(require)
+    assert [option.answer for option in advised.options] == answers
     assert re.fullmatch(
-        r"rate>=\d+/s: the SLO p99 < 50ms was missed even at 2\d.\d/s", found.options[2].why[0]
+        r"rate>=\d+/s: the SLO p99 < 50ms was missed even at 2\d.\d/s", advised.options[2].why[0]
     )
-    assert found.options[3].why == [f"{require}: not known, because the load ended"]
+    assert advised.options[3].why == [f"{require}: not known, because the load ended"]
     (why,) = advice(require).options[0].why
     assert why == f"{require}: not measured; run `quorumeter saturate` with this k"
 
 
 def test_k_that_does_not_sustain_the_users_rate_is_out():
     """With what ended its climb; one that may or may not is not taken either."""
-    found = with_rates(writes_per_s=2_000.0)
-    assert (found.chosen, [one.answer for one in found.options]) == (
+    advised = with_rates(writes_per_s=2_000.0)
+    assert (advised.chosen, [option.answer for option in advised.options]) == (
         {},
         ["missed", "missed", "missed", "unknown"],
     )
     assert re.fullmatch(
         r"your 2,000 writes/s: the maximum throughput with p99 < 50ms is 8\d\d/s; "
         r"the store missed the SLO at 9\d\d/s",
-        found.options[1].why[0],
+        advised.options[1].why[0],
     )
     assert with_rates(writes_per_s=300.0).chosen == {"kv": 1}
     between = with_rates(writes_per_s=900.0).options[1]
     assert between.answer == "unknown"
     assert between.why[0].endswith("a smaller --precision to decide")
-    next_rate = found.options[1].sustained.next_rate if found.options[1].sustained else None
+    next_rate = advised.options[1].sustained.next_rate if advised.options[1].sustained else None
     assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
     none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
     assert advise_report.sentence(none) == "No k meets p99<0.001ms and sustains 2,000 writes/s."
@@ -350,9 +363,9 @@ def test_k_whose_rate_was_not_searched_is_not_sure_to_sustain_the_users(tmp_path
     only_2 = goal([2])
     search = read_search(write_search(tmp_path, only_2, rows(only_2, STORES)))
     conditions = Conditions(**KNOWN | {"writes_per_s": 100.0})
-    found = advise([measured()], [losses(60)], conditions, [search])
-    assert found.options[1].answer == "unknown"
-    assert "run `quorumeter saturate` with this k" in found.options[1].why[0]
+    advised = advise([measured()], [losses(60)], conditions, [search])
+    assert advised.options[1].answer == "unknown"
+    assert "run `quorumeter saturate` with this k" in advised.options[1].why[0]
 
 
 def with_rows(**changes):
@@ -362,22 +375,22 @@ def with_rows(**changes):
 
 
 def test_search_that_does_not_fit_is_treated_like_other_runs():
-    """Other followers are refused, another acknowledgment is left out, other delays are told."""
-    known = [measured()], [losses(60)], Conditions(**KNOWN)
+    """Other followers are refused, another ack level is ignored, and other delays are reported."""
+    arguments = [measured()], [losses(60)], Conditions(**KNOWN)
     with pytest.raises(UsageError, match=r"followers is 3 in .*, but 5 in chaos/"):
-        advise(*known, [searched(followers=3)])
-    found = advise(*known, [with_rows(ack="fsync")])
-    assert [one.sustained for one in found.options] == [None] * 4
-    assert "is ignored, because the acknowledgment level is fsync" in found.warnings[0]
+        advise(*arguments, [searched(followers=3)])
+    advised = advise(*arguments, [with_rows(ack="fsync")])
+    assert [option.sustained for option in advised.options] == [None] * 4
+    assert "is ignored, because the acknowledgment level is fsync" in advised.warnings[0]
     delayed = searched(delay_ms=(0.0, 7.0))
-    assert "0 to 7 ms" in advise(*known, [delayed]).warnings[0]
+    assert "0 to 7 ms" in advise(*arguments, [delayed]).warnings[0]
 
 
 def test_second_search_of_an_engine_is_refused(tmp_path):
     """Its rates may be at another objective; so is one that counts reads as well."""
-    found = goal([1])
+    search_goal = goal([1])
     paths = [
-        write_search(tmp_path / name, found, rows(found, STORES), **changes)
+        write_search(tmp_path / name, search_goal, rows(search_goal, STORES), **changes)
         for name, changes in (("a", {}), ("b", {}), ("mixed", {"scenario": {"workload": "mixed"}}))
     ]
     for folders, problem in (
@@ -396,21 +409,21 @@ def write_losses(folder, count=1, **plan):
     faults.manifest.plan = changed_plan(faults.manifest.plan, **plan)
     manifest = faults.manifest.as_dict()
     (folder / "manifest.json").write_bytes(msgspec.json.encode(manifest))
-    for one in faults.rounds:
-        append(folder / ROUNDS_FILE, one)
+    for round_ in faults.rounds:
+        append(folder / ROUNDS_FILE, round_)
     append(folder / PARTS_FILE, faults.parts[0])
 
 
-def test_k_whose_price_is_not_known_is_half_an_answer(tmp_path, capsys):
-    """Unless the user demands something else, and that is met."""
+def test_k_with_unknown_latency_is_an_incomplete_answer(tmp_path, capsys):
+    """The exception is a user's own requirement that is met."""
     busy = {"stamp": "machine-bound", "reason": "no free core"}
     rows = [row | (busy if row["k"] == 1 else {}) for row in sweep(range(4))]
     write_run(tmp_path / "writes" / "1", rows)
     write_losses(tmp_path / "chaos" / "1", 60)
     assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True) == 2
-    told = capsys.readouterr().err
-    assert "Use k=1." in told
-    assert "Its added latency is not known" in told
+    stderr = capsys.readouterr().err
+    assert "Use k=1." in stderr
+    assert "Its added latency is not known" in stderr
     demand = KNOWN | {"requirements": parse("further_losses>=0", "--require")}
     assert run([], tmp_path, Conditions(**demand), is_quiet=True, is_json=False) == 0
     assert "Its added latency is not known" in " ".join(capsys.readouterr().out.split())
@@ -432,38 +445,40 @@ def test_run_with_too_few_faults_is_named_with_its_folder(tmp_path, capsys):
 
 
 def test_newest_usual_run_with_faults_is_joined(tmp_path, capsys):
-    """One that does not fit the sweep, or lost leaders in an unusual way, does not hide it."""
+    """A newer run that does not match the sweep, or used unusual faults, does not hide it."""
     write_run(tmp_path / "writes" / "1", sweep(range(4)))
     for number, plan in enumerate(({}, {}, *SPECIAL)):
         write_losses(tmp_path / "chaos" / str(number), **plan)
     run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
-    found = json.loads(capsys.readouterr().out)
-    assert (found["runs"][1:], found["warnings"]) == (["1"], [])
+    advice_json = json.loads(capsys.readouterr().out)
+    assert (advice_json["runs"][1:], advice_json["warnings"]) == (["1"], [])
 
 
 def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, capsys):
     """Those of nodes that acknowledge from elsewhere cannot be joined with others."""
     path = write_run(tmp_path / "writes" / "1", sweep(range(4)))
     write_losses(tmp_path / "aimed", is_aimed=True, rule="most-received")
-    known = Conditions(**KNOWN)
-    run([path, tmp_path / "aimed"], tmp_path, known, is_quiet=True, is_json=True)
+    conditions = Conditions(**KNOWN)
+    run([path, tmp_path / "aimed"], tmp_path, conditions, is_quiet=True, is_json=True)
     (warning,) = json.loads(capsys.readouterr().out)["warnings"]
     assert "(--after-ack --rule most-received)" in warning
     other = structs.replace(losses(3, ack="fsync"), goods=losses(3).goods[:1])
     with pytest.raises(UsageError, match="with the same --ack"):
-        advise([], [structs.replace(losses(3), goods=losses(3).goods[1:]), other], known)
+        advise([], [structs.replace(losses(3), goods=losses(3).goods[1:]), other], conditions)
 
 
 def test_newest_search_is_joined_unasked(tmp_path, capsys):
-    """Like the newest sweep and run with faults; one with other followers does not fit."""
+    """Like the newest sweep and chaos run; a search with other followers does not match."""
     write_run(tmp_path / "writes" / "1", sweep(range(4)))
     write_losses(tmp_path / "chaos" / "1")
-    found = goal([1])
+    search_goal = goal([1])
     for name, changes in (("1", {}), ("2", {"followers": 3})):
-        write_search(tmp_path / "saturate" / name, found, rows(found, STORES), **changes)
+        write_search(
+            tmp_path / "saturate" / name, search_goal, rows(search_goal, STORES), **changes
+        )
     run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
     options = json.loads(capsys.readouterr().out)["options"]
-    assert [one["k"] for one in options if one["sustained"]] == [1]
+    assert [option["k"] for option in options if option["sustained"]] == [1]
 
 
 def test_shipped_example_is_not_joined_with_runs_of_the_user(tmp_path, capsys):
@@ -471,11 +486,11 @@ def test_shipped_example_is_not_joined_with_runs_of_the_user(tmp_path, capsys):
     write_run(tmp_path / "writes" / "1", sweep(range(4)), followers=4)
     write_losses(tmp_path / "chaos" / "1", followers=4)
     run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
-    assert not any(one["sustained"] for one in json.loads(capsys.readouterr().out)["options"])
+    assert not any(option["sustained"] for option in json.loads(capsys.readouterr().out)["options"])
 
 
-def test_a_loss_is_told_for_each_kind_of_fault():
-    """A leader that is cut off goes on acknowledging, and costs a thousand times as much."""
+def test_data_loss_is_reported_for_each_fault_type():
+    """A partitioned leader keeps acknowledging, and loses a thousand times as many writes."""
     rounds = [lost_leader(number, k=0, lost=["once-a"] * 6) for number in range(3)]
     rounds += [
         lost_leader(number, k=0, fault="isolate", lost=["once-a"] * 2_000) for number in (3, 4)
@@ -515,12 +530,12 @@ def test_each_server_waits_for_the_standbys_outside_its_own_zone():
     assert "Both standbys outside the primary's zone must be reachable" in memo["Failover"]
 
 
-def test_setting_with_names_has_the_price_of_the_follower_that_it_waits_for():
+def test_setting_with_names_has_the_latency_of_the_follower_that_it_waits_for():
     """Not that of k=1, at which the leader's neighbour answers."""
-    found = advice_for("postgres", followers=3, zones="abc")
-    assert "those of k=2" in memo_of(found)["Added latency"]
-    assert f"It adds about {found.options[2].added_ms:.1f} ms" in advise_report.sentence(found)
-    unmeasured = structs.replace(found, options=found.options[:2])
+    advised = advice_for("postgres", followers=3, zones="abc")
+    assert "those of k=2" in memo_of(advised)["Added latency"]
+    assert f"It adds about {advised.options[2].added_ms:.1f} ms" in advise_report.sentence(advised)
+    unmeasured = structs.replace(advised, options=advised.options[:2])
     assert "latency is not known" in memo_of(unmeasured)["Added latency"]
 
 
@@ -548,36 +563,39 @@ def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, def
 
 
 def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
-    found = advice_for("postgres")
-    limit = f"about {1_000 / found.options[1].price.cost_ms.mean:.0f} commits per second"
-    assert limit in memo_of(found)["Added latency"]
+    advised = advice_for("postgres")
+    limit = f"about {1_000 / advised.options[1].price.cost_ms.mean:.0f} commits per second"
+    assert limit in memo_of(advised)["Added latency"]
     assert "row" not in memo_for("valkey")["Added latency"]
 
 
 def test_memo_says_which_settings_the_failovers_did_not_have():
-    found = advice_for("postgres", settings=["synchronous_standbys=FIRST"])
-    assert "= 'FIRST 1 (" in memo_of(found)["Configuration"]
-    assert "`wal_sender_timeout`" in memo_of(found)["Downtime (RTO)"]
-    assert "FIRST" not in memo_of(found)["Not tested"]
-    found.fault_settings.clear()
-    assert "failovers with `synchronous_standbys=FIRST`" in memo_of(found)["Not tested"]
+    advised = advice_for("postgres", settings=["synchronous_standbys=FIRST"])
+    assert "= 'FIRST 1 (" in memo_of(advised)["Configuration"]
+    assert "`wal_sender_timeout`" in memo_of(advised)["Downtime (RTO)"]
+    assert "FIRST" not in memo_of(advised)["Not tested"]
+    advised.fault_settings.clear()
+    assert "failovers with `synchronous_standbys=FIRST`" in memo_of(advised)["Not tested"]
 
 
 def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
-    found = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
-    assert next(one for one in columns(found) if "p99" in one.heading).texts[1] == "not significant"
-    assert "--kills 60`" in memo_of(found)["Data loss (RPO)"]
-    assert "p99 latency is not statistically significant" in memo_of(found)["Added latency"]
+    advised = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
+    assert (
+        next(column for column in columns(advised) if "p99" in column.heading).texts[1]
+        == "not significant"
+    )
+    assert "--kills 60`" in memo_of(advised)["Data loss (RPO)"]
+    assert "p99 latency is not statistically significant" in memo_of(advised)["Added latency"]
 
 
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
     """The first k that leaves the leader's zone is chosen, although k=1 has lost nothing here."""
-    found = advice_for("kv", followers=3, zones="abc")
-    assert memo_of(found).code("Configuration")[0] == "WRITE_QUORUM=2"
-    assert "every acknowledged write outside the leader's zone" in advise_report.sentence(found)
-    assert found.options[1].why == [
+    advised = advice_for("kv", followers=3, zones="abc")
+    assert memo_of(advised).code("Configuration")[0] == "WRITE_QUORUM=2"
+    assert "every acknowledged write outside the leader's zone" in advise_report.sentence(advised)
+    assert advised.options[1].why == [
         "all copies of a write can be in zone a, so a failure of that zone can lose it"
     ]
 
@@ -601,10 +619,10 @@ def test_memo_says_under_which_leaders_the_zone_guarantee_ends():
     ],
 )
 def test_a_larger_k_is_chosen_only_where_it_helps(zones, engine, k):
-    found = advice_for(engine, followers=len(zones), zones=zones)
-    assert found.chosen == {engine: k}
+    advised = advice_for(engine, followers=len(zones), zones=zones)
+    assert advised.chosen == {engine: k}
     if engine == "mariadb":
-        assert "can be lost in a failure of zone a" in memo_of(found)["Data loss (RPO)"]
+        assert "can be lost in a failure of zone a" in memo_of(advised)["Data loss (RPO)"]
 
 
 @given(st.lists(st.sampled_from(["a", "b", "c", ""]), min_size=2, max_size=6), st.data())
@@ -656,17 +674,17 @@ def test_zones_that_only_chaos_names_count():
     run = run_of([lost_leader(number, fault="zone") for number in range(60)], cluster(k=1))
     links = parse_links("a=1,b=2,b=2,c=3,c=3", "--delay")
     run.manifest.plan = changed_plan(run.manifest.plan, quorums=(1,), links=links)
-    found = advise([measured()], [summarise(run)], Conditions(**KNOWN))
-    assert found.options[1].why == [
+    advised = advise([measured()], [summarise(run)], Conditions(**KNOWN))
+    assert advised.options[1].why == [
         "all copies of a write can be in zone a, so a failure of that zone can lose it"
     ]
 
 
 def test_without_a_decision_there_is_no_setting():
     """The page names the run that is missing."""
-    for found in (advice(faults=3), advise([measured()], [], Conditions(**KNOWN))):
-        assert "Configuration" not in memo_of(found).sections
-        assert "`quorumeter chaos" in render_markdown(document(found, ""), has_charts=False)
+    for advised in (advice(faults=3), advise([measured()], [], Conditions(**KNOWN))):
+        assert "Configuration" not in memo_of(advised).sections
+        assert "`quorumeter chaos" in render_markdown(document(advised, ""), has_charts=False)
 
 
 def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
@@ -687,14 +705,14 @@ def with_rounds(rounds, k, require=""):
 
 def test_page_shows_zone_failures_and_forced_promotions():
     rounds = [lost_leader(n, k=2, fault="zone", is_refused=n < 15) for n in range(60)]
-    found = with_rounds(rounds, 2)
-    shown = [text.get_text() for text in advise_report.draw_frontier(found, "").findobj(Text)]
+    advised = with_rounds(rounds, 2)
+    shown = [text.get_text() for text in advise_report.draw_frontier(advised, "").findobj(Text)]
     assert any("include zone failures" in text for text in shown)
     assert "k=2: 25% forced" in shown
-    assert {column.heading: column.texts for column in columns(found)}["forced promotions"][
+    assert {column.heading: column.texts for column in columns(advised)}["forced promotions"][
         2
     ] == "15 of 60"
-    memo = memo_of(found)
+    memo = memo_of(advised)
     assert "60 followed a zone failure, and 0 of those lost data" in memo["Data loss (RPO)"]
     assert "zone failures" not in memo["Not tested"]
 

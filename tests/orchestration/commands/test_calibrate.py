@@ -1,4 +1,4 @@
-"""``quorumeter calibrate`` without its sweeps: what it plans, keeps and tells."""
+"""``quorumeter calibrate`` without its sweeps: what it plans, stores and prints."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ class Sweeps:
 
     Attributes:
         scenarios: what was asked for.
-        statuses: how each sweep ends; the last one goes on.
+        statuses: how each sweep ends; the last one repeats.
         changes: what replaces fields of all rows.
-        codes: the exit codes of sweeps that are completed; the last one goes on.
+        codes: the exit codes of sweeps that are completed; the last one repeats.
         bad_k: a k that is generator-bound in each sweep, if any.
     """
 
@@ -121,8 +121,8 @@ def test_runs_differ_in_their_seeds_and_in_nothing_else(sweeps, tmp_path):
 @pytest.mark.parametrize(("followers", "quorums"), [(None, (0, 3)), (4, (0, 2)), (0, (0,))])
 def test_without_k_none_and_a_majority_are_calibrated(sweeps, tmp_path, followers, quorums):
     """Of 5 followers 0 and 3; without followers there is only 0."""
-    given = [] if followers is None else ["--followers", str(followers)]
-    assert run(["calibrate", *given, "--runs", "2", "--out", str(tmp_path), "--quiet"]) == 0
+    options = [] if followers is None else ["--followers", str(followers)]
+    assert run(["calibrate", *options, "--runs", "2", "--out", str(tmp_path), "--quiet"]) == 0
     assert sweeps.scenarios[0].quorums == quorums
 
 
@@ -164,11 +164,11 @@ def test_k_without_a_floor_is_left_out_with_the_reason(sweeps, tmp_path, capsys)
     sweeps.bad_k = 1
     assert run(["calibrate", *SHORT, "--quiet", "--out", str(tmp_path)]) == 0
     assert read_noise_floor(tmp_path / "noise_floor.json").deviation.keys() == {0}
-    told = capsys.readouterr().err
+    stderr = capsys.readouterr().err
     assert (
-        "no noise floor for k=1, because writes/0 has the status generator-bound (late), " in told
+        "no noise floor for k=1, because writes/0 has the status generator-bound (late), " in stderr
     )
-    assert "for k=0" not in told
+    assert "for k=0" not in stderr
 
 
 def test_json_is_the_noise_floor(sweeps, tmp_path, capsys):
@@ -179,7 +179,7 @@ def test_json_is_the_noise_floor(sweeps, tmp_path, capsys):
     assert json.loads(printed) == json.loads((tmp_path / "noise_floor.json").read_bytes())
 
 
-def test_dry_run_tells_the_plan_and_starts_nothing(sweeps, capsys):
+def test_dry_run_prints_the_plan_and_starts_nothing(sweeps, capsys):
     """How many runs of what, and for how long."""
     assert run(["calibrate", *SHORT, "--dry-run"]) == 0
     out = " ".join(capsys.readouterr().out.split())

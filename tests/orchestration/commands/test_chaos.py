@@ -1,4 +1,4 @@
-"""What a run with faults plans, and what is concluded from what it saw."""
+"""The plan of a chaos run, and the conclusions from its records."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ MS = 1_000_000
 
 def lost_leader(number=0, **changes):
     """A fault that hit writes under way, and cost none."""
-    known: dict[str, Any] = {
+    defaults: dict[str, Any] = {
         "k": 1,
         "part": 0,
         "fault": "crash",
@@ -64,12 +64,12 @@ def lost_leader(number=0, **changes):
         "recent": 200,
         "outage_ms": 70.0,
     }
-    return Round(**known | changes)
+    return Round(**defaults | changes)
 
 
 def cluster(**changes):
-    """What is known of a cluster that kept its promises."""
-    known: dict[str, Any] = {
+    """Return the record of a cluster without violations."""
+    defaults: dict[str, Any] = {
         "part": 0,
         "k": 1,
         "seed": 1,
@@ -87,7 +87,7 @@ def cluster(**changes):
         "unknown": 0,
         "timeline": {"crash": [100.0] * 59},
     }
-    return Part(**known | changes)
+    return Part(**defaults | changes)
 
 
 def run_of(rounds, *parts):
@@ -130,7 +130,10 @@ def test_seed_gives_the_same_faults_again():
     assert plan == make_plan(chaos_request(kills=20, seed=7), fresh_seed=8)
     assert plan.planned_faults(1, 0, 6) == plan.planned_faults(1, 0, 6)
     assert plan.planned_faults(1, 0, 6) != plan.planned_faults(1, 4, 6)
-    assert [one.fault for one in plan.planned_faults(1, 0, 6)][:4] == ["crash", "isolate"] * 2
+    assert [planned.fault for planned in plan.planned_faults(1, 0, 6)][:4] == [
+        "crash",
+        "isolate",
+    ] * 2
 
 
 @given(kills=st.integers(1, 200))
@@ -268,7 +271,7 @@ def test_running_cluster_is_tried_as_it_is():
         )
 
 
-def test_lost_zone_takes_the_followers_in_it():
+def test_zone_failure_takes_down_the_followers_in_it():
     """Each fault on a new cluster, whose leader is the one that the links are given for."""
     links = parse_links("a=10:20,b=40:60,a=10:20,c=40:60", "--delay")
     request = chaos_request(links=links, quorums="0-3", kills=3, faults="crash,zone", further=1)
@@ -277,13 +280,15 @@ def test_lost_zone_takes_the_followers_in_it():
     planned_faults = [
         plan.planned_faults(k, part, 1)[0] for part, (k, _) in enumerate(plan.clusters())
     ]
-    assert [one.fault for one in planned_faults] == ["crash", "zone", "crash"] * 4
-    zones = [one.followers for one in planned_faults if one.fault == "zone"]
-    assert all(one[:2] == (0, 2) and {*one[2:]} < {1, 3} and len(one) == 3 for one in zones)
+    assert [planned.fault for planned in planned_faults] == ["crash", "zone", "crash"] * 4
+    zones = [planned.followers for planned in planned_faults if planned.fault == "zone"]
+    assert all(
+        failed[:2] == (0, 2) and {*failed[2:]} < {1, 3} and len(failed) == 3 for failed in zones
+    )
     assert plan.most_taken == 3
 
 
-def test_forecast_of_a_lost_zone_follows_from_its_links():
+def test_forecast_of_a_zone_failure_follows_from_its_links():
     """At k=1 a write is in the zone alone from 15 ms on until 46.7 ms, on average."""
     links = parse_links("a=10:20,b=40:60,c=40:60", "--delay")
     plan = make_plan(chaos_request(links=links, quorums="0-2", faults="zone"), fresh_seed=3)
@@ -323,7 +328,7 @@ def test_aims_that_were_not_met_leave_the_verdict_unknown(late_ms, verdict):
 
 @pytest.mark.parametrize(("followers", "k"), [(None, 2), (2, 1), (4, 2)])
 def test_members_that_choose_their_leader_have_one_write_quorum(followers, k):
-    """A majority, less the leader; and who leads next is up to them."""
+    """A majority, less the leader; the members elect the next leader themselves."""
     plan = make_plan(chaos_request(engine="etcd", followers=followers), fresh_seed=1)
     assert (plan.quorums, plan.rule, plan.faults) == ((k,), "own", ("crash", "isolate"))
 
@@ -337,7 +342,7 @@ def test_only_those_that_are_promoted_have_to_be_noticed_first():
     assert ["to detect a failure" in caption for caption in captions] == [True, False]
 
 
-def test_no_loss_is_told_with_its_bound():
+def test_no_loss_is_reported_with_its_bound():
     """None of 300 may still be 1%."""
     summary = summarise(run_of([lost_leader(number) for number in range(300)]))
     (goods,) = summary.goods
@@ -391,7 +396,7 @@ def test_broken_promise_is_a_violation(rounds, part, why):
     assert summary.goods[0].losing or why in document(run, summary).notes[0]
 
 
-def test_loss_that_no_fault_showed_is_not_told_as_none_of_them():
+def test_loss_that_no_fault_showed_is_not_reported_as_none_of_them():
     run = run_of([lost_leader()], cluster(lost_unseen=["once-a-7"]))
     assert "at k=1 (1 write missing at the end)" in summarise(run).sentence
 
@@ -427,9 +432,9 @@ def test_outage_is_the_longest_time_without_an_acknowledged_write():
             write(1_300, 1_310),
         ]
     )
-    found = writes.measure(lost_leader(1))
-    assert found.outage_ms == pytest.approx(310.0)
-    assert (found.in_flight, found.recent) == (1, 2)
+    measured = writes.measure(lost_leader(1))
+    assert measured.outage_ms == pytest.approx(310.0)
+    assert (measured.in_flight, measured.recent) == (1, 2)
 
 
 @pytest.mark.parametrize("whole_since_ms", [0, 600])
@@ -437,16 +442,16 @@ def test_rate_before_a_fault_is_that_of_the_time_with_load(whole_since_ms):
     """Forecasts and yearly losses are scaled by it."""
     ends_ms = [*[100] * bool(whole_since_ms), *range(700, 1_000, 2)]
     writes = Writes([write(end_ms - 5, end_ms) for end_ms in ends_ms])
-    found = writes.measure(lost_leader(1), whole_since_ms * MS)
-    assert found.writes_per_s == pytest.approx(500, rel=0.01)
+    measured = writes.measure(lost_leader(1), whole_since_ms * MS)
+    assert measured.writes_per_s == pytest.approx(500, rel=0.01)
 
 
 @pytest.mark.parametrize(("end_ms", "late"), [(1_040, 0), (1_060, 1)])
 def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms, late):
-    found = Writes([write(990, end_ms)]).measure(lost_leader(1, lost=["once-a"]))
-    run = run_of([found], cluster())
+    measured = Writes([write(990, end_ms)]).measure(lost_leader(1, lost=["once-a"]))
+    run = run_of([measured], cluster())
     notes = " ".join(document(run, summarise(run)).notes)
-    assert (found.lost_late, "the old leader acknowledged 1 of" in notes) == (late, bool(late))
+    assert (measured.lost_late, "the old leader acknowledged 1 of" in notes) == (late, bool(late))
 
 
 def test_promoter_is_the_engine_that_has_it(capsys):
@@ -557,12 +562,12 @@ def test_resume_does_not_take_over_a_data_folder_of_the_user(tmp_path, capsys):
 def test_followers_that_may_be_lost_with_the_leader_are_those_of_the_table(
     engine, followers, losses
 ):
-    """Whoever leads: it may be an elector, as docs/store/semantics.md says."""
-    found = [find(engine).failures_without_force(followers, k) for k in range(followers + 1)]
-    assert found == losses
+    """This holds for any leader: it may be an elector, as docs/store/semantics.md says."""
+    tolerated = [find(engine).failures_without_force(followers, k) for k in range(followers + 1)]
+    assert tolerated == losses
 
 
-def test_contradictions_of_several_clusters_are_told_once():
+def test_contradictions_of_several_clusters_are_reported_once():
     """Many faults are spread over several; the first witness is enough to read."""
     parts = [
         cluster(part=number, verdict="violated", reason=f"reason {number}") for number in (0, 1)
@@ -571,7 +576,7 @@ def test_contradictions_of_several_clusters_are_told_once():
     assert (goods.verdict, goods.why) == ("violated", ["reason 0"])
 
 
-def test_clients_whose_order_was_interrupted_keep_nobody_waiting(tmp_path, monkeypatch):
+def test_clients_whose_request_was_interrupted_keep_nobody_waiting(tmp_path, monkeypatch):
     """Ctrl-C may come while the time limit of their answer begins; the tool ends all the same."""
     plan = ClientsPlan(
         engine="kv",
@@ -596,8 +601,8 @@ def test_clients_whose_order_was_interrupted_keep_nobody_waiting(tmp_path, monke
         with pytest.raises(KeyboardInterrupt):
             clients.check_writes()
         monkeypatch.undo()
-        timers = [one for one in threading.enumerate() if isinstance(one, threading.Timer)]
-        assert all(one.finished.is_set() for one in timers)
+        timers = [thread for thread in threading.enumerate() if isinstance(thread, threading.Timer)]
+        assert all(thread.finished.is_set() for thread in timers)
     finally:
         clients.kill()
 
@@ -614,6 +619,6 @@ def test_followers_that_lag_when_a_run_is_stopped_are_reached_again(tmp_path, mo
 
     cluster = SimpleNamespace(isolate=isolate, is_whole=lambda: calls[-1][1] is False, nodes=[])
     monkeypatch.setattr(campaign, "_cluster", cluster, raising=False)
-    campaign._cut_off([Node("follower1", "http://f1", None)])
+    campaign._partition([Node("follower1", "http://f1", None)])
     campaign.heal()
     assert calls == [("follower1", True), ("follower1", False)]

@@ -286,7 +286,9 @@ def stored(tmp_path):
 )
 def test_resume_refuses_another_machine_or_other_versions(stored, part, changes, code, monkeypatch):
     started = []
-    monkeypatch.setattr(command, "_carry_out", lambda *arguments: started.append(arguments) or 0)
+    monkeypatch.setattr(
+        command, "_run_and_report", lambda *arguments: started.append(arguments) or 0
+    )
     manifest = json.loads((stored / "manifest.json").read_text())
     manifest[part] |= changes
     (stored / "manifest.json").write_text(json.dumps(manifest))

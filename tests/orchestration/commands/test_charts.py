@@ -25,7 +25,7 @@ def texts(run, draw):
 
 
 def test_grey_bands_hold_all_k_at_once(make_run):
-    """Each is as wide as it takes for chance to leave all five within, in 95% of sweeps."""
+    """Each is wide enough that, despite noise, all five are within it in 95% of sweeps."""
     run = make_run(simulated.sweep())
     summary = summarise(run)
     bands = sweep_charts.draw_quorums(run, summary).axes[1].collections

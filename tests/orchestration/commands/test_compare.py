@@ -57,9 +57,9 @@ def test_comparison_is_printed_with_its_sentence(base, slower, capsys):
 def test_json_is_the_comparison_and_nothing_else(base, slower, capsys):
     """Data on stdout can be read by a program."""
     assert run(["compare", str(base), str(slower), "--json"]) == 0
-    found = json.loads(capsys.readouterr().out)
-    assert found["schema"] == 2
-    assert found["cells"][1]["figures"]["p50"]["verdict"] == "slower"
+    comparison = json.loads(capsys.readouterr().out)
+    assert comparison["schema"] == 2
+    assert comparison["cells"][1]["figures"]["p50"]["verdict"] == "slower"
 
 
 @pytest.mark.parametrize("margin", [[], ["--margin", "0.1%"], ["--margin", "90%"]])
@@ -110,7 +110,7 @@ def test_gate_fails_for_what_got_worse_and_not_for_what_got_better(
 
 
 def test_gate_does_not_pass_on_what_it_cannot_see(base, tmp_path):
-    """A store that is so slow that its cell is saturated has no figures that could be worse."""
+    """A store that is slow enough to saturate has no valid latencies to compare."""
     rows = simulated.sweep([1, 3], 5, stamp="saturated", reason="dropped")
     new = simulated.write_run(tmp_path / "reports" / "writes" / "2", rows)
     assert run(["compare", str(base), str(new), "--fail-on-regression"]) == 2
@@ -128,14 +128,14 @@ def test_gate_does_not_pass_on_what_it_cannot_see(base, tmp_path):
     ids=["no rows", "saturated", "one cell invalid", "nothing recorded"],
 )
 def test_gate_does_not_pass_without_a_base_to_hold_against(base, tmp_path, rows):
-    """Where BASE has no figures nothing got worse, and nothing is known: 2."""
+    """Where BASE has no results, the outcome is unknown: exit code 2."""
     blank = simulated.write_run(tmp_path / "reports" / "writes" / "0", rows)
     assert run(["compare", str(blank), str(base), "--fail-on-regression"]) == 2
     assert run(["compare", str(blank), str(base)]) == 0
 
 
 def test_gate_passes_on_what_is_unclear(tmp_path, capsys):
-    """More than chance, but less than a restart may change: the gate lets that pass."""
+    """More than noise, but less than a restart may change: the gate lets that pass."""
     folders = [
         simulated.write_run(tmp_path / str(rate), simulated.sweep([1], 2, achieved_rate=rate))
         for rate in (100.0, 95.0)
@@ -161,7 +161,7 @@ def test_margin_that_is_no_percentage_is_refused(base, margin, capsys):
 
 
 def test_out_receives_the_files(base, slower, tmp_path, capsys):
-    """The page, the chart twice, the numbers; where they are is said on stderr."""
+    """The page, the chart twice, and the numbers are written; stderr says where."""
     out = tmp_path / "new" / "folder"
     assert run(["compare", str(base), str(slower), "--out", str(out)]) == 0
     names = sorted(path.name for path in out.iterdir())
@@ -188,16 +188,16 @@ def test_path_that_is_a_file_is_a_usage_error(base, capsys):
 
 
 def test_saturation_run_is_refused(base, tmp_path, capsys):
-    """Its cells have the rates that it found: 64, on either side."""
-    found = simulated_search.goal()
-    searched = simulated_search.write_run(tmp_path / "search", found, [])
+    """Its trials ran at the rates that it searched, so the exit code is 64 on either side."""
+    search_goal = simulated_search.goal()
+    searched = simulated_search.write_run(tmp_path / "search", search_goal, [])
     for runs in ((base, searched), (searched, base)):
         assert run(["compare", *map(str, runs)]) == 64
         assert f"{searched} is a run of quorumeter saturate" in capsys.readouterr().err
 
 
 def test_calibration_in_the_root_is_found_and_named(base, slower, capsys):
-    """It hides the change; its settings that are not those of the runs are told."""
+    """It hides the change; settings that differ from those of the runs are reported."""
     path = store_floor(base.parents[1] / "noise_floor.json")
     assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 0
     (note,) = json.loads(capsys.readouterr().out)["notes"]
@@ -234,7 +234,7 @@ def test_calibration_of_another_machine_is_left_out_or_refused(base, slower, cap
 
 
 def test_damaged_calibration_is_left_out_or_refused(base, slower, capsys):
-    """The comparison goes on without it; one that was named is an error."""
+    """The comparison continues without it; one that was named is an error."""
     path = base.parents[1] / "noise_floor.json"
     path.write_text("{")
     assert run(["compare", str(base), str(slower)]) == 0

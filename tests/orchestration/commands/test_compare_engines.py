@@ -1,4 +1,4 @@
-"""Several engines on one page: what is compared, in which words, and what is not resolved."""
+"""Several engines on one page: what is compared, in which words, and what is not significant."""
 
 import json
 import re
@@ -28,8 +28,8 @@ def slowed(run, by):
     """The same run on a store that takes longer by a factor."""
 
     def slower(figures):
-        known = {name: getattr(figures, name) for name in ("mean", "p50", "p95", "p99", "max")}
-        return changed(figures, **{name: by * value for name, value in known.items() if value})
+        latencies = {name: getattr(figures, name) for name in ("mean", "p50", "p95", "p99", "max")}
+        return changed(figures, **{name: by * value for name, value in latencies.items() if value})
 
     rows = [
         changed(row, response_ms=slower(row.response_ms), service_ms=slower(row.service_ms))
@@ -38,12 +38,12 @@ def slowed(run, by):
     return changed(run, rows=rows)
 
 
-def test_prices_are_those_within_an_engine(make_run):
+def test_added_latencies_are_computed_within_an_engine(make_run):
     """Each k against the engine's own smallest k, whatever another engine takes."""
     quick = make_run(simulated.sweep(), engine="valkey")
-    found = compare_engines([quick, slowed(quick, 3.0)])
-    by_engine = [one for one in found.measured if one.cell.k == 1]
-    prices = [one.cell.cost_ms.p50 for one in by_engine if one.cell.cost_ms]
+    comparison = compare_engines([quick, slowed(quick, 3.0)])
+    by_engine = [measured for measured in comparison.measured if measured.cell.k == 1]
+    prices = [measured.cell.cost_ms.p50 for measured in by_engine if measured.cell.cost_ms]
     assert len(prices) == 2
     assert prices[1] == pytest.approx(3.0 * (prices[0] or 0.0))
 
@@ -51,20 +51,24 @@ def test_prices_are_those_within_an_engine(make_run):
 def test_what_an_acknowledgment_means_is_the_engines(make_run):
     """And of our own store, wherever it ran."""
     runs = [make_run(simulated.sweep(), engine=name) for name in ("local", "postgres")]
-    found = {one.engine: one for one in compare_engines(runs).measured}
-    assert [*found] == ["kv", "postgres"]
-    assert "remote_write" in found["postgres"].meaning
-    assert "the follower has the write in memory" in found["kv"].meaning
+    by_engine = {measured.engine: measured for measured in compare_engines(runs).measured}
+    assert [*by_engine] == ["kv", "postgres"]
+    assert "remote_write" in by_engine["postgres"].meaning
+    assert "the follower has the write in memory" in by_engine["kv"].meaning
     assert [*compare_engines(runs).promises] == ["local", "postgres"]
 
 
 def test_difference_within_that_of_the_clients_is_not_resolved(make_run):
     """A client library that takes long is in every response time."""
     run = make_run(simulated.sweep(), engine="valkey")
-    one = next(one for one in compare_engines([run]).measured if one.cell.k == 3)
-    other = next(one for one in compare_engines([slowed(run, 2.0)]).measured if one.cell.k == 3)
-    apart_ms = (other.cell.response_ms.p50 or 0.0) - (one.cell.response_ms.p50 or 0.0)
-    alike = [changed(each, client_ms=0.1) for each in (one, other)]
+    quick = next(measured for measured in compare_engines([run]).measured if measured.cell.k == 3)
+    other = next(
+        measured
+        for measured in compare_engines([slowed(run, 2.0)]).measured
+        if measured.cell.k == 3
+    )
+    apart_ms = (other.cell.response_ms.p50 or 0.0) - (quick.cell.response_ms.p50 or 0.0)
+    alike = [changed(measured, client_ms=0.1) for measured in (quick, other)]
     assert is_resolved(*alike)
     assert not is_resolved(alike[0], changed(other, client_ms=0.1 + apart_ms))
     assert not is_resolved(alike[0], changed(other, client_ms=None))
@@ -74,18 +78,20 @@ def test_order_names_all_engines_from_the_quickest_on(make_run):
     """With a sign that says whether that is known."""
     quick = make_run(simulated.sweep(), engine="valkey")
     slow = slowed(make_run(simulated.sweep(), engine="redis"), 2.0)
-    found = compare_engines([slow, quick])
-    told = engines_results.order_in_words(
-        found.orders[3], [one for one in found.measured if one.cell.k == 3], 1
+    comparison = compare_engines([slow, quick])
+    ranking = engines_results.order_in_words(
+        comparison.orders[3],
+        [measured for measured in comparison.measured if measured.cell.k == 3],
+        1,
     )
-    assert told.startswith("valkey ")
-    assert " redis " in told
-    assert engines_results.sentence(found).startswith("Raising k from 0 to 1 increases")
+    assert ranking.startswith("valkey ")
+    assert " redis " in ranking
+    assert engines_results.sentence(comparison).startswith("Raising k from 0 to 1 increases")
 
 
 def test_sentence_names_the_step_that_was_measured(make_run):
-    found = compare_engines([make_run(simulated.sweep([0, 3]), engine="valkey")])
-    assert engines_results.sentence(found).startswith("Raising k from 0 to 3 increases")
+    comparison = compare_engines([make_run(simulated.sweep([0, 3]), engine="valkey")])
+    assert engines_results.sentence(comparison).startswith("Raising k from 0 to 3 increases")
 
 
 def test_first_sentence_gives_the_range_of_many_engines(make_run):
@@ -95,20 +101,20 @@ def test_first_sentence_gives_the_range_of_many_engines(make_run):
 
 
 def test_two_runs_of_an_engine_stand_apart(make_run):
-    """Each under a name of its own; that their loads differ is said before all else."""
+    """Each gets a unique name, and the warning that their loads differ comes first."""
     run = make_run(simulated.sweep(), engine="valkey")
     other = changed(run, rows=[changed(row, rate=7.0) for row in run.rows])
-    found = compare_engines([run, other, run])
-    assert [*dict.fromkeys(one.engine for one in found.measured)] == [
+    comparison = compare_engines([run, other, run])
+    assert [*dict.fromkeys(measured.engine for measured in comparison.measured)] == [
         "valkey", "valkey (2)", "valkey (3)",
     ]  # fmt: skip
-    (warning,) = document(found).warnings
+    (warning,) = document(comparison).warnings
     assert "7 requests/s" in warning
     assert not document(compare_engines([run, run])).warnings
 
 
 def test_page_is_written_with_its_chart(tmp_path, capsys):
-    """And the figures for programs beside it."""
+    """The results are also written as JSON."""
     folders = [
         simulated.write_run(tmp_path / name / "run", simulated.sweep(), engine=name)
         for name in ("valkey", "redis")
@@ -123,16 +129,16 @@ def test_page_is_written_with_its_chart(tmp_path, capsys):
 
 @pytest.mark.parametrize("is_quiet", [False, True])
 def test_duration_is_announced_before_the_first_sweep(tmp_path, monkeypatch, capsys, *, is_quiet):
-    said = []
+    notes = []
 
     def sweep_all(*_, **__):
-        said.append(capsys.readouterr().err)
+        notes.append(capsys.readouterr().err)
         return [], 0
 
     monkeypatch.setattr(engines_results, "sweep_all", sweep_all)
     order = EnginesOptions(request=SweepRequest(), engines=("kv",), seed=1, out=tmp_path)
     engines_results.run(order, is_quiet=is_quiet, is_json=False)
-    assert said[0].startswith("Measuring 1 engine will take about ") != is_quiet
+    assert notes[0].startswith("Measuring 1 engine will take about ") != is_quiet
 
 
 def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
@@ -144,7 +150,7 @@ def test_each_engine_gets_the_sweep_that_it_can_have(tmp_path):
         out=tmp_path,
     )
     every = {name: order.sweep_of(name).cluster for name in registry.ENGINES}
-    assert {name: one.sizes for name, one in every.items() if one.sizes} == {
+    assert {name: request.sizes for name, request in every.items() if request.sizes} == {
         "etcd": "1,3",
         "nats": "1,3",
     }

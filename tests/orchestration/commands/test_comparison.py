@@ -1,4 +1,4 @@
-"""Two runs held against each other: what is paired, judged, refused, and said."""
+"""Comparing two runs: pairing, verdicts, refusals and wording."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def scaled(rows, factor):
 
 
 def verdicts(comparison, k):
-    """Return the verdict of each figure at a k."""
+    """Return the verdict of each metric at a k."""
     (cell,) = [cell for cell in comparison.cells if cell.k == k]
     return {name: figure.verdict for name, figure in cell.figures.items()}
 
@@ -101,11 +101,11 @@ def test_change_can_be_checked_by_hand(make):
     """Base and new are the geometric means over trials that it is the ratio of."""
     base, new = make("base", simulated.sweep([1])), make("new", simulated.sweep([1], seed=2))
     old, later = ([row.response_ms.p95 or 0 for row in run.rows] for run in (base, new))
-    found = compare(base, new).cells[0].figures["p95"]
+    p95 = compare(base, new).cells[0].figures["p95"]
     means = [math.prod(values) ** (1 / 3) for values in (old, later)]
-    assert (found.base, found.new) == pytest.approx(means)
+    assert (p95.base, p95.new) == pytest.approx(means)
     expected = change(old, later)
-    assert found.change_percent == (expected.low, expected.estimate, expected.high)
+    assert p95.change_percent == (expected.low, expected.estimate, expected.high)
     assert expected.estimate == pytest.approx(100 * (means[1] / means[0] - 1))
 
 
@@ -114,10 +114,10 @@ def test_without_calibration_a_floor_is_assumed_and_that_is_said(make, trials):
     """No run knows what a restart changes, however long it is: a note says it once."""
     base = make("base", simulated.sweep([1], trials))
     new = make("new", simulated.sweep([1], trials, seed=2))
-    found = compare(base, new)
-    assert {figure.floor_source for _, _, figure in found.figures()} == {"assumed"}
-    assert all((figure.floor_percent or 0) > 9.99 for _, _, figure in found.figures())
-    assert sum("assumed to differ by up to 10%" in note for note in found.notes) == 1
+    comparison = compare(base, new)
+    assert {figure.floor_source for _, _, figure in comparison.figures()} == {"assumed"}
+    assert all((figure.floor_percent or 0) > 9.99 for _, _, figure in comparison.figures())
+    assert sum("assumed to differ by up to 10%" in note for note in comparison.notes) == 1
 
 
 def floor(**deviation):
@@ -136,10 +136,10 @@ def test_calibrated_floor_stands_in_for_every_k(make):
     """The k that was calibrated has its own, the others the highest; what lacks has the default."""
     always = dict.fromkeys(STATISTICS, 5.0)
     calm = simulated.sweep([0, 1, 5], response_ms=always, service_ms=always)
-    found = compare(make("base", calm), make("new", calm), floor(mean=0.03, p50=0.02))
+    comparison = compare(make("base", calm), make("new", calm), floor(mean=0.03, p50=0.02))
     floors = {
         (cell.k, name): (figure.floor_percent, figure.floor_source)
-        for cell, name, figure in found.figures()
+        for cell, name, figure in comparison.figures()
     }
     of_mean, of_p50 = (Calibrated(size, 10, 3).floor_percent((3, 3)) for size in (0.03, 0.02))
     assert floors[0, "mean"] == floors[5, "mean"] == (of_mean, "calibrated")
@@ -151,10 +151,10 @@ def test_calibrated_floor_stands_in_for_every_k(make):
 def test_floor_of_memory_is_none_of_fsync(make):
     """Cells on disk keep the assumed floor, with a note; those in memory have the calibrated."""
     rows = [row | {"ack": ack} for ack in ("memory", "fsync") for row in simulated.sweep([1])]
-    found = compare(make("base", rows), make("new", rows), floor())
-    sources = {(cell.ack, name): figure.floor_source for cell, name, figure in found.figures()}
+    comparison = compare(make("base", rows), make("new", rows), floor())
+    sources = {(cell.ack, name): figure.floor_source for cell, name, figure in comparison.figures()}
     assert (sources["memory", "mean"], sources["fsync", "mean"]) == ("trials", "assumed")
-    assert any("no noise floor for fsync acknowledgments" in note for note in found.notes)
+    assert any("no noise floor for fsync acknowledgments" in note for note in comparison.notes)
 
 
 @pytest.mark.parametrize("conditions", [{}, {"trials": 0, "acks": ["memory"]}, {"trials": 3}])
@@ -208,20 +208,20 @@ def test_noise_floor_of_another_schema_is_refused(tmp_path, schema):
         ),
     ],
 )
-def test_cell_that_may_not_be_quoted_is_unknown_with_the_reason(make, changes, reason):
-    """No figure of it is judged, and a gate is told that it could not see."""
+def test_invalid_configuration_is_unknown_with_the_reason(make, changes, reason):
+    """None of its metrics is compared, and a CI gate learns that the result is unknown."""
     rows = simulated.sweep([0, 1], trials=4)
     base, new = make("base", rows), make("new", changed(rows, 1, **changes))
-    found = compare(base, new)
-    assert set(verdicts(found, 1).values()) == {"unknown"}
-    assert found.cells[1].figures["mean"].reason == reason
-    assert found.cells[1].figures["mean"].base is not None
-    assert found.has_uncompared_metrics
-    assert "unknown" not in verdicts(found, 0).values()
+    comparison = compare(base, new)
+    assert set(verdicts(comparison, 1).values()) == {"unknown"}
+    assert comparison.cells[1].figures["mean"].reason == reason
+    assert comparison.cells[1].figures["mean"].base is not None
+    assert comparison.has_uncompared_metrics
+    assert "unknown" not in verdicts(comparison, 0).values()
 
 
 def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
-    """With 40 writes a trial there is no p99 in either run; that is no loss."""
+    """With 40 writes per trial there is no p99 in either run; that is no loss."""
     base = make("base", simulated.sweep([1], writes=40))
     new = make("new", simulated.sweep([1], writes=40, seed=2))
     figure = compare(base, new).cells[0].figures["p99"]
@@ -240,29 +240,29 @@ def test_one_trial_is_quoted_but_not_judged(make):
     assert compare(base, new).has_uncompared_metrics
 
 
-def test_cells_of_only_one_run_are_listed(make):
+def test_configurations_of_only_one_run_are_listed(make):
     """What cannot be paired is not lost; one that NEW lacks leaves a gate open."""
     base, new = make("base", simulated.sweep([0, 1])), make("new", simulated.sweep([1, 2]))
-    found = compare(base, new)
-    assert [cell.k for cell in found.cells] == [1]
-    assert [cell.k for cell in found.only_in_base] == [0]
-    assert [cell.k for cell in found.only_in_new] == [2]
-    assert found.has_uncompared_metrics
+    comparison = compare(base, new)
+    assert [cell.k for cell in comparison.cells] == [1]
+    assert [cell.k for cell in comparison.only_in_base] == [0]
+    assert [cell.k for cell in comparison.only_in_new] == [2]
+    assert comparison.has_uncompared_metrics
     assert not compare(new, make("both", simulated.sweep([1, 2, 3]))).has_uncompared_metrics
 
 
 def test_rows_without_an_ack_take_that_of_their_manifest(make):
-    """An old run in memory is paired with the memory cells of one that measured both."""
+    """An old run in memory is paired with the memory configurations of one that measured both."""
     rows = simulated.sweep([1])
     both = [row | {"ack": ack} for ack in ("memory", "fsync") for row in rows]
-    found = compare(make("base", rows, ack="memory"), make("new", both, ack="mixed"))
-    assert [(cell.ack, cell.k) for cell in found.cells] == [("memory", 1)]
-    assert [cell.ack for cell in found.only_in_new] == ["fsync"]
-    assert "acknowledgment: memory in BASE, fsync and memory in NEW" in found.differences
+    comparison = compare(make("base", rows, ack="memory"), make("new", both, ack="mixed"))
+    assert [(cell.ack, cell.k) for cell in comparison.cells] == [("memory", 1)]
+    assert [cell.ack for cell in comparison.only_in_new] == ["fsync"]
+    assert "acknowledgment: memory in BASE, fsync and memory in NEW" in comparison.differences
 
 
 def test_blocks_are_taken_in_their_order(make):
-    """A run that was resumed has late rows of early blocks: each cell has them by time."""
+    """A run that was resumed has late rows of early blocks: they are sorted by time."""
     rows = simulated.sweep([1, 3], trials=8)
     cells = trials_by_configuration(make("run", rows[::2] + rows[1::2]))
     assert [[row.block for row in trials] for trials in cells.values()] == [list(range(8))] * 2
@@ -282,7 +282,7 @@ def test_blocks_are_taken_in_their_order(make):
         ({}, {"versions": {"locust": "2.1"}}, "locust: 2.0 in BASE, 2.1 in NEW"),
     ],
 )
-def test_runs_that_are_not_alike_are_told_apart(make, rows, manifest, difference):
+def test_runs_that_are_not_alike_are_distinguished(make, rows, manifest, difference):
     """Each condition that must be equal is named with both its values, and nothing else is."""
     trials = simulated.sweep([1], trials=2)
     base = make("base", trials, versions={"locust": "2.0", "quorumeter": "1"})
@@ -292,10 +292,10 @@ def test_runs_that_are_not_alike_are_told_apart(make, rows, manifest, difference
 
 
 def test_settings_of_one_side_alone_are_no_difference():
-    """An older version did not record them; chance and names may differ."""
-    one = {"rate_per_s": 1e6, "seed": 1, "trials": 3, "name": "a", "old": 1, "keys": None}
+    """An older version did not record them; seeds and names may differ."""
+    settings = {"rate_per_s": 1e6, "seed": 1, "trials": 3, "name": "a", "old": 1, "keys": None}
     other = {"rate_per_s": 1e6 + 1, "seed": 2, "trials": 5, "name": "b", "new": 1, "keys": 10}
-    assert settings_that_differ(one, other, ("A", "B")) == [
+    assert settings_that_differ(settings, other, ("A", "B")) == [
         "request rate: 1,000,000 per second in A, 1,000,001 per second in B",
         "keys: none in A, 10 in B",
     ]
@@ -309,9 +309,9 @@ def test_link_delay_is_listed_before_the_length_of_trials():
 
 def test_settings_in_a_tuple_and_in_a_list_are_the_same():
     """One side was just resolved, the other read from JSON."""
-    one, other = {"delay_ms": (0.0, 20.0)}, {"delay_ms": [0, 20]}
-    assert settings_that_differ(one, other, ("A", "B")) == []
-    assert settings_that_differ(one, {"delay_ms": [0, 22]}, ("A", "B"))
+    settings, other = {"delay_ms": (0.0, 20.0)}, {"delay_ms": [0, 20]}
+    assert settings_that_differ(settings, other, ("A", "B")) == []
+    assert settings_that_differ(settings, {"delay_ms": [0, 22]}, ("A", "B"))
 
 
 @pytest.mark.parametrize(("ids", "known"), [("aa", True), ("a-", False), ("--", False)])
@@ -325,12 +325,12 @@ def test_machines_without_an_id_are_not_taken_for_one(make, ids, *, known):
         )
         for number, id_ in enumerate(ids)
     )
-    told = [note for note in compare(base, new).notes if "on different machines" in note]
-    assert len(told) == (not known)
+    notes = [note for note in compare(base, new).notes if "on different machines" in note]
+    assert len(notes) == (not known)
 
 
 def test_run_against_itself_says_so(make):
-    """A slip of the hand would else look like a store without any change."""
+    """A typing mistake would otherwise look like a store without any change."""
     base = make("base", simulated.sweep([1]))
     assert "BASE and NEW are the same run." in compare(base, base).notes
 
@@ -344,7 +344,7 @@ def test_run_against_itself_says_so(make):
     ],
 )
 def test_sentence_says_that_nothing_changed_or_is_known(make, ks, changes, words):
-    """Nothing to compare, nothing to judge, nothing changed."""
+    """Covers runs with nothing in common, with no valid results, and with no change."""
     rows = simulated.sweep(ks, trials=5)
     assert words in compare(make("base", rows), make("new", changed(rows, 1, **changes))).sentence
 
@@ -355,11 +355,11 @@ def test_sentence_names_the_largest_change_for_the_worse(make):
     worse = scaled([r for r in rows if r["k"] == 3], 1.5)
     better = scaled([r for r in rows if r["k"] == 1], 0.5)
     base, new = make("base", rows), make("new", [*better, *worse])
-    found = compare(base, new).sentence
+    headline = compare(base, new).sentence
     assert re.match(
-        r"The \w+ latency at k=3 is 50.0% higher in NEW \(95% CI: 4\d.\d% to 5\d", found
+        r"The \w+ latency at k=3 is 50.0% higher in NEW \(95% CI: 4\d.\d% to 5\d", headline
     )
-    assert "14 metrics were compared: 4 got worse, and 4 improved." in found
+    assert "14 metrics were compared: 4 got worse, and 4 improved." in headline
     assert re.match(r"The \w+ latency at k=1 is 100% higher in NEW", compare(new, base).sentence)
 
 
@@ -374,7 +374,7 @@ def test_sentence_of_a_rate_says_what_gets_done(make):
 
 
 def test_sentence_counts_what_is_unclear(make):
-    """More than chance but less than a restart may change: it does not claim that all is well."""
+    """More than noise but less than a restart may change: it does not claim that all is well."""
     rows = simulated.sweep([1], trials=3)
     base, new = make("base", rows), make("new", changed(rows, 1, achieved_rate=95.0))
     assert verdicts(compare(base, new), 1)[RATE] == "unclear"
@@ -391,12 +391,12 @@ def uneven(make):
     return make("base", base), make("new", simulated.sweep([3], delay_ms=(0.0, 30.0), **options))
 
 
-def test_longer_tail_at_the_same_median_is_told_as_that(make):
+def test_longer_tail_at_the_same_median_is_reported_as_that(make):
     """The sentence is about p99/p50, not about a p99 that is slower; back it is the contrary."""
     base, new = uneven(make)
-    found = compare(base, new)
-    assert found.has_regression
-    assert verdicts(found, 3) | {"mean": "", "p95": ""} == {
+    comparison = compare(base, new)
+    assert comparison.has_regression
+    assert verdicts(comparison, 3) | {"mean": "", "p95": ""} == {
         "mean": "",
         "p50": "within noise",
         "p95": "",
@@ -406,8 +406,8 @@ def test_longer_tail_at_the_same_median_is_told_as_that(make):
         RATE: "within noise",
     }
     words = "in NEW at k=3. The ratio of p99 to p50"
-    assert f"Latency varies more {words} rose from 1.25 to 1.7" in found.sentence
-    assert "The median stayed within the noise." in found.sentence
+    assert f"Latency varies more {words} rose from 1.25 to 1.7" in comparison.sentence
+    assert "The median stayed within the noise." in comparison.sentence
     back = compare(new, base)
     assert f"Latency varies less {words} fell from 1.7" in back.sentence
     assert not back.has_regression
@@ -417,9 +417,9 @@ def test_tail_of_a_store_that_is_slower_as_a_whole_is_not_the_headline(make):
     """Where the median moved too, the sentence is about latencies."""
     base, new = uneven(make)
     slower = [msgspec.to_builtins(row) for row in new.rows]
-    found = compare(base, make("slower", scaled(slower, 1.5)))
-    assert verdicts(found, 3)["p50"] == "slower"
-    assert found.sentence.startswith("The p9")
+    comparison = compare(base, make("slower", scaled(slower, 1.5)))
+    assert verdicts(comparison, 3)["p50"] == "slower"
+    assert comparison.sentence.startswith("The p9")
 
 
 @pytest.mark.parametrize(
@@ -433,13 +433,13 @@ def test_shape_takes_four_trials_and_ten_samples_beyond_its_percentiles(
     few = make("few", simulated.sweep([1], trials, writes=writes))
     many = make("many", simulated.sweep([1], 5, writes=1_000))
     for base, new in ((few, many), (many, few)):
-        found = compare(base, new)
-        assert found.cells[0].figures.keys() & {SPREAD, TAIL} == shapes
-        assert writes < 1_000 or not found.has_uncompared_metrics
+        comparison = compare(base, new)
+        assert comparison.cells[0].figures.keys() & {SPREAD, TAIL} == shapes
+        assert writes < 1_000 or not comparison.has_uncompared_metrics
 
 
 def test_run_without_histograms_has_no_spread(make):
-    """Its rows came from elsewhere: the figure is unknown, and says why."""
+    """Its rows came from elsewhere: the metric is unknown, with a reason."""
     rows = simulated.sweep([1], trials=4, operations={"write": {"ok": 400}})
     figure = compare(make("base", rows), make("new", rows)).cells[0].figures[SPREAD]
     assert (figure.verdict, figure.base) == ("unknown", None)
@@ -448,18 +448,18 @@ def test_run_without_histograms_has_no_spread(make):
     )
 
 
-def test_margin_makes_known_figures_unchanged(make):
-    """Beside a calibration; without one no figure is, and a note says so."""
+def test_margin_makes_known_metrics_unchanged(make):
+    """Beside a calibration; without one no metric is, and a note says so."""
     rows = simulated.sweep([0], trials=4)
     base, new = make("base", rows), make("new", changed(rows, 0, achieved_rate=97.0))
-    known = floor(**dict.fromkeys(FIGURES, 0.001))
-    found = compare(base, new, known, margin_percent=60.0)
-    assert set(verdicts(found, 0).values()) == {"no change"}
-    assert found.sentence == "Nothing changed by more than 60%. 7 metrics were compared."
-    assert found.margin_percent == 60.0
-    assert not found.has_regression
-    assert verdicts(compare(base, new, known, margin_percent=1.0), 0)[RATE] == "lower"
-    assert set(verdicts(compare(base, new, known), 0).values()) == {"within noise", "lower"}
+    noise_floor = floor(**dict.fromkeys(FIGURES, 0.001))
+    comparison = compare(base, new, noise_floor, margin_percent=60.0)
+    assert set(verdicts(comparison, 0).values()) == {"no change"}
+    assert comparison.sentence == "Nothing changed by more than 60%. 7 metrics were compared."
+    assert comparison.margin_percent == 60.0
+    assert not comparison.has_regression
+    assert verdicts(compare(base, new, noise_floor, margin_percent=1.0), 0)[RATE] == "lower"
+    assert set(verdicts(compare(base, new, noise_floor), 0).values()) == {"within noise", "lower"}
     blind = compare(base, new, margin_percent=60.0)
     assert "no change" not in verdicts(blind, 0).values()
     assert any(note.startswith("`--margin` has no effect") for note in blind.notes)
@@ -468,8 +468,10 @@ def test_margin_makes_known_figures_unchanged(make):
 def test_json_is_what_was_found(make):
     """The file can be read back into the same comparison, with finite numbers only."""
     rows = changed(simulated.sweep(trials=2), 1, stamp="invalid")
-    found = compare(make("base", rows), make("new", simulated.sweep(range(4), trials=2, seed=3)))
-    assert msgspec.json.decode(to_json(found), type=Comparison) == found
-    numbers = [end for _, _, f in found.figures() for end in f.change_percent or ()]
+    comparison = compare(
+        make("base", rows), make("new", simulated.sweep(range(4), trials=2, seed=3))
+    )
+    assert msgspec.json.decode(to_json(comparison), type=Comparison) == comparison
+    numbers = [end for _, _, f in comparison.figures() for end in f.change_percent or ()]
     assert numbers
     assert all(map(math.isfinite, numbers))

@@ -15,7 +15,7 @@ from tests.orchestration.report.media import printed
 
 
 @pytest.fixture
-def found(tmp_path):
+def compare_rows(tmp_path):
     """Return a function that compares rows, and gives NEW too."""
 
     def make(base, new):
@@ -50,9 +50,9 @@ def shown(comparison, new, width):
         (160, "quorum metric BASE NEW change 95% CI noise floor verdict"),
     ],
 )
-def test_table_fits_and_keeps_change_interval_and_verdict(found, width, headings):
+def test_table_fits_and_keeps_change_interval_and_verdict(compare_rows, width, headings):
     """No line is wider than the terminal; the values go first, then the floor."""
-    comparison, new = found(*mixed())
+    comparison, new = compare_rows(*mixed())
     text = shown(comparison, new, width)
     lines = text.splitlines()
     assert max(len(line) for line in lines) <= width
@@ -61,21 +61,21 @@ def test_table_fits_and_keeps_change_interval_and_verdict(found, width, headings
     assert " ".join(text.split()).endswith(comparison.sentence)
 
 
-def test_reason_of_some_figures_names_them(found):
-    """Where only p99 lacks samples, the others are judged and the note is about p99 alone."""
+def test_reason_of_some_metrics_names_them(compare_rows):
+    """Where only p99 lacks samples, the others are compared and the note is about p99 alone."""
     rows = simulated.sweep([1], trials=5, writes=50)
-    text = " ".join(shown(*found(rows, rows), 120).split())
+    text = " ".join(shown(*compare_rows(rows, rows), 120).split())
     assert "At k=1, p99 cannot be compared, because BASE, like NEW, has no valid p99 (" in text
 
 
 @pytest.mark.parametrize("trials", [2, 3])
-def test_two_trials_are_said_to_be_too_few(found, trials):
+def test_two_trials_are_said_to_be_too_few(compare_rows, trials):
     rows = simulated.sweep([1], trials=trials)
-    assert ("--trials 5" in shown(*found(rows, rows), 200)) == (trials == 2)
+    assert ("--trials 5" in shown(*compare_rows(rows, rows), 200)) == (trials == 2)
 
 
-def test_markup_in_a_reason_is_text_and_charts_are_pictures(found, tmp_path):
-    comparison, new = found(*mixed())
+def test_markup_in_a_reason_is_text_and_charts_are_pictures(compare_rows, tmp_path):
+    comparison, new = compare_rows(*mixed())
     assert "NEW has the status saturated ([b]9[/b] | dropped)." in shown(comparison, new, 120)
     write_comparison(comparison, new, new, tmp_path / "out")
     page = (tmp_path / "out" / "comparison.md").read_text(encoding="utf-8")
@@ -101,9 +101,9 @@ def test_markup_in_a_reason_is_text_and_charts_are_pictures(found, tmp_path):
     ],
     ids=["nothing", "one trial", "twenty", "enormous"],
 )
-def test_chart_and_table_are_made_of_hostile_data(found, base, new):
-    """Nothing, nothing judged, a crowd and changes past all measure raise no error or warning."""
-    comparison, run = found(base, new)
+def test_chart_and_table_are_made_of_hostile_data(compare_rows, base, new):
+    """Empty, invalid, numerous and extreme results raise no error or warning."""
+    comparison, run = compare_rows(base, new)
     figure = compare_report.draw_changes(comparison, run)
     assert report_charts.to_png(figure)[:4] == b"\x89PNG"
     assert report_charts.to_svg(figure) == report_charts.to_svg(
@@ -112,11 +112,11 @@ def test_chart_and_table_are_made_of_hostile_data(found, base, new):
     assert max(len(line) for line in shown(comparison, run, 80).splitlines()) <= 80
 
 
-def test_axis_reaches_the_typical_change_and_ends_before_an_outlier(found):
-    """One cell that is twenty times slower does not make all others a line; it is an arrow."""
+def test_axis_reaches_the_typical_change_and_ends_before_an_outlier(compare_rows):
+    """A configuration that is 20 times slower is an arrow, and does not flatten the others."""
     base = simulated.sweep(trials=3)
     new = [row | ({"achieved_rate": 2_000.0} if row["k"] == 2 else {}) for row in base]
-    comparison, run = found(base, new)
+    comparison, run = compare_rows(base, new)
     panels = compare_report.draw_changes(comparison, run).axes
     ((left, right),) = {panel.get_xlim() for panel in panels}
     assert left == -100
@@ -124,8 +124,8 @@ def test_axis_reaches_the_typical_change_and_ends_before_an_outlier(found):
     assert [line.get_marker() for line in panels[-1].lines].count(">") == 1
 
 
-def test_each_run_has_one_color_in_all_charts(found):
-    comparison, run = found(*mixed())
+def test_each_run_has_one_color_in_all_charts(compare_rows):
+    comparison, run = compare_rows(*mixed())
     (curves,) = [block for block in document(comparison, run, run).blocks if block.kind == "curves"]
     panel = compare_report.draw_spectra(comparison, run, run).axes[0]
     colours = [line.get_color() for line in panel.lines]

@@ -1,4 +1,4 @@
-"""The report of a run with faults has a picture of what went wrong."""
+"""The report of a chaos run has a chart of each kind of violation."""
 
 import msgspec
 import pytest
@@ -44,7 +44,7 @@ def test_picture_is_of_the_largest_k_at_which_something_went_wrong():
     assert " network partition" not in texts
 
 
-def test_fewest_faults_are_told_where_write_quorums_had_different_numbers():
+def test_fewest_faults_are_reported_where_write_quorums_had_different_numbers():
     """A bound of 45% is not that of a k with 60 faults."""
     rounds = [
         lost_leader(number, k=k, part=k) for k, many in ((1, 5), (2, 60)) for number in range(many)
@@ -60,8 +60,8 @@ def test_run_without_contradictions_has_no_picture_of_one():
     assert [chart.name for chart in document(run, summarise(run)).charts] == ["outage"]
 
 
-def test_writes_that_a_cut_off_leader_acknowledged_are_drawn_as_lost():
-    """Hatched until another node led, at k=0 alone; the caption tells why that took so long."""
+def test_writes_that_a_partitioned_leader_acknowledged_are_drawn_as_lost():
+    """They are hatched until the promotion, only at k=0; the caption explains the delay."""
     faults = [
         lost_leader(k=k, part=k, fault="isolate", led_ns=3_100 * MS, lost=["x"] * (k == 0))
         for k in (0, 1)
@@ -70,7 +70,9 @@ def test_writes_that_a_cut_off_leader_acknowledged_are_drawn_as_lost():
     run = run_of(faults, *parts)
     run.manifest.plan = make_plan(chaos_request(quorums="0,1"), fresh_seed=1)
     chart = document(run, summarise(run)).charts[0]
-    areas = [one for one in chart.draw().findobj(PolyCollection) if one.get_hatch()]
+    areas = [
+        collection for collection in chart.draw().findobj(PolyCollection) if collection.get_hatch()
+    ]
     (lost,) = (area.get_paths()[0].get_extents() for area in areas)
     assert (lost.x0, lost.x1, lost.y0, lost.y1) == pytest.approx((0.05, 3.05, 0, 100))
     assert f"waits {PROBE_TIMEOUT_S + SEAL_TIMEOUT_S:g} s for" in chart.caption

@@ -1,4 +1,4 @@
-"""Sweeps of other engines than our own: nothing but their module and client knows them."""
+"""Sweeps of external engines, which only their own module and driver know about."""
 
 from __future__ import annotations
 
@@ -178,7 +178,9 @@ def test_valkey_promotes_who_holds_most(tmp_path, require_server):
         assert cluster.compare().status == "error"
         assert cluster.promote("most-received").leader_url == cluster.leader_url != old.url
         assert cluster.contents(cluster.leader_url) == {"key": "value"}
-        assert {one.url: one.status for one in cluster.compare().replicas}[old.url] == "error"
+        assert {replica.url: replica.status for replica in cluster.compare().replicas}[
+            old.url
+        ] == "error"
         with pytest.raises(ClusterError, match="does not support the promotion rule luck"):
             cluster.promote("luck")
     finally:

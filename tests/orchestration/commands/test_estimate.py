@@ -1,4 +1,4 @@
-"""The price of each k from looks at a cluster: simulated, recorded, and of real servers."""
+"""The added latency of each k, estimated from simulated, recorded and live snapshots."""
 
 import itertools
 import json
@@ -34,7 +34,7 @@ RECORDED = Path(__file__).parent / "looks"
 
 
 def recorded(name):
-    """The looks of a file, whose first lines say what it has."""
+    """Return the snapshots in a file, whose first lines describe its content."""
     with lzma.open(RECORDED / f"{name}.csv.xz", "rt") as file:
         since_us, grown, *columns = np.loadtxt(file, delimiter=",", unpack=True)
     at_s, primary = since_us.cumsum() / 1e6, grown.cumsum()
@@ -53,13 +53,13 @@ def recorded(name):
 )
 def test_estimate_is_what_a_sweep_measured(name, measured_ms):
     """A sweep of the recorded clusters: the p50 at k less that at k=0."""
-    found = prices(waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync", UNKNOWN)
-    estimated = [one.wait_ms["p50"] for one in found.quorums]
+    estimated_waits = prices(waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync", UNKNOWN)
+    estimated = [quorum.wait_ms["p50"] for quorum in estimated_waits.quorums]
     assert estimated == pytest.approx(measured_ms, rel=0.1, abs=0.5)
 
 
-def test_stalls_that_all_links_share_are_in_every_price():
-    """They stopped for 60 ms once a second, which PostgreSQL's own figures do not show."""
+def test_stalls_that_all_links_share_are_in_every_estimate():
+    """They stopped for 60 ms once a second, which PostgreSQL's own statistics do not show."""
     looks = recorded("stalls-100")
     wait_ms = 1_000 * np.sort(waits(looks).wait_s, axis=0)
     assert (np.quantile(wait_ms, 0.99, axis=1) > 50).all()
@@ -90,14 +90,14 @@ def clusters(draw):
 
 
 def look(commits, answers, at):
-    """What a standby's row shows at a moment: its figure is the wait of the newest answer."""
+    """What a standby's row shows at a moment: its lag is the wait for the latest acknowledgment."""
     written = (commits + answers) // 2
     done, newest = int((answers <= at).sum()), int((answers <= at).sum()) - 1
     wait_us = answers[newest] - commits[newest] if done else np.nan
     if (written <= at).sum() > done:
         wait_us = 7  # about a position that is on its way
     row = (at / 1e6, (commits <= at).sum(), (written <= at).sum(), done, wait_us / 1e6)
-    return [row[0], *(STEP * one for one in row[1:4]), row[4]]
+    return [row[0], *(STEP * position for position in row[1:4]), row[4]]
 
 
 @given(clusters())
@@ -105,11 +105,11 @@ def test_every_wait_is_known_as_well_as_the_looks_allow(cluster):
     """And exactly, where nothing else was on its way when the answer was seen."""
     commits, answers, moments = cluster
     looks = np.array([[look(commits, each, at) for at in moments] for each in answers])
-    found = waits(looks)
+    observed = waits(looks)
     seen = [sum(commits <= at) for at in moments]
     last = [now - 1 for before, now in pairwise(seen) if now > before]
-    assert found.wait_s.shape == (len(answers), len(last))
-    for standby, wait_s in enumerate(found.wait_s):
+    assert observed.wait_s.shape == (len(answers), len(last))
+    for standby, wait_s in enumerate(observed.wait_s):
         for commit, estimated_s in zip(last, wait_s, strict=True):
             at, answered = int(commits[commit]), int(answers[standby][commit])
             after = next(i for i, moment in enumerate(moments) if moment >= answered)
@@ -122,26 +122,28 @@ def test_every_wait_is_known_as_well_as_the_looks_allow(cluster):
 
 
 @given(clusters())
-def test_price_is_that_of_the_kth_answer_to_each_commit(cluster):
+def test_wait_is_that_of_the_kth_acknowledgment_of_each_commit(cluster):
     """The slow way: sort the standbys at every commit."""
     commits, answers, _ = cluster
     answers = answers + 0.5  # at no commit's own moment
     at_s, wait_s = commits / 1e6, (answers - commits) / 1e6
     names = [f"s{number}" for number in range(len(answers))]
-    found = prices(Waits(10.0, at_s, wait_s, [False] * len(names)), names, "fsync", UNKNOWN)
-    for one in found.quorums:
-        kth_ms = [sorted(column)[one.k - 1] * 1_000 for column in wait_s.T]
-        assert one.wait_ms["mean"] == pytest.approx(np.mean(kth_ms), rel=0.002)
-        assert one.wait_ms["max"] == pytest.approx(max(kth_ms), rel=0.002)
-        assert one.commits_per_s_per_client == pytest.approx(1_000 / np.mean(kth_ms), rel=0.002)
-    for one, each in zip(found.standbys, answers, strict=True):
-        lacking = [int(((commits <= at) & (each > at)).sum()) for at in commits]
-        assert one.waiting_most == max(lacking)
-        assert one.waiting_mean == pytest.approx((each - commits).sum() / 1e7)
+    estimated_waits = prices(
+        Waits(10.0, at_s, wait_s, [False] * len(names)), names, "fsync", UNKNOWN
+    )
+    for quorum in estimated_waits.quorums:
+        kth_ms = [sorted(column)[quorum.k - 1] * 1_000 for column in wait_s.T]
+        assert quorum.wait_ms["mean"] == pytest.approx(np.mean(kth_ms), rel=0.002)
+        assert quorum.wait_ms["max"] == pytest.approx(max(kth_ms), rel=0.002)
+        assert quorum.commits_per_s_per_client == pytest.approx(1_000 / np.mean(kth_ms), rel=0.002)
+    for standby, answers_us in zip(estimated_waits.standbys, answers, strict=True):
+        lacking = [int(((commits <= at) & (answers_us > at)).sum()) for at in commits]
+        assert standby.waiting_most == max(lacking)
+        assert standby.waiting_mean == pytest.approx((answers_us - commits).sum() / 1e7)
 
 
 def test_wake_up_of_the_sender_is_part_of_the_wait():
-    """PostgreSQL's figure begins 0.4 ms after the commit, and is no figure of the wait."""
+    """PostgreSQL's lag starts 0.4 ms after the commit, so it does not measure the wait."""
     commits = np.arange(10_000, 4_000_000, 10_000)
     moments = np.random.default_rng(1).integers(500, 1_500, 4_000).cumsum()
     looks = np.array([[look(commits, commits + 2_000, at) for at in moments]])
@@ -149,24 +151,27 @@ def test_wake_up_of_the_sender_is_part_of_the_wait():
     assert np.median(waits(looks).wait_s) == pytest.approx(0.002, abs=0.0001)
 
 
-def test_standby_without_an_answer_has_no_price():
+def test_standby_without_an_acknowledgment_has_no_estimate():
     """The others have one; k that need it hang."""
     commits = np.arange(10_000, 9_000_000, 10_000)
     moments = range(0, 10_000_000, 1_000)
     never = np.full(len(commits), 99_000_000)
     looks = np.array(
-        [[look(commits, one, at) for at in moments] for one in (commits + 2_000, never)]
+        [[look(commits, acks, at) for at in moments] for acks in (commits + 2_000, never)]
     )
-    found = prices(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
-    assert [one.hangs for one in found.quorums] == [False, True]
-    assert found.quorums[1].wait_ms["p50"] is None
-    assert found.sentence.startswith(
+    estimated_waits = prices(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
+    assert [quorum.hangs for quorum in estimated_waits.quorums] == [False, True]
+    assert estimated_waits.quorums[1].wait_ms["p50"] is None
+    assert estimated_waits.sentence.startswith(
         "At the median, a commit would wait 2.0 ms with k=1. With k=2 or more, commits would block "
         "waiting for gone. During these 9 s, the most advanced standby lagged by up to about 1 "
         "commit."
     )
     state = State(synchronous_standby_names="", synchronous_commit="on", standbys=[])
-    columns = {column.heading: column.texts for column in document(found, state).tables[0].columns}
+    columns = {
+        column.heading: column.texts
+        for column in document(estimated_waits, state).tables[0].columns
+    }
     assert columns["p50 (ms)"] == ["2.0", "blocks"]
     nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
@@ -184,8 +189,8 @@ def test_standby_without_an_answer_has_no_price():
 def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
     """A wait of 6 ms allows 167 commits per second."""
     timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.006), [False])
-    found = prices(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
-    assert [warning in text for text in found.warnings] == [True] * bool(warning)
+    estimated_waits = prices(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
+    assert [warning in text for text in estimated_waits.warnings] == [True] * bool(warning)
 
 
 @pytest.mark.parametrize(
@@ -204,8 +209,10 @@ def test_state_says_what_the_cluster_survives(setting, level, standbys, archiver
     state = State(
         synchronous_standby_names=setting,
         synchronous_commit=level,
-        standbys=[StandbyState(name="s", sync_state=one) for one in standbys.split()],
-        other_receivers=[StandbyState(name="a", sync_state=one) for one in archivers.split()],
+        standbys=[StandbyState(name="s", sync_state=sync_state) for sync_state in standbys.split()],
+        other_receivers=[
+            StandbyState(name="a", sync_state=sync_state) for sync_state in archivers.split()
+        ],
     )
     assert words in state.describe()[-1]
 
@@ -287,7 +294,7 @@ def writer(cluster):
 
 @pytest.fixture
 def estimate(cluster, monkeypatch, capfd):
-    """Runs the command, and returns its exit code, its result, and what it said."""
+    """Runs the command, and returns its exit code, its result, and its stderr."""
     wait_until(cluster.is_whole, "a standby is still cut off")
 
     def estimate(*options, url=cluster.leader_url):
@@ -303,13 +310,17 @@ def estimate(cluster, monkeypatch, capfd):
 @pytest.mark.parametrize("ack", [*POSTGRES.acks])
 def test_every_k_waits_for_the_links(estimate, ack):
     """However quick the standbys are, whatever they have to do."""
-    code, found, _ = estimate("--ack", ack)
+    code, estimated_waits, _ = estimate("--ack", ack)
     assert code == 0
-    assert [one["k"] for one in found["quorums"]] == [1, 2, 3]
-    waits_ms = [one["wait_ms"]["p50"] for one in found["quorums"]]
+    assert [quorum["k"] for quorum in estimated_waits["quorums"]] == [1, 2, 3]
+    waits_ms = [quorum["wait_ms"]["p50"] for quorum in estimated_waits["quorums"]]
     assert waits_ms == sorted(waits_ms)
     assert waits_ms[0] >= DELAY_MS
-    assert {one["name"] for one in found["standbys"]} == {"follower1", "follower2", "follower3"}
+    assert {standby["name"] for standby in estimated_waits["standbys"]} == {
+        "follower1",
+        "follower2",
+        "follower3",
+    }
 
 
 @pytest.mark.usefixtures("writer")
@@ -326,12 +337,12 @@ def test_server_gets_selects_alone(cluster, estimate):
     assert len(re.findall(r"^watcher\|", log, re.MULTILINE)) == len(statements)
 
 
-def test_price_takes_commits(estimate):
-    code, found, said = estimate()
-    assert (code, found) == (2, None)
+def test_estimate_requires_commits(estimate):
+    code, estimated_waits, stderr = estimate()
+    assert (code, estimated_waits) == (2, None)
     # The server itself writes to its log now and then.
-    assert "Run the command " in said or "run: quorumeter estimate " in said
-    assert "Connected standbys: follower1 (async)" in said
+    assert "Run the command " in stderr or "run: quorumeter estimate " in stderr
+    assert "Connected standbys: follower1 (async)" in stderr
 
 
 @pytest.mark.usefixtures("writer")
@@ -347,9 +358,9 @@ def test_suggested_command_repeats_the_options_with_a_longer_duration(
     with monkeypatch.context() as patch:
         patch.setattr(command, "SAMPLES_NEEDED", {"p50": 1_000})
         assert run(["estimate", url, "--duration", "2s", *options]) == 2
-    said = capfd.readouterr().err
-    assert SECRET not in said
-    program, *words = shlex.split(said.rpartition("run: ")[2])
+    stderr = capfd.readouterr().err
+    assert SECRET not in stderr
+    program, *words = shlex.split(stderr.rpartition("run: ")[2])
     assert [program, *words[:3], *words[4:]] == [
         "quorumeter",
         "estimate",
@@ -366,9 +377,11 @@ def test_suggested_command_repeats_the_options_with_a_longer_duration(
 def test_primary_is_found_among_the_hosts_and_named(cluster, estimate):
     ports = ",".join(str(urlsplit(node.url).port) for node in reversed(cluster.nodes))
     hosts = ",".join(["127.0.0.1"] * len(cluster.nodes))
-    code, result, said = estimate(url=f"host={hosts} port={ports} user=quorumeter dbname=postgres")
+    code, result, stderr = estimate(
+        url=f"host={hosts} port={ports} user=quorumeter dbname=postgres"
+    )
     assert (code, result["leader_url"]) == (0, cluster.leader_url)
-    assert f"Observing commits on {cluster.leader_url} " in said
+    assert f"Observing commits on {cluster.leader_url} " in stderr
 
 
 def test_engine_without_an_observer_is_refused(capfd):
@@ -377,9 +390,9 @@ def test_engine_without_an_observer_is_refused(capfd):
 
 
 def test_standby_is_no_primary(cluster, estimate):
-    code, _, said = estimate(url=next(iter(cluster.follower_urls)))
+    code, _, stderr = estimate(url=next(iter(cluster.follower_urls)))
     assert code == 2
-    assert "it is a standby. Use the URL of its primary" in said
+    assert "it is a standby. Use the URL of its primary" in stderr
 
 
 @pytest.mark.usefixtures("writer")
@@ -388,15 +401,15 @@ def test_user_needs_the_right_that_the_message_names(cluster, estimate):
     url = f"postgresql://guest@{at.hostname}:{at.port}/postgres"
     cluster._ask(cluster.leader_url, f"CREATE ROLE guest LOGIN PASSWORD '{SECRET}'")
     try:
-        code, _, said = estimate(url=url)
+        code, _, stderr = estimate(url=url)
         assert code == 2
-        cluster._ask(cluster.leader_url, re.search("GRANT .* TO guest", said)[0])
+        cluster._ask(cluster.leader_url, re.search("GRANT .* TO guest", stderr)[0])
         assert estimate(url=url)[0] == 0
     finally:
         cluster._ask(cluster.leader_url, "DROP ROLE guest")
 
 
-def test_standby_that_reconnects_spoils_the_estimate(cluster, estimate, monkeypatch):
+def test_standby_that_reconnects_invalidates_the_estimate(cluster, estimate, monkeypatch):
     """Its waits of before and after are not those of one connection."""
     watch = WatchedPostgres.watch
 
@@ -407,24 +420,27 @@ def test_standby_that_reconnects_spoils_the_estimate(cluster, estimate, monkeypa
         wait_until(cluster.is_whole, "follower2 is back")
 
     monkeypatch.setattr(WatchedPostgres, "watch", watch_and_cut)
-    code, _, said = estimate()
+    code, _, stderr = estimate()
     assert code == 2
-    assert "follower2 connected or disconnected during the observation." in said
+    assert "follower2 connected or disconnected during the observation." in stderr
 
 
 @pytest.mark.usefixtures("writer")
 def test_frozen_standby_is_named(cluster, estimate, monkeypatch):
-    """The price of the other k stands."""
+    """The added latency of the other k is still reported."""
     monkeypatch.setattr(results, "HANGING_S", 2.0)
     frozen = next(node for node in cluster.nodes if node.node_id == "follower3")
     faults.begin("pause", cluster, frozen)
     try:
-        code, found, _ = estimate()
+        code, estimated_waits, _ = estimate()
     finally:
         faults.end("pause", cluster, frozen)
     assert code == 0
-    assert [one["hangs"] for one in found["quorums"]] == [False, False, True]
-    assert "With k=3 or more, commits would block waiting for follower3." in found["sentence"]
+    assert [quorum["hangs"] for quorum in estimated_waits["quorums"]] == [False, False, True]
+    assert (
+        "With k=3 or more, commits would block waiting for follower3."
+        in estimated_waits["sentence"]
+    )
 
 
 def test_without_a_standby_there_is_no_k(cluster, estimate):
@@ -433,13 +449,13 @@ def test_without_a_standby_there_is_no_k(cluster, estimate):
     try:
         left = "SELECT FROM pg_stat_replication"
         wait_until(lambda: not cluster._ask(cluster.leader_url, left), "a standby is left")
-        code, _, said = estimate()
+        code, _, stderr = estimate()
     finally:
         for node in cluster.nodes[1:]:
             cluster.isolate(node.node_id, is_on=False)
     assert code == 2
-    assert "No standby is connected" in said
-    assert "A managed service can replicate" in said
+    assert "No standby is connected" in stderr
+    assert "A managed service can replicate" in stderr
 
 
 @contextmanager
@@ -466,13 +482,13 @@ def test_blocked_commits_are_named_and_fail_the_command(cluster, estimate):
     with in_force(cluster, synchronous_standby_names='ANY 2 (follower1, "db-9")'):
         waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
         wait_until(lambda: bool(cluster._ask(cluster.leader_url, waiting)), "no commit waits")
-        code, found, said = estimate()
-    assert (code, found) == (2, None)
-    assert said.startswith(
+        code, estimated_waits, stderr = estimate()
+    assert (code, estimated_waits) == (2, None)
+    assert stderr.startswith(
         "Current settings: synchronous_standby_names = 'ANY 2 (follower1, \"db-9"
     )
-    assert "Commits are blocked. Sessions waiting for a standby: 1." in said
-    assert "db-9 is listed in synchronous_standby_names, but is not connected." in said
+    assert "Commits are blocked. Sessions waiting for a standby: 1." in stderr
+    assert "db-9 is listed in synchronous_standby_names, but is not connected." in stderr
 
 
 @pytest.mark.usefixtures("writer")
@@ -483,11 +499,11 @@ def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, est
         in_force(cluster, synchronous_standby_names="ANY 1 (follower1, follower2)"),
         in_force(cluster, cluster.nodes[3].url, recovery_min_apply_delay="1h"),
     ):
-        code, found, said = estimate(url=url)
-    assert (code, found["ack"]) == (0, "apply")
-    assert [price["hangs"] for price in found["quorums"]] == [False, False, True]
-    assert "Commits continue if 1 of the synchronous standbys fails." in said
-    assert re.search(r"follower3 applies WAL at least \d+ s late", said)
+        code, estimated_waits, stderr = estimate(url=url)
+    assert (code, estimated_waits["ack"]) == (0, "apply")
+    assert [price["hangs"] for price in estimated_waits["quorums"]] == [False, False, True]
+    assert "Commits continue if 1 of the synchronous standbys fails." in stderr
+    assert re.search(r"follower3 applies WAL at least \d+ s late", stderr)
 
 
 @contextmanager
@@ -506,12 +522,12 @@ def committing(cluster, statement, *, clients=1, options=""):
                 next(commits)
 
     with ThreadPoolExecutor(clients) as pool:
-        done = [pool.submit(commit) for _ in range(clients)]
+        futures = [pool.submit(commit) for _ in range(clients)]
         try:
             yield commits
         finally:
             is_over.set()
-    for client in done:
+    for client in futures:
         client.result()
 
 
@@ -520,14 +536,14 @@ def test_asynchronous_commits_are_counted_and_named(cluster, estimate):
     cluster._ask(cluster.leader_url, "ALTER DATABASE template1 SET synchronous_commit = off")
     try:
         with committing(cluster, insert, options="-c synchronous_commit=off") as commits:
-            code, found, said = estimate("--duration", "7s")
+            code, estimated_waits, stderr = estimate("--duration", "7s")
     finally:
         cluster._ask(cluster.leader_url, "ALTER DATABASE template1 RESET synchronous_commit")
-    assert code == 0, said
-    assert 5 * found["flushes"] < found["commits"] <= next(commits)
-    assert found["quorums"][0]["waiting_most"] > 5
-    assert "Clients probably set synchronous_commit = off" in found["warnings"][-1]
-    assert "synchronous_commit is off in database template1" in said
+    assert code == 0, stderr
+    assert 5 * estimated_waits["flushes"] < estimated_waits["commits"] <= next(commits)
+    assert estimated_waits["quorums"][0]["waiting_most"] > 5
+    assert "Clients probably set synchronous_commit = off" in estimated_waits["warnings"][-1]
+    assert "synchronous_commit is off in database template1" in stderr
 
 
 def test_contended_row_is_a_warning(cluster, estimate):
@@ -535,19 +551,19 @@ def test_contended_row_is_a_warning(cluster, estimate):
         "INSERT INTO quorumeter.kv VALUES ('hot', '') ON CONFLICT (key) DO UPDATE SET value = ''"
     )
     with committing(cluster, upsert, clients=8):
-        code, found, _ = estimate()
+        code, estimated_waits, _ = estimate()
     assert code == 0
-    assert found["warnings"][0].startswith("Row contention")
-    assert found["quorums"][0]["commits_per_s_per_client"] <= 1_000 / DELAY_MS
+    assert estimated_waits["warnings"][0].startswith("Row contention")
+    assert estimated_waits["quorums"][0]["commits_per_s_per_client"] <= 1_000 / DELAY_MS
 
 
 @pytest.mark.usefixtures("writer")
 def test_statement_timeout_is_respected(cluster, estimate):
-    code, _, said = estimate(url=f"{cluster.leader_url}?options=-c%20statement_timeout%3D1s")
-    assert code == 0, said
+    code, _, stderr = estimate(url=f"{cluster.leader_url}?options=-c%20statement_timeout%3D1s")
+    assert code == 0, stderr
 
 
-def test_standbys_without_a_name_are_told_apart(monkeypatch):
+def test_standbys_without_a_name_are_distinguished(monkeypatch):
     """Each calls itself "walreceiver" then."""
     names = enumerate(["walreceiver"] * 2 + ["s3"])
     rows = [(name, pid, "async", True, 0, 0, None) for pid, name in names]
@@ -562,6 +578,6 @@ def test_standbys_without_a_name_are_told_apart(monkeypatch):
 def test_url_that_is_not_that_of_a_primary_is_refused(url, capfd):
     """Without a word of it, since it may hold a password."""
     assert run(["estimate", url]) == 64
-    said = capfd.readouterr().err
-    assert "postgresql://" in said or "QUORUMETER_PASSWORD" in said
-    assert "hidden" not in said
+    stderr = capfd.readouterr().err
+    assert "postgresql://" in stderr or "QUORUMETER_PASSWORD" in stderr
+    assert "hidden" not in stderr

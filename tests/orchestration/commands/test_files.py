@@ -137,8 +137,8 @@ def test_command_of_a_run_can_be_pasted_into_a_shell(tmp_path):
 
 
 @pytest.mark.usefixtures("no_charts")
-def test_distribution_of_a_cell_that_became_invalid_is_removed(run_dir):
-    """A report that is drawn again leaves no figure of an earlier drawing."""
+def test_distribution_of_a_configuration_that_became_invalid_is_removed(run_dir):
+    """A regenerated report leaves no chart of an earlier one."""
     SWEEP.write(run_dir)
     rows = [r | ({"stamp": "saturated"} if r["k"] == 1 else {}) for r in simulated.sweep()]
     SWEEP.write(simulated.write_run(run_dir, rows))
@@ -160,13 +160,15 @@ def test_report_is_cheap_to_import():
         "import sys, orchestration.commands.sweep.report, orchestration.report.media;"
         "print([m for m in ('matplotlib', 'scipy', 'jinja2') if m in sys.modules])"
     )
-    found = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert found.stdout.strip() == "[]"
+    process = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, check=True
+    )
+    assert process.stdout.strip() == "[]"
 
 
 @pytest.mark.usefixtures("no_charts")
-def test_histograms_of_a_run_are_those_of_its_figures(run_dir):
-    """The simulated rows are consistent: text, histogram and figures tell the same."""
+def test_histograms_of_a_run_match_its_latencies(run_dir):
+    """The simulated rows are consistent: text, histogram and latencies agree."""
     row = read_run(run_dir).rows[4]
     histogram = decode_histogram(row.operations["write"].histograms["response"])
     assert stats.describe_ms(histogram)["p99"] == row.response_ms.p99

@@ -1,4 +1,4 @@
-"""Where the machine took longer than the links, no report puts the ks in an order."""
+"""If the machine's overhead exceeds the link delays, no report ranks the write quorums."""
 
 from __future__ import annotations
 
@@ -32,28 +32,28 @@ def planned(command, capsys):
     name, *arguments = shlex.split(command)
     assert name == "quorumeter"
     assert run([*arguments, "--dry-run", "--json"]) == 0
-    found: dict[str, Any] = json.loads(capsys.readouterr().out)["scenario"]
-    return found
+    scenario: dict[str, Any] = json.loads(capsys.readouterr().out)["scenario"]
+    return scenario
 
 
 def test_clients_back_to_back_show_no_order(make_run):
-    """The sentence has theory's difference, the machine's part, and the sweep that would show k."""
+    """The headline has the predicted difference, the overhead, and a sweep that would show k."""
     run = make_run(lab())
     summary = summarise(run)
     assert summary.title == "This run cannot show how much latency k=3 adds"
     assert "link delays add only 0.60 ms from k=1 to k=5" in summary.sentence
     assert "20 clients kept the machine busy. The overhead was at least 6." in summary.sentence
     assert summary.next_command is not None
-    for shown in (page, text, lambda found: printed(found, 200)):
-        told = shown(document(run, summary))
-        assert summary.next_command in told
-        assert "added vs" not in told
-        assert "Added latency" not in told
-        assert not any(order in told for order in NO_ORDER)
+    for shown in (page, text, lambda report: printed(report, 200)):
+        output = shown(document(run, summary))
+        assert summary.next_command in output
+        assert "added vs" not in output
+        assert "Added latency" not in output
+        assert not any(order in output for order in NO_ORDER)
 
 
-def test_links_without_a_theory_are_held_to_their_longest_delay(make_run):
-    """Clients back to back over links that keep the order: there is no theory, but a limit."""
+def test_links_without_a_prediction_are_compared_with_their_longest_delay(make_run):
+    """A closed loop over FIFO links has no predicted latency, only an upper limit."""
     sentence = summarise(make_run(lab(delay_model="fifo"))).sentence
     assert "per write, while link delays add at most 0.90 ms from k=1 to k=5" in sentence
 
@@ -72,7 +72,7 @@ def test_long_delays_show_through_a_closed_loop(make_run):
 
 @pytest.mark.parametrize("ks", [(1, 2, 3, 4, 5), (3,), (1,)])
 def test_wait_for_a_core_is_named(make_run, ks):
-    """Latencies of such cells are not valid; that the machine took them is what is told."""
+    """Such latencies are not valid, and the report attributes them to the machine."""
     rows = stamped("machine-bound", *ks, ks=range(1, 6), **LAB)
     summary = summarise(make_run(rows))
     assert summary.title == "This run cannot show how much latency k=3 adds"
@@ -81,7 +81,7 @@ def test_wait_for_a_core_is_named(make_run, ks):
 
 
 def test_wait_for_a_core_below_long_delays_is_named(make_run):
-    """It spoils the figures of k, but theory puts more between the ks than the machine took."""
+    """It distorts the results of k, but the predicted difference exceeds the machine's overhead."""
     summary = summarise(make_run(stamped("machine-bound", 3)))
     assert summary.sentence.startswith(
         "This run cannot show how much latency k=3 adds, because the nodes had to wait for a CPU. "
@@ -91,9 +91,9 @@ def test_wait_for_a_core_below_long_delays_is_named(make_run):
 
 
 def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
-    """What was added to the quickest cell cannot be more than all of its figure; the page says so.
+    """The overhead of the fastest k cannot exceed its total latency, and the page says so.
 
-    Else a cost over a cell without a latency would look like a mistake.
+    Otherwise, latency added over a k without a latency would look like a mistake.
     """
     run = make_run(stamped("machine-bound", 0))
     summary = summarise(run)
@@ -115,7 +115,9 @@ def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
 @pytest.mark.parametrize(
     ("differences_ms", "is_told"), [((-2.0, -2.1, -2.2), False), ((-2.0, 0.3, 2.0), True)]
 )
-def test_cost_that_is_lost_in_the_machines_part_is_not_told(make_run, differences_ms, *, is_told):
+def test_cost_that_is_lost_in_the_machines_part_is_not_reported(
+    make_run, differences_ms, *, is_told
+):
     """In an open loop too, where it is unclear, or a write was answered sooner for waiting more.
 
     The table has the interval of what is unclear, and nothing that cannot be.
@@ -133,21 +135,25 @@ def test_next_command_measures_the_same_on_idle_cores(make_run, capsys):
     """It can be pasted: the same cluster and ks, a tenth of the rate, and a p99 in each trial."""
     command = summarise(make_run(lab(), command=OTHER)).next_command
     assert command is not None
-    found = planned(command, capsys)
-    assert (found["followers"], found["quorums"]) == (5, [1, 2, 3, 4, 5])
-    assert found["delay_ms"] == [0.1, 1.0]
-    assert (found["rate_per_s"], found["users"]) == (290.0, None)
-    assert found["rate_per_s"] * found["duration_s"] >= 1_000
+    scenario = planned(command, capsys)
+    assert (scenario["followers"], scenario["quorums"]) == (5, [1, 2, 3, 4, 5])
+    assert scenario["delay_ms"] == [0.1, 1.0]
+    assert (scenario["rate_per_s"], scenario["users"]) == (290.0, None)
+    assert scenario["rate_per_s"] * scenario["duration_s"] >= 1_000
 
 
-def test_next_command_has_what_tells_the_cluster(make_run, capsys):
+def test_next_command_has_the_options_of_the_cluster(make_run, capsys):
     """Links in order, acknowledgments from disk, and separate cores are asked for again."""
     rows = stamped("saturated", 3, delay_model="fifo", rate=900.0, achieved_rate=700.0)
     scenario = {"is_pinned": True}
     command = summarise(make_run(rows, ack="fsync", scenario=scenario, command=OTHER)).next_command
     assert command is not None
-    found = planned(command, capsys)
-    assert (found["delay_model"], found["acks"], found["is_pinned"]) == ("fifo", ["fsync"], True)
+    suggested = planned(command, capsys)
+    assert (suggested["delay_model"], suggested["acks"], suggested["is_pinned"]) == (
+        "fifo",
+        ["fsync"],
+        True,
+    )
 
 
 @pytest.mark.parametrize(
@@ -176,13 +182,13 @@ def test_next_rate_follows_from_processor_time(make_run, quota, rate):
 
 
 def test_next_rate_leaves_cores_idle_beside_a_costly_engine(make_run):
-    """At 7 ms of processor time a write, 100/s would keep the machine busy again."""
+    """At 7 ms of CPU time per write, 100/s would keep the machine busy again."""
     used = {"store_cpu_us": 6_000.0, "generator_cpu_us": 1_000.0}
     command = summarise(make_run(lab(machine=used), machine={"cores": 2})).next_command
     assert command.endswith(" --rate 30 --duration 34")
 
 
-def test_one_trial_beside_a_busy_machine_is_told_as_the_table_has_it(make_run):
+def test_one_trial_beside_a_busy_machine_is_reported_as_the_table_has_it(make_run):
     """Without an interval, but not as hidden."""
     rows = stamped("machine-bound", 0, ks=(0, 3), trials=1)
     summary = summarise(make_run(rows))

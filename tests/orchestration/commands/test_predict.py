@@ -9,20 +9,22 @@ from orchestration.cli.main import cli, run
 
 
 def predicted(*options):
-    done = CliRunner().invoke(cli, ["predict", *options, "--json"], standalone_mode=False)
-    assert done.exception is None, done.output
-    return json.loads(done.stdout)
+    invocation = CliRunner().invoke(cli, ["predict", *options, "--json"], standalone_mode=False)
+    assert invocation.exception is None, invocation.output
+    return json.loads(invocation.stdout)
 
 
 def test_nearest_follower_in_the_leaders_zone_is_a_trap():
     """k=1 costs half a millisecond and survives the leader, but not its zone."""
     ks = predicted("--delay", "a=0.3:0.6,b=1:2,c=70:90", "--writes-per-s", "2000")
-    assert [one["p50_ms"] for one in ks] == pytest.approx([0, 0.45, 1.5, 80], rel=0.01)
-    assert [one["last"] for one in ks[1:]] == [
+    assert [quorum["p50_ms"] for quorum in ks] == pytest.approx([0, 0.45, 1.5, 80], rel=0.01)
+    assert [quorum["last"] for quorum in ks[1:]] == [
         f"follower {number} (zone {zone})" for number, zone in enumerate("abc", 1)
     ]
-    assert [one["lost"]["leader"] for one in ks] == pytest.approx([0.9, 0, 0, 0], rel=0.01)
-    assert [one["lost"]["its zone a"] for one in ks] == pytest.approx([3, 2.1, 0, 0], rel=0.01)
+    assert [quorum["lost"]["leader"] for quorum in ks] == pytest.approx([0.9, 0, 0, 0], rel=0.01)
+    assert [quorum["lost"]["its zone a"] for quorum in ks] == pytest.approx(
+        [3, 2.1, 0, 0], rel=0.01
+    )
 
 
 def test_minutes_without_writes_are_those_in_which_too_few_followers_are_up():
@@ -35,8 +37,8 @@ def test_minutes_without_writes_are_those_in_which_too_few_followers_are_up():
 
 def test_forecast_needs_no_zones_and_few_followers():
     """Of a single follower none survives a fault that takes it, too."""
-    (one,) = predicted("--followers", "1", "--k", "1", "--delay", "5")
-    assert one["lost"] == {"leader": 0.0, "leader and one more": None}
+    (quorum,) = predicted("--followers", "1", "--k", "1", "--delay", "5")
+    assert quorum["lost"] == {"leader": 0.0, "leader and one more": None}
 
 
 def test_one_row_is_limited_by_the_mean_wait(capsys):
@@ -67,7 +69,7 @@ def test_failure_of_the_second_data_center_is_reported(capsys):
     assert "With k=2, writes stop if zone dc1 or dc2 fails" in text
 
 
-def test_equal_followers_are_not_told_apart(capsys):
+def test_equal_followers_are_not_distinguished(capsys):
     text = printed(capsys, "--delay", "1:2", "--followers", "3")
     assert "any follower" in text
     assert "follower 2" not in text

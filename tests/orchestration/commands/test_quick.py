@@ -33,8 +33,8 @@ def quick(monkeypatch):
     monkeypatch.setattr(test_sweep, "new_run", partial(test_sweep.new_run, scenario=SCENARIO))
 
 
-def test_each_k_of_a_block_is_told_from_one_run(tmp_path):
-    """The load is sent once a block, at k=0; a write at another k takes its wait longer."""
+def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
+    """The load is sent once per block, at k=0; a write at another k takes its wait longer."""
     cluster, runs = TimingCluster(), []
 
     def trial(index):
@@ -44,7 +44,7 @@ def test_each_k_of_a_block_is_told_from_one_run(tmp_path):
     _, run = run_sweep(tmp_path, cluster, trial)
     assert (len(runs), cluster.quorums) == (SCENARIO.trials, [0] * (1 + SCENARIO.trials))
     assert [(row["block"], row["k"]) for row in rows(run)] == [
-        (one.block, one.k) for one in plan(SCENARIO)
+        (planned.block, planned.k) for planned in plan(SCENARIO)
     ]
     for row in rows(run):
         wait_ms = 5 * row["k"]
@@ -52,8 +52,8 @@ def test_each_k_of_a_block_is_told_from_one_run(tmp_path):
         assert row["response_ms"]["mean"] == pytest.approx(1.0 + wait_ms, rel=0.001)
         assert row["service_ms"]["p99"] == pytest.approx(0.9 + wait_ms, rel=0.001)
         assert row["send_delay_ms"]["p99"] == pytest.approx(0.1, rel=0.001)
-    found = read_run(run.path)
-    assert "only k=0 was run" in document(found, summarise(found)).notes[0]
+    stored = read_run(run.path)
+    assert "only k=0 was run" in document(stored, summarise(stored)).notes[0]
 
 
 def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):
@@ -61,5 +61,5 @@ def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):
     cluster = TimingCluster()
     cluster.acknowledged = 900
     _, run = run_sweep(tmp_path, cluster, lambda _: good_result())
-    found = {row["k"]: (row["stamp"], row["errors"]) for row in rows(run)}
-    assert found == {0: ("ok", {}), 1: ("invalid", {"outcome_unknown": 100})}
+    by_k = {row["k"]: (row["stamp"], row["errors"]) for row in rows(run)}
+    assert by_k == {0: ("ok", {}), 1: ("invalid", {"outcome_unknown": 100})}

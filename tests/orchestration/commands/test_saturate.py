@@ -1,4 +1,4 @@
-"""The search on a fake cluster: what is tried, written and told, whatever happens."""
+"""The search on a fake cluster: its trials, files and messages, however it ends."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ PLAIN = make_goal(SCENARIO, "p99 < 50ms", precision=0.1, confirm=3)
 
 
 class Heard(Progress):
-    """Notes what is said."""
+    """Records the messages."""
 
     def __init__(self):
         super().__init__()
@@ -58,7 +58,7 @@ def overloaded(result):
 
 
 def search(tmp_path, cluster, trial):
-    """A search whose trials give what ``trial`` says; what was said comes with it."""
+    """Run a search whose results come from ``trial``; also return its messages."""
     details = {"planned_trials": None, "saturation": msgspec.to_builtins(GOAL)}
     run = new_run(tmp_path, replace(SCENARIO, name="saturate"), run_type="saturate", **details)
     heard = Heard()
@@ -111,10 +111,10 @@ def test_each_k_is_searched_in_the_order_of_the_goal_and_reported(tmp_path):
         (cell.k, cell.block, cell.rate_per_s) for cell in cells
     ]
     assert {row["parity"]["status"] for row in written} == {"match"}
-    found = {result.k: result for result in SATURATE.write(run.path).summary.results}
-    assert (found[0].found, found[1].found) == ("sustained", "sustained")
-    assert 950 < (found[0].rate or 0) <= 1_000
-    assert found[1].share == pytest.approx(0.5, abs=0.03)
+    by_k = {result.k: result for result in SATURATE.write(run.path).summary.results}
+    assert (by_k[0].found, by_k[1].found) == ("sustained", "sustained")
+    assert 950 < (by_k[0].rate or 0) <= 1_000
+    assert by_k[1].share == pytest.approx(0.5, abs=0.03)
 
 
 def test_confirming_trials_come_last_in_blocks_of_all_k(tmp_path):
@@ -135,7 +135,7 @@ def test_confirming_trials_come_last_in_blocks_of_all_k(tmp_path):
 
 
 def test_rate_that_is_not_confirmed_is_followed_by_a_lower_one_that_is(tmp_path):
-    """The other k keeps what it has, and waits until both can go on."""
+    """The other k keeps what it has, and waits until both can continue."""
     cells: list[PlannedTrial] = []
 
     def trial(cell):
@@ -167,16 +167,16 @@ def test_second_k_is_searched_from_where_the_first_one_came_to(tmp_path):
     assert len(rates[second]) < len(rates[first]) - 3
 
 
-def test_every_trial_and_result_is_told(tmp_path):
+def test_every_trial_and_result_is_reported(tmp_path):
     """A line each, with the rate, what the trial says, and why."""
-    _, _, said = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
-    assert "k=1 at 400/s: SLO met, p99 1.0 ms" in said
-    (missed, *_) = [line for line in said if line.startswith("k=1 at 800/s: SLO missed, ")]
+    _, _, output = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
+    assert "k=1 at 400/s: SLO met, p99 1.0 ms" in output
+    (missed, *_) = [line for line in output if line.startswith("k=1 at 800/s: SLO missed, ")]
     assert missed.endswith("dropped 50 of 450")
-    assert "k=1 sustains 481/s (SLO met in 3 of 3 trials)" in said
+    assert "k=1 sustains 481/s (SLO met in 3 of 3 trials)" in output
 
 
-def test_failing_requests_are_told_with_their_number(tmp_path):
+def test_failing_requests_are_reported_with_their_number(tmp_path):
     """A store that answers with errors does not meet the objective."""
 
     def trial(cell):
@@ -185,9 +185,9 @@ def test_failing_requests_are_told_with_their_number(tmp_path):
         failing = replace(result, operations={"write": write}, offered=440)
         return failing if (cell.rate_per_s or 0) > 300 else result
 
-    _, run, said = search(tmp_path, FakeCluster(), trial)
-    assert any(line.startswith("k=1 at 400/s: SLO missed") for line in said)
-    assert any(line.endswith("40 of 440 requests failed") for line in said)
+    _, run, output = search(tmp_path, FakeCluster(), trial)
+    assert any(line.startswith("k=1 at 400/s: SLO missed") for line in output)
+    assert any(line.endswith("40 of 440 requests failed") for line in output)
     assert {result.found for result in SATURATE.write(run.path).summary.results} == {"sustained"}
 
 
@@ -260,15 +260,15 @@ def test_search_announces_its_duration(command, monkeypatch, tmp_path):
 def test_dry_run_as_json_has_the_goal(command, capsys):
     """The scenario, what is looked for, and the bounds."""
     assert command("--dry-run", "--json", "--k", "1-3", "--confirm", "5", "--precision", "2%") == 0
-    found: dict[str, Any] = json.loads(capsys.readouterr().out)
-    assert found["scenario"]["name"] == "saturate"
-    assert found["saturation"]["objective"] == "p99 < 200ms"
-    assert found["saturation"]["search"]["confirm"] == 5
-    assert found["saturation"]["search"]["precision"] == 0.02
-    assert sorted(found["saturation"]["quorums"]) == [1, 2, 3]
-    assert found["most_trials"] % 3 == 0
-    a_trial_s = found["scenario"]["warmup_s"] + found["scenario"]["duration_s"]
-    assert found["longest_duration_s"] > a_trial_s * found["most_trials"]
+    plan: dict[str, Any] = json.loads(capsys.readouterr().out)
+    assert plan["scenario"]["name"] == "saturate"
+    assert plan["saturation"]["objective"] == "p99 < 200ms"
+    assert plan["saturation"]["search"]["confirm"] == 5
+    assert plan["saturation"]["search"]["precision"] == 0.02
+    assert sorted(plan["saturation"]["quorums"]) == [1, 2, 3]
+    assert plan["most_trials"] % 3 == 0
+    a_trial_s = plan["scenario"]["warmup_s"] + plan["scenario"]["duration_s"]
+    assert plan["longest_duration_s"] > a_trial_s * plan["most_trials"]
 
 
 @pytest.mark.parametrize(
@@ -301,7 +301,7 @@ def test_precision_is_written_in_percent(text, share):
 
 
 def test_report_draws_a_search_again(tmp_path, capsys):
-    """The command that draws sweeps tells such a run by its manifest."""
+    """The report command recognizes such a run by its manifest."""
     _, run, _ = search(tmp_path, FakeCluster(), sustaining({0: 1_000, 1: 500}))
     assert run_command(["report", str(run.path)]) == 0
     captured = capsys.readouterr()

@@ -43,7 +43,7 @@ def test_run_is_drawn_the_same_again(folder):
     assert b">SLO: p99 &lt; 50ms</text>" in first[-1]
 
 
-def test_runs_are_told_apart(folder, tmp_path):
+def test_runs_are_distinguished(folder, tmp_path):
     """A sweep is no saturation run, and neither is nothing."""
     write_run(folder, goal(), [])
     assert run_type_name(folder) == "saturate"
@@ -80,7 +80,7 @@ def test_page_needs_nothing_but_itself_and_escapes_the_run(folder):
 @pytest.mark.parametrize("width", [45, 60, 80, 120])
 @pytest.mark.usefixtures("no_charts")
 def test_table_fits_and_keeps_the_result(folder, width):
-    """k, what it sustains and what came next stay whole at any width."""
+    """k, what it sustains and what came next are not truncated at any width."""
     summary = summary_of(folder, {0: limited(9_000, 1_500), 3: queue(1_000)})
     text = printed(SATURATE.write(folder).document, width)
     lines = text.splitlines()
@@ -110,9 +110,9 @@ def test_table_fits_and_keeps_the_result(folder, width):
 )
 def test_report_is_drawn_from_hostile_data(folder, stores, objective, ks):
     """Nothing, little, much, and broken data give a picture with a title and no warning."""
-    found = goal(ks, objective)
+    search_goal = goal(ks, objective)
     status = "complete" if stores else "failed"
-    write_run(folder, found, rows(found, stores), followers=max(5, *ks), status=status)
+    write_run(folder, search_goal, rows(search_goal, stores), followers=max(5, *ks), status=status)
     summary = SATURATE.write(folder).summary
     assert (folder / "throughput_vs_latency.png").read_bytes().startswith(b"\x89PNG")
     assert summary.headline in html.unescape((folder / "report.md").read_text())

@@ -1,4 +1,4 @@
-"""What is found of searches on stores whose truth is known."""
+"""The results of searches on simulated stores with known limits."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_highest_rate_of_all_is_a_lower_bound(folder):
 
 
 def test_k_that_never_meets_the_objective_is_a_result(folder):
-    """None down to the lowest rate, which is told."""
+    """No rate passes, down to the lowest, which is reported."""
     summary = summary_of(folder, {0: queue(1_000), 3: queue(20)})
     result = summary.results[1]
     assert (result.found, result.rate, result.point, result.share) == ("none", None, None, None)
@@ -126,9 +126,9 @@ def test_search_that_did_not_settle_is_unknown(folder):
 
 def test_stopped_run_reports_what_it_has(folder):
     """The k that was finished has its result, the others say how far they came."""
-    found = goal([3, 0, 1])
-    *written, last = rows(found, STORES)
-    write_run(folder, found, written, status="interrupted")
+    search_goal = goal([3, 0, 1])
+    *written, last = rows(search_goal, STORES)
+    write_run(folder, search_goal, written, status="interrupted")
     summary = SATURATE.write(folder).summary
     by_k = {result.k: result for result in summary.results}
     behind = last["k"]
@@ -145,8 +145,8 @@ def test_stopped_run_reports_what_it_has(folder):
     assert "interrupted" in (folder / "report.md").read_text()
 
 
-def test_cut_off_line_is_told(folder):
-    """Half a row is left out, and the run is not taken for whole."""
+def test_truncated_line_is_reported(folder):
+    """A truncated row is ignored, and the run is not considered complete."""
     write_run(folder, goal(), rows(goal(), STORES))
     path = folder / "trials.jsonl"
     path.write_text(path.read_text()[:-40])
@@ -165,7 +165,7 @@ def test_replica_that_differs_makes_the_verdict_violated(folder):
 
 
 def test_found_rate_with_a_disturbed_trial_quotes_no_latency(folder):
-    """Two of three confirmed it, and the third spoils the figures, not the result."""
+    """Two of three confirmed it, and the third invalidates the latencies, not the rate."""
 
     def disturbed(rate, n):
         votes.append(rate)
@@ -180,8 +180,8 @@ def test_found_rate_with_a_disturbed_trial_quotes_no_latency(folder):
     assert (result.point.stamp, result.point.response_ms.p99) == ("generator-bound", None)
 
 
-def test_trials_that_led_to_the_found_rate_are_not_in_its_figures(folder):
-    """They were chosen for what they said; one that was disturbed hides nothing."""
+def test_trials_that_led_to_the_found_rate_are_not_in_its_latencies(folder):
+    """They were selected by their outcome; one that was disturbed hides nothing."""
 
     def disturbed(rate, n):
         is_first = 860 < rate < 900 and rate not in tried
@@ -198,7 +198,7 @@ def test_trials_that_led_to_the_found_rate_are_not_in_its_figures(folder):
     assert summary.trials_done == result.trials > sum(point.trials for point in result.points)
 
 
-def test_figures_are_medians_lest_they_contradict_what_most_trials_say(folder):
+def test_latencies_are_medians_so_that_they_agree_with_most_trials(folder):
     """One bad trial of four would lift the mean of p99 over the objective that most have met."""
 
     def disturbed(rate, n):
@@ -215,7 +215,7 @@ def test_figures_are_medians_lest_they_contradict_what_most_trials_say(folder):
     assert quoted.max == pytest.approx(1.5 * (quoted.p99 or 0))
 
 
-def test_rate_that_met_it_until_it_was_confirmed_shows_no_figure(folder):
+def test_rate_that_met_it_until_it_was_confirmed_shows_no_latency(folder):
     """Two of its four trials met the objective: their median does not say why it was missed."""
 
     def fading(rate, n):
@@ -231,7 +231,7 @@ def test_rate_that_met_it_until_it_was_confirmed_shows_no_figure(folder):
 
 
 def test_missed_rate_with_a_disturbed_trial_is_not_laid_to_the_generator(folder):
-    """Two trials missed it; that a third was disturbed only hides the figure."""
+    """Two trials missed it; that a third was disturbed only hides the latency."""
 
     def disturbed(rate, n):
         is_first = rate > 900 and rate not in tried
@@ -243,8 +243,8 @@ def test_missed_rate_with_a_disturbed_trial_is_not_laid_to_the_generator(folder)
     assert (result.found, result.next_because) == ("sustained", "most trials missed the SLO")
 
 
-def test_confirming_trial_that_said_nothing_is_not_in_the_figures(folder):
-    """It was repeated, and the three that confirmed the rate are what is quoted."""
+def test_confirming_trial_without_a_result_is_not_in_the_latencies(folder):
+    """It was repeated, and the three that confirmed the rate are reported."""
 
     def disturbed(rate, n):
         votes.append(rate)
@@ -288,8 +288,8 @@ def test_sentence_says_what_missed_the_next_rate(folder, machine, manifest, word
     assert ("used 205 µs of CPU time" in summary.headline) == ("store_cpu_us" in machine)
 
 
-def test_busy_machine_hides_no_figure_of_what_it_sustains(folder, monkeypatch):
-    """The limit of store and machine is what was looked for; the stamp stays in the table."""
+def test_busy_machine_hides_no_latency_of_what_it_sustains(folder, monkeypatch):
+    """The limit of store and machine is what the search measures; the status stays in the table."""
     monkeypatch.setattr(
         saturate_results,
         "check_slo",

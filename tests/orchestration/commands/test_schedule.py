@@ -119,7 +119,7 @@ def test_a_trial_that_is_distorted_each_time_stays_distorted():
     assert [row["k"] for row in measured.kept if "stamp" in row] == [bad.k]
 
 
-def test_a_machine_that_spoils_all_trials_costs_a_fifth_more_time_at_most():
+def test_a_machine_that_distorts_all_trials_costs_a_fifth_more_time_at_most():
     """It is not fit for the measurement: the report should say so, and soon."""
     scenario = replace(
         SCENARIO, cluster=replace(SCENARIO.cluster, followers=5), quorums=tuple(range(6)), trials=5
@@ -179,7 +179,7 @@ def flaky(*distorted, stop=None):
 
 
 def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
-    """In a file of its own, so that no reader of a run has to leave it out; the report tells it."""
+    """It has its own file, so that readers need not filter it out; the report mentions it."""
     _, folder = run_sweep(tmp_path, FakeCluster(), flaky(0))
     run = read_run(folder.path)
     assert [row.attempt for row in run.set_aside] == [BURN_IN, 1]
@@ -193,7 +193,7 @@ def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
     )
 
 
-def test_a_run_that_goes_on_remembers_what_it_has_measured_again(tmp_path):
+def test_a_resumed_run_remembers_what_it_has_measured_again(tmp_path):
     """The bounds are those of the whole run; its new cluster gets a burn-in, too."""
     _, run = run_sweep(tmp_path, FakeCluster(), flaky(0, stop=2))
     with (run.path / "set_aside.jsonl").open("ab") as file:
@@ -201,9 +201,9 @@ def test_a_run_that_goes_on_remembers_what_it_has_measured_again(tmp_path):
     job = open_run(run.path)
     assert (job.done, job.repeated) == (plan(SCENARIO)[1:2], plan(SCENARIO)[:1])
     carry_on(job.run, FakeCluster(), flaky(0), job.done, job.repeated)
-    found = read_run(run.path)
-    assert [row.attempt for row in found.set_aside] == [BURN_IN, 1, BURN_IN]
-    assert [(row.attempt, row.stamp) for row in found.rows] == [
+    stored = read_run(run.path)
+    assert [row.attempt for row in stored.set_aside] == [BURN_IN, 1, BURN_IN]
+    assert [(row.attempt, row.stamp) for row in stored.rows] == [
         (1, "ok"),
         (2, "invalid"),
         (1, "ok"),

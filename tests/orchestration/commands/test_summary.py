@@ -45,8 +45,8 @@ def summary_of(*rows, **manifest):
     return summarise(Run(Manifest(run="writes/now", followers=5, **manifest), list(rows)))
 
 
-def test_simulated_sweep_finds_the_theory_and_the_cost(make_run):
-    """With delays plus 0.6 ms simulated, every mean is near theory and the residual near 0.6."""
+def test_simulated_sweep_finds_the_predicted_and_the_added_latency(make_run):
+    """With delays plus 0.6 ms simulated, each mean is near the model, with 0.6 ms overhead."""
     summary = summarise(make_run(simulated.sweep(writes=2_000)))
     for cell in summary.cells:
         chance = 4 * (cell.theory_mean_error_ms or 0)
@@ -67,16 +67,16 @@ def test_difference_is_paired_within_blocks(pairs):
     """The difference is the mean of per-block differences, and drift of blocks cancels."""
     rows = [row(0, block, base) for block, (base, _) in enumerate(pairs)]
     rows += [row(3, block, base + cost) for block, (base, cost) in enumerate(pairs)]
-    found = summary_of(*rows).cells[1].cost_ms
+    difference = summary_of(*rows).cells[1].cost_ms
     costs = [cost for _, cost in pairs]
-    assert found.against == 0
-    assert found.blocks == len(pairs)
-    assert found.mean == pytest.approx(np.mean(costs), abs=1e-6)
+    assert difference.against == 0
+    assert difference.blocks == len(pairs)
+    assert difference.mean == pytest.approx(np.mean(costs), abs=1e-6)
     if len(pairs) > 1:
-        low, high = found.ci95["mean"]
+        low, high = difference.ci95["mean"]
         assert high - low <= 30 * np.std(costs) + 1e-6
     else:
-        assert found.ci95["mean"] is None
+        assert difference.ci95["mean"] is None
 
 
 def test_difference_uses_only_blocks_that_have_both():
@@ -91,8 +91,8 @@ def test_difference_uses_only_blocks_that_have_both():
     st.permutations(["ok", "saturated", "generator-bound", "invalid"]),
     st.permutations(["match", "error", "mismatch"]),
 )
-def test_cell_has_the_worst_stamp_and_parity(stamps, parities):
-    """Whatever the order of trials, one bad trial decides the cell."""
+def test_configuration_has_the_worst_status_and_replica_check(stamps, parities):
+    """Whatever the order of trials, one bad trial decides the configuration's status."""
     rows = [
         row(1, block, 9, stamp=stamp, reason=f"why {stamp}", parity=Parity(parity))
         for block, (stamp, parity) in enumerate(zip(stamps, [*parities, "match"], strict=True))
@@ -102,8 +102,8 @@ def test_cell_has_the_worst_stamp_and_parity(stamps, parities):
 
 
 @pytest.mark.parametrize("stamp", ["saturated", "generator-bound", "invalid"])
-def test_cell_that_is_not_ok_quotes_no_latency(stamp):
-    """Every latency of such a cell is null, the differences of others to it too."""
+def test_configuration_that_is_not_ok_reports_no_latency(stamp):
+    """All its latencies are null, and so are the differences from it."""
     rows = [row(0, 0, 10, stamp=stamp, reason="too slow"), row(0, 1, 10), row(3, 0, 40)]
     base, other = summary_of(*rows).cells
     for block in (base.response_ms, base.service_ms, base.send_delay_ms, base.residual_ms):
@@ -122,7 +122,7 @@ def test_cell_that_is_not_ok_quotes_no_latency(stamp):
         ({"machine": MachineUse(), "stamp": "invalid"}, False),
     ],
 )
-def test_quoted_figures_say_if_the_machine_was_not_audited(changes, is_noted):
+def test_reported_results_say_if_the_machine_was_not_audited(changes, is_noted):
     (cell,) = summary_of(row(1, 0, 9, **changes)).cells
     assert any("CPU contention on the nodes was not" in note for note in cell.notes) == is_noted
 
@@ -146,7 +146,7 @@ def test_percentile_needs_samples_beyond_it(writes, missing):
 
 
 def test_trial_without_acknowledged_writes_quotes_nothing():
-    """A dead store leaves the stamp ok, its errors told, and no latency."""
+    """With a dead store the status stays ok, the errors are reported, and there is no latency."""
     dead = row(5, 0, 0, samples=0, response_ms=TrialLatency(), errors={"outcome_unknown": 7})
     summary = summary_of(dead, row(5, 1, 9, errors={"outcome_unknown": 2, "timeout": 1}))
     cell = summary.cells[0]
@@ -176,8 +176,8 @@ def test_no_interval_of_a_latency_reaches_below_zero(make_run):
     assert high == pytest.approx(4.0 + 4.303 * 4.359 / 3**0.5, abs=0.01)  # Student's t, 2 degrees
 
 
-def test_fifo_and_unknown_delays_have_no_theory():
-    """Without a model theory and residual are null, and a note says why."""
+def test_fifo_and_unknown_delays_have_no_prediction():
+    """Without a model, prediction and overhead are null, and a note says why."""
     for changes in ({"delay_model": "fifo"}, {"delay_ms": None}):
         cell = summary_of(row(2, 0, 30, **changes)).cells[0]
         assert cell.theory_ms.mean is None
@@ -196,7 +196,7 @@ def test_interrupted_run_says_what_is_missing(make_run):
 
 
 def test_summary_json_has_the_documented_names(make_run):
-    """The file holds at least the names that others read, with null where nothing is quoted."""
+    """The file holds at least the names that others read, with null for invalid results."""
     rows = simulated.sweep(writes=30)
     summary = json.loads(to_json(summarise(make_run(rows))))
     top = {"schema", "run", "engine", "followers", "seed", "ack", "verdict", "cells", "sentence"}

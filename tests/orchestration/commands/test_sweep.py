@@ -178,8 +178,8 @@ def manifest(run):
     return dict(json.loads((run.path / "manifest.json").read_text()))
 
 
-def test_a_sweep_measures_every_cell_in_the_order_of_its_plan(tmp_path):
-    """One row a cell, with k set before it, and the cluster stopped at the end."""
+def test_a_sweep_measures_every_trial_in_the_order_of_its_plan(tmp_path):
+    """One row per trial, with k set before it, and the cluster stopped at the end."""
     cluster = FakeCluster()
     outcome, run = run_sweep(tmp_path, cluster, lambda _: good_result())
     cells = plan(SCENARIO)
@@ -190,7 +190,7 @@ def test_a_sweep_measures_every_cell_in_the_order_of_its_plan(tmp_path):
 
 
 def test_a_row_holds_what_was_measured(tmp_path):
-    """Counts, rates, blocks in ms, parity and stamp."""
+    """Counts, rates, blocks in ms, replica check and status."""
     _, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
     row = rows(run)[0]
     assert row["response_ms"]["p50"] == pytest.approx(1.0, rel=0.001)
@@ -210,13 +210,13 @@ def test_a_complete_manifest_says_what_the_run_was(tmp_path, monkeypatch):
     """Run, seed, leader, times, machine and versions."""
     monkeypatch.setattr(lifecycle, "now", lambda: NOW)
     _, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
-    found = manifest(run)
-    assert found["run"] == "writes/20260102T030405Z"
-    assert (found["status"], found["planned_trials"], found["seed"]) == ("complete", 4, 1)
-    assert found["leader_url"] == LEADER
-    assert found["finished_at"] == "2026-01-02T03:04:05.000Z"
-    assert found["machine"]["cores"] >= 1
-    assert "locust" in found["versions"]
+    stored = manifest(run)
+    assert stored["run"] == "writes/20260102T030405Z"
+    assert (stored["status"], stored["planned_trials"], stored["seed"]) == ("complete", 4, 1)
+    assert stored["leader_url"] == LEADER
+    assert stored["finished_at"] == "2026-01-02T03:04:05.000Z"
+    assert stored["machine"]["cores"] >= 1
+    assert "locust" in stored["versions"]
 
 
 @pytest.mark.parametrize(
@@ -253,7 +253,7 @@ def test_an_interrupted_sweep_keeps_its_rows_and_stops_its_cluster(tmp_path):
 
 @pytest.mark.parametrize("cut", [b"", b'{"block": 1, "k"'])
 def test_a_resumed_sweep_is_the_one_that_was_never_stopped(tmp_path, cut):
-    """The same cells in the same order, each once, whether or not a line was cut off."""
+    """The same trials run in the same order, each once, even if a line was truncated."""
 
     def trial(index):
         if index == 2:
@@ -293,7 +293,7 @@ def test_a_last_line_without_its_end_is_kept_and_ended(tmp_path):
 
 
 def test_a_cluster_that_has_changed_does_not_finish_a_run(tmp_path):
-    """Trials from memory and from disk in one cell would be averaged."""
+    """Trials from memory and from disk in one configuration would be averaged."""
     cluster = FakeCluster()
 
     def trial(index):
@@ -320,9 +320,9 @@ def test_what_a_run_did_not_note_of_its_cluster_has_not_changed(tmp_path):
         return good_result()
 
     _, run = run_sweep(tmp_path, FakeCluster(), trial)
-    found = manifest(run)
-    del found["delay_model"]
-    (run.path / "manifest.json").write_text(json.dumps(found))
+    stored = manifest(run)
+    del stored["delay_model"]
+    (run.path / "manifest.json").write_text(json.dumps(stored))
     job = open_run(run.path)
     outcome = carry_on(job.run, FakeCluster(), lambda _: good_result(), job.done)
     assert outcome.status == "complete"
@@ -332,9 +332,9 @@ def test_what_a_run_did_not_note_of_its_cluster_has_not_changed(tmp_path):
 def test_a_run_of_other_versions_is_not_resumed(tmp_path, part):
     """What measures has changed, and so may what it measures."""
     _, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
-    found = manifest(run)
-    found["machine" if part == "python" else "versions"][part] = "0"
-    (run.path / "manifest.json").write_text(json.dumps(found))
+    stored = manifest(run)
+    stored["machine" if part == "python" else "versions"][part] = "0"
+    (run.path / "manifest.json").write_text(json.dumps(stored))
     with pytest.raises(UsageError, match=part):
         open_run(run.path)
 
@@ -342,9 +342,9 @@ def test_a_run_of_other_versions_is_not_resumed(tmp_path, part):
 def test_a_run_of_another_machine_is_not_resumed(tmp_path):
     """Trials of two machines in one run would be compared as if they were of one."""
     _, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
-    found = manifest(run)
-    found["machine"]["cores"] += 1
-    (run.path / "manifest.json").write_text(json.dumps(found))
+    stored = manifest(run)
+    stored["machine"]["cores"] += 1
+    (run.path / "manifest.json").write_text(json.dumps(stored))
     with pytest.raises(UsageError, match="another machine"):
         open_run(run.path)
 
@@ -359,7 +359,7 @@ def test_what_is_no_run_is_not_resumed(tmp_path, damage):
 
 
 def test_a_trial_that_the_generator_could_not_run_is_invalid(tmp_path):
-    """Its row says why, and the sweep goes on."""
+    """Its row says why, and the sweep continues."""
 
     def trial(index):
         if index in {0, 2}:  # the first trial, and the same again at the end of its block
@@ -391,7 +391,7 @@ def test_a_leader_that_dies_ends_the_sweep_with_a_sentence(tmp_path):
 
 
 def test_the_trial_in_which_the_leader_died_is_measured_again(tmp_path):
-    """Its row would keep its k from being quoted for ever; the others stay."""
+    """Its row would make its k invalid permanently; the others stay."""
     cluster = FakeCluster()
 
     def trial(index):
@@ -439,9 +439,9 @@ def test_an_invalid_trial_of_a_run_that_ended_well_stays(tmp_path):
 def test_a_manifest_that_lacks_a_part_is_not_resumed(tmp_path, missing):
     """A sentence, and nothing in the folder changes."""
     _, run = run_sweep(tmp_path, FakeCluster(), lambda _: good_result())
-    found = manifest(run)
-    del found[missing]
-    (run.path / "manifest.json").write_text(json.dumps(found))
+    stored = manifest(run)
+    del stored[missing]
+    (run.path / "manifest.json").write_text(json.dumps(stored))
     with pytest.raises(UsageError, match=f"cannot be resumed: .*{missing}"):
         open_run(run.path)
 
@@ -474,8 +474,8 @@ def test_a_cluster_that_does_not_start_is_stopped_all_the_same(tmp_path):
     assert cluster.calls == ["start", "stop"]
 
 
-def test_what_is_left_of_a_cluster_is_told_beside_how_the_sweep_ended(tmp_path):
-    """It spoils no measurement, and takes the place of no other message."""
+def test_what_is_left_of_a_cluster_is_reported_beside_how_the_sweep_ended(tmp_path):
+    """It invalidates no measurement, and replaces no other message."""
 
     class Stuck(FakeCluster):
         def stop(self):
@@ -515,8 +515,8 @@ def test_a_command_that_is_no_text_leaves_a_manifest_that_can_be_read(tmp_path, 
 def test_a_closed_loop_has_users_and_no_rate(tmp_path):
     """The manifest repeats the kind of load."""
     scenario = replace(SCENARIO, rate_per_s=None, users=4)
-    found = new_run(tmp_path, scenario).manifest
-    assert (found["scenario"]["rate_per_s"], found["scenario"]["users"]) == (None, 4)
+    stored = new_run(tmp_path, scenario).manifest
+    assert (stored["scenario"]["rate_per_s"], stored["scenario"]["users"]) == (None, 4)
 
 
 def stored_run(tmp_path, scenario, *, is_released):

@@ -34,11 +34,11 @@ STATES = {
 
 
 def view(k, nodes="Uuuu", zones="", committed=0, epoch=1):
-    """A letter for each node; the capital one leads."""
+    """A letter for each node; the leader's is uppercase."""
     (link,) = same_links(1, (0, 100))
     cards = [
-        Card(f"n{i}", STATES[one.lower()], one.isupper(), zones[i : i + 1], link=link)
-        for i, one in enumerate(nodes)
+        Card(f"n{i}", STATES[node.lower()], node.isupper(), zones[i : i + 1], link=link)
+        for i, node in enumerate(nodes)
     ]
     return View(
         cards,
@@ -129,7 +129,9 @@ def test_row_has_no_write_of_another_setting(turns):
     for at_s, k in enumerate(ks):
         board.see(view(k), Offered(50), at_s)
         ended = {
-            int((one + 0.5) * 1e9): 1_000 for began, one in enumerate(ks) if began + one == at_s
+            int((quorum + 0.5) * 1e9): 1_000
+            for began, quorum in enumerate(ks)
+            if began + quorum == at_s
         }
         board.add(Second(ended, 0, 0, 0, max(ended, default=0)), at_s + 1)
     rows = {

@@ -14,7 +14,7 @@ def said(make_run, rows, **manifest):
 
 
 def stamped(stamp, *ks, reason="x", **options):
-    """Return a sweep in which one trial of each of these ks has another stamp than ok."""
+    """Return a sweep in which one trial of each of these ks has a status other than ok."""
     return [
         row | ({"stamp": stamp, "reason": reason} if row["k"] in ks and not row["block"] else {})
         for row in simulated.sweep(**options)
@@ -40,8 +40,8 @@ def shifted(ms, k=3):
         (5, "of the leader and 4 followers, if", "follower is down, the leader rejects writes."),
     ],
 )
-def test_copies_are_told_apart_from_availability(make_run, k, survives, goes_on):
-    """The more followers have to acknowledge, the fewer may be down: both numbers are told."""
+def test_copies_are_distinguished_from_availability(make_run, k, survives, goes_on):
+    """The more followers have to acknowledge, the fewer may be down: both numbers are given."""
     sentence = said(make_run, simulated.sweep([k]))
     assert sentence.startswith(f"The mean write latency at k={k} is ")
     assert survives in sentence
@@ -65,7 +65,7 @@ def test_sentence_without_k0_compares_with_the_smallest(make_run):
 
 
 def test_one_trial_is_no_interval(make_run):
-    """A difference of one block is told as what it is, and not as a cost."""
+    """A difference of one block is reported as such, and not as added latency."""
     sentence = said(make_run, simulated.sweep(trials=1))
     assert sentence.startswith("k=3 had a ")
     assert "than k=0 (one trial, so there is no confidence interval). " in sentence
@@ -82,7 +82,7 @@ def test_one_trial_is_no_interval(make_run):
 def test_no_order_without_an_interval_that_excludes_the_contrary(
     make_run, differences_ms, expected
 ):
-    """That chance explains a difference is no proof that there is none: the interval is told."""
+    """A difference that is not significant may still exist, so its interval is reported."""
     assert said(make_run, shifted(differences_ms)).startswith(f"k=3 {expected}")
 
 
@@ -106,7 +106,7 @@ def test_sentence_keeps_its_subject(make_run, stamp, why):
     assert not any(order in summary.sentence for order in NO_ORDER)
 
 
-def test_cost_over_a_k_without_valid_figures_is_unknown(make_run):
+def test_cost_over_a_k_without_valid_results_is_unknown(make_run):
     """The main k still has its response time, and the smallest the reason."""
     sentence = said(make_run, stamped("saturated", 0))
     assert sentence.startswith("The mean write latency at k=3 is ")

@@ -10,9 +10,9 @@ def violated(run, cluster, second):
     data = run.make_node_data() / cluster
     (data / "leader").mkdir(parents=True)
     os.utime(data, (second, second))
-    kept = run.keep_node_data(cluster)
+    saved = run.keep_node_data(cluster)
     run.remove_node_data()
-    return kept
+    return saved
 
 
 def test_data_of_the_newest_violations_stay(tmp_path):
@@ -31,7 +31,7 @@ def test_data_of_the_newest_violations_stay(tmp_path):
 
 
 def test_nodes_that_remove_their_data_themselves_push_out_nobody_elses(tmp_path):
-    """An empty folder tells nothing, and does not count among the newest."""
+    """An empty folder is no evidence, and does not count among the newest."""
     run = RunFolder(tmp_path, tmp_path.parent)
     (run.make_node_data() / "k1-0").mkdir()
     assert run.keep_node_data("k1-0") == ""

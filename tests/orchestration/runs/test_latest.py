@@ -46,10 +46,10 @@ def refuse_links(monkeypatch):
 def test_latest_is_a_relative_link_that_moves(tmp_path):
     """The link works after the root is moved, and each report replaces it, also a broken one."""
     root = tmp_path / "r"
-    one, two = make_runs(root, "one", "two")
-    assert point_latest(root, one) == ""
-    shutil.rmtree(one)
-    assert point_latest(root, two) == ""
+    first, second = make_runs(root, "one", "two")
+    assert point_latest(root, first) == ""
+    shutil.rmtree(first)
+    assert point_latest(root, second) == ""
     assert (root / "latest").readlink() == Path("writes/two")
     root.rename(tmp_path / "elsewhere")
     assert (tmp_path / "elsewhere" / "latest").is_dir()
@@ -160,9 +160,9 @@ def test_files_of_an_earlier_run_in_the_root_are_replaced(run_dir):
 
 def test_what_a_killed_run_left_is_not_in_the_way(tmp_path, monkeypatch):
     """In a container each run has the same pid: no name may be taken twice."""
-    one, two = make_runs(tmp_path, "one", "two")
+    first, second = make_runs(tmp_path, "one", "two")
     with monkeypatch.context() as patched:
         patched.setattr(Path, "replace", lambda *_: (_ for _ in ()).throw(OSError(5, "killed")))
-        assert "killed" in point_latest(tmp_path, one)
-    assert point_latest(tmp_path, two) == ""
-    assert (tmp_path / "latest").resolve() == two.resolve()
+        assert "killed" in point_latest(tmp_path, first)
+    assert point_latest(tmp_path, second) == ""
+    assert (tmp_path / "latest").resolve() == second.resolve()

@@ -1,4 +1,4 @@
-"""Reading a run's files: whole, cut off, damaged, absent."""
+"""Reading a run's files: complete, truncated, damaged or missing."""
 
 import re
 
@@ -19,7 +19,7 @@ def test_run_is_read_as_written(tmp_path):
 
 
 @pytest.mark.parametrize("kept", [1, 100, -2])
-def test_line_cut_off_at_the_end_is_left_out(tmp_path, kept):
+def test_truncated_last_line_is_ignored(tmp_path, kept):
     """A last line that was being written when the process ended costs only its own trial."""
     simulated.write_run(tmp_path, simulated.sweep([0, 1], trials=1, writes=5))
     path = tmp_path / "trials.jsonl"
@@ -47,7 +47,7 @@ def test_row_of_another_shape_is_refused(tmp_path):
 
 
 def test_folder_without_manifest_says_what_to_name(tmp_path):
-    """The error of a wrong folder tells which folder is meant."""
+    """The error for a wrong folder names the expected one."""
     with pytest.raises(UnreadableRunError, match=r"reports/<scenario>"):
         read_run(tmp_path)
 
@@ -59,7 +59,7 @@ def test_damaged_manifest_is_named(tmp_path):
         read_run(tmp_path)
 
 
-def test_run_without_cells_has_no_rows(tmp_path):
+def test_run_without_trials_has_no_rows(tmp_path):
     """A run that ended before its first trial is readable."""
     simulated.write_run(tmp_path, [])
     (tmp_path / "trials.jsonl").unlink()
@@ -118,7 +118,7 @@ def test_scenario_of_the_wrong_kind_is_refused(tmp_path, scenario):
         read_run(run_dir)
 
 
-def test_damaged_histogram_is_told(tmp_path):
+def test_damaged_histogram_is_reported(tmp_path):
     """It is met only when the chart is drawn, and is no fault of the tool either."""
     rows = simulated.sweep([0, 3], trials=1)
     rows[1]["operations"]["write"]["histograms"]["response"] = "AAAA"
@@ -136,8 +136,8 @@ def test_what_a_file_does_not_say_is_read_as_nothing(tmp_path):
     )
     run = read_run(tmp_path)
     (row,) = run.rows
-    said = {"scenario", "k", "block", "followers"}
-    unsaid = {name: getattr(row, name) for name in row.__struct_fields__ if name not in said}
+    required = {"scenario", "k", "block", "followers"}
+    unsaid = {name: getattr(row, name) for name in row.__struct_fields__ if name not in required}
     words = ("operation", "engine", "arrivals", "delay_model")
     assert [unsaid.pop(name) for name in words] == ["write", "local", "constant", "independent"]
     assert unsaid.pop("parity").status == "error", "nobody compared the replicas"

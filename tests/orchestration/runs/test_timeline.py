@@ -36,8 +36,8 @@ def test_each_row_names_its_trial(tmp_path):
     ]
     for cell in cells:
         write(run.trial(cell), 0, second(1.0, cell.k))
-    found = [(row["block"], row["k"], row["ack"], row["ok"]) for row in gathered(tmp_path)]
-    assert sorted(found) == [("0", "10", "fsync", "10"), ("0", "2", "", "2"), ("1", "3", "", "3")]
+    merged = [(row["block"], row["k"], row["ack"], row["ok"]) for row in gathered(tmp_path)]
+    assert sorted(merged) == [("0", "10", "fsync", "10"), ("0", "2", "", "2"), ("1", "3", "", "3")]
 
 
 def test_trials_stand_in_the_order_of_their_blocks(tmp_path):
@@ -45,8 +45,8 @@ def test_trials_stand_in_the_order_of_their_blocks(tmp_path):
     run = RunFolder(path=tmp_path, root=tmp_path)
     for block, k in ((10, 1), (2, 10), (2, 2)):
         write(run.trial(PlannedTrial(block=block, k=k, seed=1)), 0, second(1.0, 1))
-    found = [(row["block"], row["k"]) for row in gathered(tmp_path)]
-    assert found == [("2", "2"), ("2", "10"), ("10", "1")]
+    merged = [(row["block"], row["k"]) for row in gathered(tmp_path)]
+    assert merged == [("2", "2"), ("2", "10"), ("10", "1")]
 
 
 def test_a_trial_that_was_measured_again_has_the_rows_of_its_last_attempt(tmp_path):
@@ -56,8 +56,8 @@ def test_a_trial_that_was_measured_again_has_the_rows_of_its_last_attempt(tmp_pa
         for ack in ("memory", "fsync"):
             cell = PlannedTrial(block=0, k=1, seed=1, ack=ack, attempt=attempt)
             write(run.trial(cell), 0, second(1.0, attempt))
-    found = [(row["k"], row["ack"], row["ok"]) for row in gathered(tmp_path)]
-    assert found == [("1", "fsync", "3"), ("1", "memory", "3")]
+    merged = [(row["k"], row["ack"], row["ok"]) for row in gathered(tmp_path)]
+    assert merged == [("1", "fsync", "3"), ("1", "memory", "3")]
 
 
 def test_rows_of_processes_are_joined_by_their_time(tmp_path):

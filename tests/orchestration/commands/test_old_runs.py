@@ -1,4 +1,4 @@
-"""A run that an older version measured: it is reported, compared, and finished.
+"""A run that an older version measured can be reported, compared and resumed.
 
 ``runs/before`` has it as it was left, with ``cells.jsonl`` and the settings' old names.
 """
@@ -89,34 +89,34 @@ def measure_nothing(monkeypatch):
     return measured
 
 
-def test_it_is_reported(before, capsys):
-    """With all its figures, under the names of today, and without a word on its age."""
+def test_old_run_is_reported(before, capsys):
+    """The report has all results under their current names, and does not mention the run's age."""
     assert run(["report", str(before), "--json"]) == 0
-    told = capsys.readouterr()
-    summary = json.loads(told.out)
+    output = capsys.readouterr()
+    summary = json.loads(output.out)
     assert (summary["verdict"], summary["status"], summary["trials_done"]) == (
         *("valid", "complete"),
         30,
     )
     assert [cell["headline_ok"] for cell in summary["cells"]] == [2000] * 6
     assert summary["cells"][3]["cost_ms"]["against"] == 0
-    assert not told.err
+    assert not output.err
     assert (before / "cells.jsonl").read_bytes() == (BEFORE / "cells.jsonl").read_bytes()
     assert not (before / "trials.jsonl").exists()
 
 
-def test_it_is_compared(before, tmp_path, capsys):
+def test_old_run_is_compared(before, tmp_path, capsys):
     """With itself, where nothing differs, and with a run of today."""
     assert run(["compare", str(before), str(before), "--json"]) == 0
-    found = json.loads(capsys.readouterr().out)
-    assert (found["differences"], len(found["cells"])) == ([], 6)
+    comparison = json.loads(capsys.readouterr().out)
+    assert (comparison["differences"], len(comparison["cells"])) == ([], 6)
     today = simulated.write_run(tmp_path / "reports" / "writes" / "2", simulated.sweep([0, 3], 5))
     assert run(["compare", str(before), str(today), "--json"]) == 0
-    told = capsys.readouterr()
-    found = json.loads(told.out)
-    assert [cell["k"] for cell in found["cells"]] == [0, 3]
-    assert found["cells"][1]["figures"]["p50"]["base"]
-    assert not told.err
+    output = capsys.readouterr()
+    comparison = json.loads(output.out)
+    assert [cell["k"] for cell in comparison["cells"]] == [0, 3]
+    assert comparison["cells"][1]["figures"]["p50"]["base"]
+    assert not output.err
 
 
 def test_resuming_it_says_how_long_the_missing_trials_will_take(before, monkeypatch, capsys):
@@ -130,10 +130,10 @@ def test_resuming_it_says_how_long_the_missing_trials_will_take(before, monkeypa
     assert re.match(r"Measuring 1 trial will take about \d\d s\.\n", capsys.readouterr().err)
 
 
-def test_it_is_finished_in_its_own_file(before, monkeypatch, capsys):
+def test_old_run_is_finished_in_its_own_file(before, monkeypatch, capsys):
     """Only what is missing is measured, and all of it can be read together."""
-    kept = 27
-    lines = (before / "cells.jsonl").read_text().splitlines(keepends=True)[:kept]
+    rows_kept = 27
+    lines = (before / "cells.jsonl").read_text().splitlines(keepends=True)[:rows_kept]
     (before / "cells.jsonl").write_text("".join(lines))
     manifest = json.loads((before / "manifest.json").read_text())
     manifest |= {"machine": machine(), "versions": versions(), "status": "interrupted"}
@@ -142,7 +142,7 @@ def test_it_is_finished_in_its_own_file(before, monkeypatch, capsys):
     assert run(["sweep", "--resume", str(before), "--quiet"]) == 0, capsys.readouterr().err
     rows = read_run(before).rows
     assert len(missing) == 3
-    assert [(row.block, row.k) for row in rows[kept:]] == missing
+    assert [(row.block, row.k) for row in rows[rows_kept:]] == missing
     assert len({(row.block, row.k) for row in rows}) == len(rows) == 30
     assert (before / "cells.jsonl").read_text().startswith("".join(lines))
     assert not (before / "trials.jsonl").exists()

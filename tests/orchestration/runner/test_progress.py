@@ -1,4 +1,4 @@
-"""What is told while a sweep runs, and to whom."""
+"""Progress output during a sweep, on a terminal and in logs."""
 
 import io
 from dataclasses import replace
@@ -59,7 +59,7 @@ def test_lines_have_one_for_each_trial():
 
 
 def test_a_trial_that_is_not_ok_says_why():
-    """The stamp and its reason end the line."""
+    """The status and its reason end the line."""
     out, text = console()
     Progress(out).trial_ended(CELL, ROW | {"stamp": "invalid", "reason": "no request succeeded"})
     assert text.getvalue().endswith("invalid: no request succeeded\n")
@@ -89,7 +89,7 @@ def test_a_trial_that_does_not_count_says_so():
 
 
 def test_a_terminal_sees_the_running_trial_and_the_replicas():
-    """Which cell, its last second, and how far each follower is behind."""
+    """It shows the configuration, its last second, and how far each follower is behind."""
     out, text = console(is_terminal=True)
     progress = LiveProgress(out, lambda: POSITIONS)
     with progress.running(2):
@@ -103,7 +103,7 @@ def test_a_terminal_sees_the_running_trial_and_the_replicas():
 
 
 def test_replicas_that_do_not_answer_do_not_end_the_view():
-    """The view says what the leader's silence looked like, and goes on."""
+    """The view says how the request to the leader failed, and continues."""
 
     def refuse():
         raise ClusterError("http://leader does not answer")
@@ -137,7 +137,7 @@ def test_a_log_is_no_terminal_for_being_coloured():
 
 
 def test_a_terminal_that_was_closed_does_not_break_what_writes_to_it():
-    """Clean-up goes on when nobody reads any more."""
+    """Cleanup continues after the reader has closed the pipe."""
 
     class Closed(io.StringIO):
         def write(self, _text):

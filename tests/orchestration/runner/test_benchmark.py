@@ -1,4 +1,4 @@
-"""From a scenario to load and exit code."""
+"""A benchmark run: its load plan, its preflight checks, its messages and its exit code."""
 
 import os
 import re
@@ -59,8 +59,8 @@ def test_a_complete_sweep_ends_with_its_verdict(verdict, code):
         ("unknown", ["invalid"], 2),
     ],
 )
-def test_strict_wants_every_cell_ok(verdict, stamps, code):
-    """One cell that is not ok makes a valid sweep unknown; a violation stays one."""
+def test_strict_requires_every_configuration_to_be_ok(verdict, stamps, code):
+    """One configuration that is not ok makes a valid sweep unknown; a violation stays one."""
     assert exit_code(summary(verdict, *stamps), is_strict=True) == code
 
 
@@ -75,10 +75,10 @@ def test_strict_wants_every_cell_ok(verdict, stamps, code):
     ],
 )
 def test_thresholds_decide_unless_the_data_is_wrong(verdict, statuses, code):
-    """99 if one is breached, 2 if one cannot be told, 1 whatever they say if replicas differ."""
-    found = summary(verdict, "ok")
-    found.thresholds = [SimpleNamespace(status=status) for status in statuses]
-    assert exit_code(found) == code
+    """99 if one is breached, 2 if one is undecided, and always 1 if replicas differ."""
+    sweep_summary = summary(verdict, "ok")
+    sweep_summary.thresholds = [SimpleNamespace(status=status) for status in statuses]
+    assert exit_code(sweep_summary) == code
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
@@ -87,8 +87,8 @@ def test_every_workload_has_its_locustfile(workload):
     assert locustfile_path(locustfile_of(workload)).is_file()
 
 
-def test_an_open_loop_keeps_its_rate_and_its_cells_seed():
-    """The plan of a trial is the scenario's load with the cell's seed."""
+def test_an_open_loop_keeps_its_rate_and_its_trials_seed():
+    """The plan of a trial is the scenario's load with the trial's seed."""
     plan = load_plan(to_scenario(SweepRequest(), fresh_seed=1), CELL)
     assert (plan.rate_per_s, plan.warmup_s, plan.duration_s, plan.seed) == (260.0, 1.0, 4.0, 42)
     assert plan.is_open_loop
@@ -117,7 +117,7 @@ def test_the_original_workload_ends_by_its_writes():
 
 
 def test_an_attached_cluster_is_asked_for_its_followers(monkeypatch):
-    """K runs from 0 to the n that the leader tells, whichever node was named."""
+    """K runs from 0 to the n that the leader reports, whichever node was named."""
 
     def answer(request):
         url = str(request.url)
@@ -165,12 +165,14 @@ def finished(tmp_path, output, outcome=COMPLETE, **changes):
 @pytest.mark.parametrize(
     "output", [OutputOptions(), OutputOptions(is_json=True), OutputOptions(is_quiet=True)]
 )
-def test_a_breach_is_told_in_one_line_on_stderr(tmp_path, output, capsys):
+def test_a_breach_is_reported_in_one_line_on_stderr(tmp_path, output, capsys):
     """With --json and --quiet too: which threshold, what was measured, where the report is."""
     code, run = finished(tmp_path, output)
-    told, where = capsys.readouterr().err.splitlines()
+    message, where = capsys.readouterr().err.splitlines()
     assert (code, where) == (99, f"Report: {run.path / 'report.html'}")
-    assert re.match(r"quorumeter: 1 threshold breached: p99 < 5ms at k=3, measured \d+\.\d", told)
+    assert re.match(
+        r"quorumeter: 1 threshold breached: p99 < 5ms at k=3, measured \d+\.\d", message
+    )
 
 
 @pytest.mark.parametrize(
@@ -180,13 +182,13 @@ def test_a_breach_is_told_in_one_line_on_stderr(tmp_path, output, capsys):
         ({"parity": {"status": "mismatch", "replicas": []}}, 1, "different data at k=0, 3."),
     ],
 )
-def test_what_keeps_a_run_from_0_is_told(tmp_path, changes, code, words, capsys):
+def test_the_reason_for_a_nonzero_exit_code_is_reported(tmp_path, changes, code, words, capsys):
     """The reason that decides the code, not another one."""
     assert finished(tmp_path, OutputOptions(is_json=True), **changes)[0] == code
     assert words in capsys.readouterr().err
 
 
-def test_a_run_that_was_stopped_says_how_to_go_on(tmp_path, capsys):
+def test_a_run_that_was_stopped_says_how_to_resume(tmp_path, capsys):
     """The command that measures the rest, and no plain "valid"."""
     outcome = RunOutcome("interrupted", 130, "The run was stopped by SIGINT.")
     code, run = finished(tmp_path, OutputOptions(is_quiet=True), outcome)
@@ -196,13 +198,13 @@ def test_a_run_that_was_stopped_says_how_to_go_on(tmp_path, capsys):
     assert "Measurement: valid, but incomplete (interrupted)" in captured.out
 
 
-def test_what_a_cluster_left_is_told_beside_the_result(tmp_path, capsys):
+def test_what_a_cluster_left_is_reported_beside_the_result(tmp_path, capsys):
     """A run that ended well has it alone, another one beside what decides its code."""
     left = RunOutcome("complete", None, "Containers are left.")
     code, _ = finished(tmp_path, OutputOptions(is_json=True), left)
-    told = capsys.readouterr().err
+    stderr = capsys.readouterr().err
     assert code == 99
-    assert told.index("breached") < told.index("Containers are left.")
+    assert stderr.index("breached") < stderr.index("Containers are left.")
     rows = simulated.sweep([0, 3], trials=2)
     path = simulated.write_run(tmp_path / "writes" / "good", rows)
     assert report_run(path, left, OutputOptions(is_json=True)) == 0
@@ -218,7 +220,7 @@ def test_a_run_that_is_good_says_nothing_on_stderr(tmp_path, capsys):
     assert (tmp_path / "latest").resolve() == path.resolve()
 
 
-def test_a_latest_of_the_users_is_left_and_told(tmp_path, capsys):
+def test_a_latest_of_the_users_is_left_and_reported(tmp_path, capsys):
     """The run is there, and so is what was there before."""
     (tmp_path / "latest").mkdir()
     (tmp_path / "latest" / "thesis.tex").write_text("mine")
@@ -254,9 +256,9 @@ def test_records_that_a_container_cannot_hold_are_refused(tmp_path, monkeypatch)
 def test_a_sweep_of_hours_says_so_when_it_starts(tmp_path, capsys, duration_s, told):
     """Who copied 5000 from a tool that counts in ms would notice it on the next day."""
     start(sweep_request(out=tmp_path, duration_s=duration_s), fresh_seed=1)
-    said = capsys.readouterr().err
-    assert told in said
-    assert bool(told) == bool(said)
+    stderr = capsys.readouterr().err
+    assert told in stderr
+    assert bool(told) == bool(stderr)
 
 
 def test_cores_that_cannot_be_divided_leave_no_folder_behind(tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""What a new figure and a new kind of run take: a block in one document, a line in one table."""
+"""A new chart needs only a block in one document, and a new run type only a registration."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from tests.orchestration.report import simulated
 from tests.orchestration.report.media import printed
 
 
-def test_figure_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch):
+def test_chart_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch):
     """A table and a chart more in the list of a sweep's blocks are all that it takes."""
-    known = sweep_report._blocks
+    original_blocks = sweep_report._blocks
 
     def with_stalls(run, summary):
         stalls = [Column("k", ["3"]), Column("longest stall", ["812 ms"])]
         return [
-            *known(run, summary),
+            *original_blocks(run, summary),
             Table(heading="Stalls", columns=stalls, caption=lambda _: "Seconds without answers."),
             Chart(name="stalls", shows="Stalls over time", draw=Figure),
         ]
@@ -87,7 +87,7 @@ def toy(tmp_path):
 
 
 @pytest.mark.usefixtures("known")
-def test_kind_that_is_registered_is_reported_like_any_other(toy, capsys):
+def test_run_type_that_is_registered_is_reported_like_any_other(toy, capsys):
     """Its files, pages, terminal and exit code come with its name in the list of kinds."""
     assert run(["report", str(toy)]) == 0
     assert "1 of 2 tosses were heads." in capsys.readouterr().out
@@ -102,7 +102,7 @@ def test_kind_that_is_registered_is_reported_like_any_other(toy, capsys):
 
 
 @pytest.mark.usefixtures("known")
-def test_kind_says_what_cannot_be_done_with_its_runs(toy):
+def test_run_type_says_what_cannot_be_done_with_its_runs(toy):
     """Comparing and resuming ask its kind, and repeat the reason."""
     with pytest.raises(UsageError, match=r"is a toss of coins\."):
         comparing.read(toy)
@@ -110,7 +110,7 @@ def test_kind_says_what_cannot_be_done_with_its_runs(toy):
         open_run(toy)
 
 
-def test_kind_that_is_not_known_is_refused(toy):
+def test_run_type_that_is_not_known_is_refused(toy):
     """A run of a newer version is not taken for a sweep."""
     with pytest.raises(UsageError, match=r"of kind 'toy', .* supports only sweep, saturate"):
         run_type_of(toy)
