@@ -36,11 +36,12 @@ class Program:
         places: glob patterns of its path, for systems that install it outside the PATH.
         package: Debian's package; empty if there is none.
         conda: conda-forge's package; empty if there is none.
-        pypi: the package as pip takes it; empty if there is none.
-        licence: named beside the packages, if it is not one of free software.
-        says: a word in the output of ``--version``, if another program has the same name.
-        unless: a word there that only the other program has.
-        oldest: the first version that can be measured; empty if all can.
+        pypi: the pip requirement; empty if there is none.
+        licence: shown with the packages, if it is not a free software license.
+        says: a word that the output of ``--version`` must contain, if another program has the same
+            name.
+        unless: a word in that output that identifies the other program.
+        oldest: the oldest version that can be measured; empty if all can.
     """
 
     name: str
@@ -61,11 +62,11 @@ class Manual:
     An engine with an `Engine.runbook` needs only ``too_few`` and ``next_leader``.
 
     Attributes:
-        setting: the line that sets k; {names} are the followers that count, and the engine's other
-            settings can stand in it, too.
-        names: what operators have to put in place of these, as a sentence.
-        at_k0: the same for k=0.
-        by_ack: the lines beside it, by when nodes acknowledge.
+        setting: the line that sets k. {names} stands for the followers that count, and the engine's
+            other settings can also be placeholders.
+        names: a sentence on what operators must substitute for those names.
+        at_k0: the line that sets k=0.
+        by_ack: additional lines, by acknowledgment level.
         change: how to change k in a running cluster, as a sentence.
         too_few: what happens while fewer than k followers are up, as a clause.
         next_leader: who chooses the next leader, as a sentence.
@@ -90,44 +91,44 @@ class Engine:
     Attributes:
         name: the value of ``--engine``.
         title: what it is, for ``--help``.
-        module: has ``create_cluster(engine, spec, context)``, which returns a `Cluster`.
+        module: the module with ``create_cluster(engine, spec, context)``, returning a `Cluster`.
         client: the driver in ``orchestration.load.drivers``, or the full name of a module
             elsewhere; empty if the driver has the engine's name.
-        places: where its nodes can run, each with about how many seconds they take to start; the
+        places: where its nodes can run, each with the approximate startup time in seconds. The
             first is the default.
         fixed_followers: n, for places where it cannot be chosen.
-        schemes: URL schemes of this engine, by which ``--attach`` recognises it.
-        axis: what a sweep varies. "k": the write quorum of one cluster. "size": the number of
-            members m, of which always a majority acknowledges, so that k = (m - 1) / 2 followers.
+        schemes: the URL schemes by which ``--attach`` recognizes this engine.
+        axis: what a sweep varies. "k" is the write quorum of one cluster. "size" is the number of
+            members m, of which a majority always acknowledges, so that k = (m - 1) / 2 followers.
         quorum_is_of: where k is set: in the "cluster", or by each "client" with its writes.
         acks: when local nodes can acknowledge a write, each with its meaning as a clause; the first
             is the default.
-        largest_k: the largest write quorum that its servers support; 0 is n.
-        largest_size: the most members that a cluster can have; 0 is no limit.
-        library: the Python package that its client needs, as pip takes it; empty if none.
+        largest_k: the largest write quorum that its servers support; 0 means n.
+        largest_size: the maximum number of members; 0 means no limit.
+        library: the pip requirement for its client library; empty if it needs none.
         waits_for: which followers a write waits for, as a noun phrase. {k} stands for the write
             quorum, and {fastest} for a phrase such as "the 2 fastest standbys".
         promise: what the engine guarantees for acknowledged writes, in full sentences.
         program: the server's program; the built-in store has none.
-        companions: further programs that its nodes need.
+        companions: other programs that its nodes need.
         agent_of: the engine whose servers this one starts and promotes; empty if there is none.
         has_one_thread: whether a node does its work in one thread.
         has_password: whether clients of local nodes log in with a password.
-        password_variable: from which the engine's own clients read a password.
+        password_variable: the environment variable from which its own clients read a password.
         needs_disk: whether its nodes write to disk even if they acknowledge from memory.
-        settings: further settings of local nodes by name: each value with a clause on what it does;
-            the first is the default.
+        settings: other settings of local nodes, by name. Each maps its values to a clause on their
+            effect, and the first value is the default.
         delay_ms: the default range of link delays; None if links cannot have any.
-        delay_models: those that its links can have; the first is the default.
-        reads: which nodes answer reads.
+        delay_models: the delay models that its links support; the first is the default.
+        reads: which nodes serve reads.
         is_idempotent: whether a write that is sent twice with one idempotency key counts once.
         has_linearizable_reads: whether clients can ask for reads that miss no acknowledged write.
-        promotes: the rules by which the leader can be replaced, the first is the default; empty if
-            the tool cannot replace it.
-        election_s: about how long its nodes take by themselves to replace a leader that is gone.
-        keeps_acknowledged: whether its default rule loses no write that k followers acknowledged;
-            else that depends on which node is promoted.
-        is_kept: whether ``quorumeter up`` can start a cluster that outlives the command.
+        promotes: the promotion rules, of which the first is the default; empty if Quorumeter cannot
+            replace the leader.
+        election_s: the approximate duration of an automatic failover.
+        keeps_acknowledged: whether its default rule loses no write that k followers acknowledged.
+            Otherwise, data loss depends on which node is promoted.
+        is_kept: whether ``quorumeter up`` can start a background cluster.
         background: the `Background` class that runs such a cluster. The default suits any engine.
         administration: the function that returns the `Administration` of an existing cluster. The
             default suits any engine.
@@ -141,14 +142,14 @@ class Engine:
         default_ack: its own default, if that is stronger than the first of ``acks``. Advice never
             recommends less.
         needs_majority: whether the leader steps down without a majority of the members, and a write
-            that fewer have can be rolled back.
+            that has not reached a majority can be rolled back.
         can_name_followers: whether its configuration can name the followers that count.
-        largest_followers: the most followers that a cluster can have; 0 is no limit.
+        largest_followers: the maximum number of followers; 0 means no limit.
         fallback_s: how long the leader of a local cluster waits for missing followers before it
             acknowledges writes without them; None if it never does.
         has_row_locks: whether a write holds its row locks while it waits for followers.
-        url_parameters: the query parameters that ``--attach`` honours, each with its permitted
-            values, or none if any value is; None if the engine's client checks them itself.
+        url_parameters: the query parameters that ``--attach`` honors, each with its permitted
+            values (empty if any is permitted); None if the engine's client checks them itself.
         priority_settings: the values of ``--set`` with which a write waits for the first k
             followers in priority order, and not for the fastest.
         delays_own_links: whether the nodes inject link delays and partitions themselves. Otherwise
@@ -236,7 +237,7 @@ class Engine:
 
     @property
     def takes_names(self) -> bool:
-        """Like ``can_name_followers``; an engine that has only a ``manual`` says it there."""
+        """Like ``can_name_followers``, but also true if the setting in ``manual`` has {names}."""
         return self.can_name_followers or "{names}" in self.manual.setting
 
     def tolerated_failures(self, followers: int, k: int) -> int:
@@ -291,7 +292,7 @@ class Engine:
         return self.needs_disk or ack != "memory"
 
     def quorums(self, followers: int, acks: Iterable[str] = ()) -> range:
-        """The k that can be chosen; a majority of 3 members is the leader and k=1."""
+        """The possible values of k. A majority of 3 members is the leader and k=1."""
         if "majority" in acks:
             return range((followers + 1) // 2, (followers + 1) // 2 + 1)
         return range(min(followers, self.largest_k or followers) + 1)

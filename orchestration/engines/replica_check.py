@@ -45,9 +45,9 @@ class Parity(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, replicas: Iterable[ReplicaParity]) -> Self:
-        found = tuple(replicas)
-        statuses = [replica.status for replica in found]
-        return cls(max(statuses, key=get_args(ParityStatus).index, default="none"), found)
+        comparisons = tuple(replicas)
+        statuses = [replica.status for replica in comparisons]
+        return cls(max(statuses, key=get_args(ParityStatus).index, default="none"), comparisons)
 
 
 # How long to wait for followers that no longer catch up; the longest link delay is added.
@@ -78,8 +78,8 @@ def wait_until_settled(
 ) -> None:
     """Return once no follower is behind, or the followers have stopped catching up.
 
-    After an overload they may need a minute to catch up, so there is no limit while they do. If
-    other clients keep writing, they never get there, but then they also stop coming closer.
+    After an overload they may need a minute, so there is no time limit while they make progress.
+    If other clients keep writing, the followers never catch up, but their lag also stops shrinking.
 
     Args:
         behind: returns the followers that are behind, each with the number of entries it lacks.
@@ -89,16 +89,16 @@ def wait_until_settled(
         sleep: waits that many seconds.
     """
     began_s = progress_s = clock()
-    fewest, is_said = math.inf, False
-    while found := behind():
-        now_s, missing = clock(), sum(found.values())
+    fewest, is_reported = math.inf, False
+    while lags := behind():
+        now_s, missing = clock(), sum(lags.values())
         if missing < fewest:
             fewest, progress_s = missing, now_s
         if now_s >= progress_s + SETTLE_TIMEOUT_S + longest_delay_ms / 1_000:
             return
-        if not is_said and now_s >= began_s + PATIENCE_S:
-            say(f"Waiting for these followers to catch up: {', '.join(found)}.")
-            is_said = True
+        if not is_reported and now_s >= began_s + PATIENCE_S:
+            say(f"Waiting for these followers to catch up: {', '.join(lags)}.")
+            is_reported = True
         sleep(POLL_S)
 
 
@@ -164,8 +164,8 @@ def compare_contents(
 ) -> Parity:
     """Wait until the followers have caught up with the leader, then compare all their keys.
 
-    Writes must have stopped. With a ``tag``, other clients may go on: then only keys with the tag
-    are compared, and followers have to reach the position that the leader has now.
+    Writes must have stopped, except that with a ``tag`` other clients may keep writing. Only keys
+    with the tag are then compared, and followers must reach the leader's current position.
     """
 
     def contents(url: str) -> dict[str, str]:

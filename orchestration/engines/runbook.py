@@ -36,10 +36,10 @@ class Policy:
         followers: how many followers the cluster has.
         ack: when a follower acknowledges a write, a key of `Engine.acks`.
         settings: the values of ``--set``.
-        names: of the servers, as far as they are known.
+        names: the names of the servers, if known.
         has_real_names: whether the names are those of the user's own servers.
-        left_out: further followers, which were not measured but can acknowledge writes.
-        zones: the zone of each server by name, the present leader first; empty if none are known.
+        left_out: other followers, which were not measured but can acknowledge writes.
+        zones: the zone of each server by name, the current leader first; empty if none are known.
     """
 
     engine: Engine
@@ -64,7 +64,7 @@ class Policy:
         )
 
     def wait_of(self, leader: str) -> Wait:
-        """What writes wait for while this server leads, so that they survive the loss of its zone.
+        """What writes must wait for under this leader to survive the failure of its zone.
 
         Followers in the leader's zone acknowledge first and fail together with it. If there are k
         or more of them, an engine that takes names waits only for followers in other zones.
@@ -78,17 +78,17 @@ class Policy:
 
     @property
     def wait(self) -> Wait:
-        """What writes wait for under the present leader."""
+        """What writes wait for under the current leader."""
         return self.wait_of(next(iter(self.zones), ""))
 
     @property
     def candidates(self) -> int:
-        """How many followers count toward k under the present leader."""
+        """How many followers count toward k under the current leader."""
         return len(self.wait.among) or self.followers
 
     @property
     def needed_for_failover(self) -> int:
-        """How many candidates include one with every acknowledged write, whichever they are."""
+        """The fewest candidates that always include one with every acknowledged write."""
         return min(self.candidates - self.k + 1, self.candidates)
 
     def survives_zone_of(self, leader: str) -> bool:
@@ -97,7 +97,7 @@ class Policy:
 
     @property
     def layout(self) -> Layout:
-        """Where the servers are under the present leader, and which of them count."""
+        """Where the servers are under the current leader, and which of them count."""
         if not self.zones:
             return Layout([""] * self.followers, needs_majority=self.engine.needs_majority)
         return self._layout_under(next(iter(self.zones)), self.wait)

@@ -89,5 +89,5 @@ def replace_file(path: Path, content: bytes) -> None:
 
 
 def _make_folder(folder: Path) -> None:
-    # Private, since `down` ends the processes that a file in it names.
+    # Private, since `down` stops the processes that a file in it names.
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -17,14 +17,14 @@ from orchestration.system.processes import ProcessMark
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node on which faults can act.
+    """A node into which faults can be injected.
 
     Attributes:
         process: None if the node runs in a container or was not started here.
         data_dir: None if the data is only in memory, or its folder is unknown.
         has_one_thread: whether the main thread of its process does all the work.
         pid_file: names the server, if ``process`` is an agent that starts one and outlives it.
-        unplug_signal: cuts the node off and freezes it in one step; None if it has no such signal.
+        unplug_signal: partitions and freezes the node in one step; None if it has no such signal.
         log_path: None if its log is not on this machine.
         log_start: the size of the log when it was started; earlier starts wrote that part.
     """
@@ -60,8 +60,8 @@ class Node:
         if self.pid_file is None:
             return self.process
         with suppress(psutil.NoSuchProcess):
-            if found := processes.server_of(self.pid_file):
-                return processes.mark(found.pid)
+            if server := processes.server_of(self.pid_file):
+                return processes.mark(server.pid)
         return None
 
 
@@ -74,11 +74,11 @@ class Quorum(NamedTuple):
 
 
 class ClusterInfo(NamedTuple):
-    """What the nodes of a cluster say about it, for reports.
+    """What the nodes of a cluster report about it.
 
     Attributes:
         ack: when nodes acknowledge a write, such as memory or fsync.
-        delay_ms: the range of the injected link delays; None if links are what they are.
+        delay_ms: the range of the injected link delays; None if the links are real.
         delay_model: whether an entry may overtake another one on its link.
         version: the engine's name and version; empty for the built-in store.
         program: the path of the server's program; empty for the built-in store and existing
@@ -87,7 +87,7 @@ class ClusterInfo(NamedTuple):
             a relay.
         links: one for each follower, where they differ.
         follower_names: the names of an existing cluster's followers that count, if it has names.
-        left_out_names: its other followers, if they can acknowledge writes all the same.
+        left_out_names: its other followers, if they can still acknowledge writes.
     """
 
     ack: str
@@ -200,7 +200,7 @@ class Written(NamedTuple):
     writes: int
 
     def since(self, earlier: "Written") -> int | None:
-        """How many writes came since then; None if the leader restarted or was replaced."""
+        """The number of writes since then; None if the leader restarted or was replaced."""
         return self.writes - earlier.writes if self.start == earlier.start else None
 
 

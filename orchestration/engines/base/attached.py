@@ -36,7 +36,7 @@ class Replica(NamedTuple):
     """A replica of an existing deployment.
 
     Attributes:
-        why_unfit: why it is of no use in a failover, as a clause; empty if it is.
+        why_unfit: why it cannot be used in a failover, as a clause; empty if it can.
     """
 
     name: str
@@ -47,9 +47,9 @@ class AttachedCluster(BaseCluster):
     """The deployment at ``location.url``.
 
     All writes go into a place of our own (a schema, or keys with a prefix), which must not exist
-    before. `start` checks all rights before the first write, and notes settings on disk before they
-    change: if this process is killed, the next command restores them. `stop` undoes each change
-    even if others cannot be undone.
+    before. `start` checks all privileges before the first write, and records settings on disk
+    before they change. If this process is killed, the next command restores them. `stop` undoes
+    each change even if others cannot be undone.
     """
 
     settings_of_k: ClassVar[int] = 1
@@ -107,7 +107,7 @@ class AttachedCluster(BaseCluster):
         return self.engine
 
     def examine(self) -> None:
-        """Check rights and space for the planned writes, and for their removal; change nothing.
+        """Check privileges and space for the planned writes and their removal; change nothing.
 
         Raises:
             ClusterError: Something is missing; the message says what to do.
@@ -148,7 +148,7 @@ class AttachedCluster(BaseCluster):
         return [*[partial(self.restore, setting)] * bool(setting), self._remove_place]
 
     def describe_recovery(self, setting: Mapping[str, str]) -> str:
-        """Say what was cleaned up after a killed run."""
+        """Report what was cleaned up after a killed run."""
         del setting
         return (
             f"An earlier run on {self.leader_url} did not finish its cleanup. Removed {self.place}."
@@ -223,7 +223,7 @@ class AttachedCluster(BaseCluster):
         if quorum.is_fixed:
             why = self.why_fixed()
             return f"The write quorum stays at k={quorum.k} because {why}." if why else ""
-        # After a killed run the server may still have our value: the owner's is in the note.
+        # After a killed run the server may still have our value. The journal has the owner's.
         changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
         if not changed:
             return ""
@@ -236,7 +236,7 @@ class AttachedCluster(BaseCluster):
         )
 
     def start(self) -> None:
-        """Check everything, note what will be restored, and only then write.
+        """Check everything, record what will be restored, and only then write.
 
         Raises:
             ClusterError: The deployment cannot be measured, or the place exists already.
@@ -266,7 +266,7 @@ class AttachedCluster(BaseCluster):
         self._counted = None
 
     def set_quorum(self, k: int) -> None:
-        """Refuse another k than the deployment's if that cannot be changed."""
+        """Refuse a k that differs from the deployment's if that cannot be changed."""
         quorum = self.quorum()
         if quorum.is_fixed and k != quorum.k:
             raise bad_value("k", k, f"{quorum.k}, because k cannot be changed on this cluster")
@@ -296,7 +296,7 @@ class AttachedCluster(BaseCluster):
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare the followers' contents if their URLs are known, else their positions."""
         try:
-            # Other clients go on writing: followers only have to reach the present position.
+            # Other clients keep writing, so followers only have to reach the current position.
             wanted = self._positions().leader
             if self.location.follower_urls:
                 parity = super().compare(say)
@@ -331,7 +331,7 @@ class AttachedCluster(BaseCluster):
         return journal.recorded_settings(self.journal_key)
 
     def _leave(self, setting: Mapping[str, str]) -> None:
-        """Undo each change, even if others cannot be undone; then the note stays, too."""
+        """Undo each change, even if others cannot be undone; the journal entry then remains."""
         problems = []
         try:
             steps = self.cleanup_steps(setting)

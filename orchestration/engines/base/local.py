@@ -45,16 +45,16 @@ from orchestration.system.forking import Process
 from orchestration.system.network import HOST, free_ports
 from orchestration.text import count, plural
 
-# Another program may take a free port before the server does; then all servers start again.
+# Another program may take a free port before the server does. All servers are then restarted.
 START_ATTEMPTS = 3
-# In a server's log, because its exit code does not tell. Windows has a description of its own.
+# Matched in a server's log, because its exit code does not show this. Windows words it differently.
 PORT_TAKEN = re.compile(r"already in use|EADDRINUSE\)|Only one usage of each socket address")
 START_TIMEOUT_S = 90.0
 REAP_TIMEOUT_S = 1.0
 # In place of the leader's port, this cuts a link: no server listens at port 0.
 NOWHERE = 0
 NO_RELAY = "Cannot isolate {}, because a network partition requires delayed links. Pass --delay."
-# Longer than any engine takes to notice that its leader is gone, and to choose another.
+# Longer than any engine takes to detect a leader failure and elect a new leader.
 ELECTION_TIMEOUT_S = 60.0
 
 
@@ -63,14 +63,14 @@ class LocalCluster(BaseCluster):
 
     Attributes:
         home: the folder with the servers' data; `Path()` if they need no disk.
-        account: the user that the servers run as; None is the user of this process.
+        account: the user that the servers run as; None means the user of this process.
     """
 
     refuses_root: ClassVar[bool] = False
     """Whether the server refuses to run as root, as PostgreSQL does: then it gets an `account`."""
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.terminate()
     unset: ClassVar[tuple[str, ...]] = ()
-    """Prefixes of variables that servers do not get: they could lead to a cluster of the user."""
+    """Prefixes of variables hidden from the servers, as they could point to a user's cluster."""
     rejoins_by_itself: ClassVar[bool] = False
     """Whether a node finds the current leader by itself, and can start while there is none."""
 
@@ -107,9 +107,9 @@ class LocalCluster(BaseCluster):
         """Whether all replicas follow the leader; a `ClusterError` means not yet."""
 
     def rejoin(self, index: int) -> None:
-        """Start an ended server again, with `spawn`, as a follower of the present leader.
+        """Restart a stopped server with `spawn`, as a follower of the current leader.
 
-        This default keeps the server's data and options: enough for servers that elect the leader.
+        The default keeps the server's data and options, which suffices if servers elect the leader.
         """
         self.spawn(self._commands[index], self._nodes[index].url, index=index)
 
@@ -122,7 +122,7 @@ class LocalCluster(BaseCluster):
         return None
 
     def remove(self, folder: Path) -> None:
-        """Remove the data of servers that have ended."""
+        """Remove the data of stopped servers."""
         shutil.rmtree(folder, ignore_errors=True)
 
     # --- helpers for these methods --------------------------------------------------------------
@@ -130,7 +130,7 @@ class LocalCluster(BaseCluster):
     def spawn(
         self, command: Sequence[str | Path], url: str, index: int | None = None, **variables: str
     ) -> None:
-        """Start the next server, or the ended one with this index again.
+        """Start the next server, or restart the stopped server with this index.
 
         Its environment is that of this process, with the variables added.
         """
@@ -145,7 +145,7 @@ class LocalCluster(BaseCluster):
                 self.log_of(name),
                 self.context.cores,
                 account=self.account,
-                # That of the logs may be closed to the account.
+                # The account may have no access to the log folder.
                 folder=self.home.resolve() if self.account else None,
             )
             mark = processes.mark(child.pid)
@@ -166,13 +166,13 @@ class LocalCluster(BaseCluster):
         self._nodes[index : index + 1] = [node]
 
     def run(self, *command: str | Path, stdin: IO[bytes] | None = None, **variables: str) -> None:
-        """Run a tool such as ``initdb`` to its end, as the servers' user.
+        """Run a tool such as ``initdb`` as the servers' user, and wait for it to exit.
 
         Raises:
             ClusterError: The tool failed; the message has its last lines.
         """
         account = self.account
-        done = subprocess.run(  # noqa: S603 - programs of the engine
+        process = subprocess.run(  # noqa: S603 - programs of the engine
             [str(word) for word in command],
             stdin=stdin or subprocess.DEVNULL,
             capture_output=True,
@@ -184,24 +184,28 @@ class LocalCluster(BaseCluster):
             user=account.uid if account else None,
             group=account.gid if account else None,
         )
-        if done.returncode:
-            last = "\n".join((done.stdout + done.stderr).splitlines()[-processes.TAIL_LINES :])
+        if process.returncode:
+            last = "\n".join(
+                (process.stdout + process.stderr).splitlines()[-processes.TAIL_LINES :]
+            )
             raise ClusterError(f"{Path(command[0]).name} failed:\n{last}")
 
     def _environment(self, variables: Mapping[str, str]) -> dict[str, str]:
         # The servers' user may have no access to this process's TMPDIR.
         temporary = {"TMPDIR": str(self.home)} if self.account else {}
-        kept = {name: text for name, text in os.environ.items() if not name.startswith(self.unset)}
-        return {**kept, **temporary, **variables}
+        inherited = {
+            name: text for name, text in os.environ.items() if not name.startswith(self.unset)
+        }
+        return {**inherited, **temporary, **variables}
 
     def setting(self, name: str) -> str:
         """The value of one of `Engine.settings`."""
         return self.spec.settings.get(name) or next(iter(self.engine.settings[name]))
 
     def policy(self, k: int) -> Policy:
-        """What the engine's runbook configures these servers from."""
+        """The policy from which the engine's runbook configures these servers."""
         followers = [
-            self.name_of(at) for at in range(self.spec.followers + 1) if at != self._leader
+            self.name_of(index) for index in range(self.spec.followers + 1) if index != self._leader
         ]
         return Policy(
             engine=self.engine,
@@ -216,9 +220,9 @@ class LocalCluster(BaseCluster):
         return [node.node_id for node in self._nodes].index(node_id)
 
     def link_to_leader(self, index: int, leader_port: int) -> int:
-        """Link a server to the leader; returns the port to connect to, the relay's if there is one.
+        """Link a server to the leader; return the port to connect to, the relay's if there is one.
 
-        Server i has link i - 1. Server 0 led first and has none: it gets the present leader's.
+        Server i uses link i - 1. Server 0, the initial leader, uses the current leader's link.
         """
         if self._links is None:
             return leader_port
@@ -264,10 +268,10 @@ class LocalCluster(BaseCluster):
             self._isolated &= self._left_behind
 
     def start(self) -> None:
-        """Start the servers; returns once all replicas follow.
+        """Start the servers; return once all followers are replicating.
 
         Raises:
-            ClusterError: The engine is not installed, or a server ended or did not answer.
+            ClusterError: The engine is not installed, or a server exited or is unreachable.
         """
         self.folder.mkdir(parents=True, exist_ok=True)
         for attempt in range(1, START_ATTEMPTS + 1):
@@ -281,10 +285,10 @@ class LocalCluster(BaseCluster):
                 return
 
     def stop(self) -> None:
-        """End all servers, and remove their data; the logs stay.
+        """Stop all servers and remove their data, but keep the logs.
 
         Raises:
-            ClusterError: Some servers still run; the message has their process ids.
+            ClusterError: Some servers are still running; the message has their process IDs.
         """
         nodes, self._nodes, self._leader = self._nodes, [], 0
         self._is_leader_cut_off = False
@@ -293,7 +297,7 @@ class LocalCluster(BaseCluster):
         left = processes.stop(marks, type(self).ask_to_end)
         for child in self._children:
             with suppress(subprocess.TimeoutExpired):
-                child.wait(REAP_TIMEOUT_S)  # it can be reaped once all its threads have ended
+                child.wait(REAP_TIMEOUT_S)  # it can be reaped once all its threads have exited
         self._children, self._commands = [], []
         if self._links is not None:
             self._links.stop()
@@ -329,7 +333,7 @@ class LocalCluster(BaseCluster):
         )
 
     def restart(self, node_id: str) -> None:
-        """Start a server again as a follower; a former leader that still runs is ended first."""
+        """Restart a server as a follower. A former leader that is running is stopped first."""
         index = self.index_of(node_id)
         if (mark := self._nodes[index].process) is not None:
             processes.stop([mark], type(self).ask_to_end)
@@ -362,7 +366,7 @@ class LocalCluster(BaseCluster):
     def healthy_followers(self) -> int:
         """How many followers can reach the leader: neither end is killed, frozen or isolated.
 
-        This asks no server, since a frozen one would hold up the caller until a timeout.
+        This queries no server, since a frozen one would block the caller until a timeout.
         """
         healthy = {
             node.url
@@ -460,13 +464,13 @@ class LocalCluster(BaseCluster):
 
 
 class ElectingCluster(LocalCluster):
-    """Members that choose their leader. Each has one address for all others: `address_of`."""
+    """Members that elect their leader. Each advertises one address to all others: `address_of`."""
 
     rejoins_by_itself = True
 
     @abstractmethod
     def leads(self, url: str) -> bool:
-        """Whether this member says that it leads; a `ClusterError` means no."""
+        """Whether this member reports that it is the leader; a `ClusterError` means no."""
 
     def address_of(self, index: int | None, port: int) -> str:
         """Where other members reach this port of a member: at the relay, if there is one.
@@ -502,7 +506,7 @@ class ElectingCluster(LocalCluster):
         return super().status()
 
     def has_leader(self, urls: Iterable[str]) -> bool:
-        """Whether one of these members leads; then it becomes `leader_url`."""
+        """Whether one of these members is the leader. If so, it becomes `leader_url`."""
         for url in urls:
             with suppress(ClusterError):
                 if self.leads(url):
@@ -511,9 +515,11 @@ class ElectingCluster(LocalCluster):
         return False
 
     def promote(self, rule: str) -> Promotion:
-        """Wait until the members have chosen a leader: another, or one whose server is new."""
+        """Wait until the members elect a leader: another member, or one whose server restarted."""
         check_rule(rule, self.engine.promotes)
-        others = [one.url for one in self._nodes if one.url != self.leader_url or not one.server]
+        others = [
+            node.url for node in self._nodes if node.url != self.leader_url or not node.server
+        ]
         wait_until(
             lambda: self.has_leader(others),
             f"no new {self.engine.leader_noun} was elected",
@@ -522,7 +528,7 @@ class ElectingCluster(LocalCluster):
         return Promotion(self.leader_url)
 
     def restart(self, node_id: str) -> None:
-        """Reconnect a member, and start it if it has ended: it finds the leader by itself."""
+        """Reconnect a member, and start it if it has exited. It finds the leader by itself."""
         if self._links is not None:
             self.isolate(node_id, is_on=False)
         if self._children[index := self.index_of(node_id)].poll() is not None:
@@ -571,11 +577,11 @@ def choose(rule: str, positions: Mapping[str, int], quorum: Quorum, noun: str = 
     """The URL of the replica to promote.
 
     Args:
-        rule: "first" takes the first replica in ``positions``, any other rule the most advanced.
-            "quorum" also needs answers from n - k + 1 replicas: with k = 2 of 3 from two, of which
-            one has the last acknowledged write. Replicas receive writes in order, so the most
-            advanced has them all. With k = 0 all n have to answer.
-        positions: the log position of each replica that answers, by URL.
+        rule: "first" selects the first replica in ``positions``, any other rule the most advanced.
+            "quorum" also requires n - k + 1 reachable replicas. With k = 2 of 3, that is two, one
+            of which has the last acknowledged write. Replicas receive writes in order, so the most
+            advanced has them all. With k = 0, all n must be reachable.
+        positions: the log position of each reachable replica, by URL.
         quorum: k and n.
         noun: what the engine calls a follower.
 

@@ -31,11 +31,11 @@ def find_program(wanted: Program) -> Path:
     Raises:
         ClusterError: It is not installed; the message says how to install it.
     """
-    for found in _candidates(wanted):
-        # Valkey's packages have a redis-server, too.
-        said = _output(found, "--version") if wanted.says or wanted.unless else ""
-        if wanted.says in said and not (wanted.unless and wanted.unless in said):
-            return found
+    for path in _candidates(wanted):
+        # Valkey's packages also include a redis-server.
+        version_text = _output(path, "--version") if wanted.says or wanted.unless else ""
+        if wanted.says in version_text and not (wanted.unless and wanted.unless in version_text):
+            return path
     raise ClusterError(_how_to_install(wanted))
 
 
@@ -47,18 +47,18 @@ def _how_to_install(program: Program) -> str:
         ways.append(f"`conda install -c conda-forge {program.conda}`")
     if program.pypi:
         ways.append(f"`{command_to_install(program.pypi)}`")
-    what = f"version {program.oldest} or later" if program.oldest else "it"
+    version = f"version {program.oldest} or later" if program.oldest else "it"
     how = f" with {' or '.join(ways)}" if ways else ""
     licence = f" It is licensed under the {program.licence}." if program.licence else ""
-    return f"{program.name} was not found. Install {what}{how}.{licence}"
+    return f"{program.name} was not found. Install {version}{how}.{licence}"
 
 
 def _candidates(wanted: Program) -> Iterator[Path]:
     """Programs of this name: those on the PATH first, then the newest versions."""
     # Conda installs programs beside the interpreter, which may be outside the PATH.
     for folder in (*os.get_exec_path(), sysconfig.get_path("scripts")):
-        if found := shutil.which(wanted.name, path=folder):
-            yield Path(found)
+        if executable := shutil.which(wanted.name, path=folder):
+            yield Path(executable)
     for pattern in wanted.places:
         anchor = Path(pattern).anchor
         # Sorted by number: 15 is newer than 9.
@@ -71,10 +71,12 @@ def _candidates(wanted: Program) -> Iterator[Path]:
 
 def version_of(program: Path) -> str:
     """A program's version as numbers; empty if it does not print one."""
-    # Some print their path first, which may have numbers, too.
-    said = (_output(program, option) for option in ("--version", "-v"))
-    found = (_VERSION.search(re.sub(r"^\S*/", "", text.replace(str(program), ""))) for text in said)
-    return next((one.group() for one in found if one), "")
+    # Some programs print their path first, which may also contain numbers.
+    outputs = (_output(program, option) for option in ("--version", "-v"))
+    matches = (
+        _VERSION.search(re.sub(r"^\S*/", "", text.replace(str(program), ""))) for text in outputs
+    )
+    return next((match.group() for match in matches if match), "")
 
 
 def _output(program: Path, option: str) -> str:
@@ -134,8 +136,8 @@ def availability(engine: Engine) -> Availability:
 # The account for servers that refuse to run as root, and the files that it needs.
 
 NOBODY = 65_534
-# Not /tmp: where that is in memory, a sync costs nothing.
-OPEN_FOLDER = "/var/tmp"  # noqa: S108 - a folder of its own is made there
+# Not /tmp, which may be in memory, where a sync costs nothing.
+OPEN_FOLDER = "/var/tmp"  # noqa: S108 - a private folder is created there
 PREFIX = "quorumeter-"
 
 
@@ -180,16 +182,16 @@ def _remove_left_over() -> None:
 def give(path: Path, account: Account | None) -> None:
     """Make the account the owner of a file or a folder tree."""
     if account is not None:
-        for each in (path, *path.rglob("*")):
-            os.chown(each, *account, follow_symlinks=False)
+        for entry in (path, *path.rglob("*")):
+            os.chown(entry, *account, follow_symlinks=False)
 
 
 def reachable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
     """The program, or a copy of its whole installation in ``home`` if the account cannot run it.
 
-    The copy lacks folders with the names ``without``.
+    The copy omits folders whose names are in ``without``.
     """
-    # Links are kept: some programs behave by the name that they are called by.
+    # Symbolic links are kept, because some programs depend on the name that they are invoked by.
     if account is None or can_enter(program.parent, account):
         return program
     program = program.resolve()  # PREFIX/bin/NAME, which may need all of PREFIX
@@ -205,12 +207,12 @@ def reachable(program: Path, account: Account | None, home: Path, *without: str)
 def reachable_script(
     script: Path, account: Account | None, home: Path
 ) -> tuple[list[str | Path], dict[str, str]]:
-    """The command and variables with which the account can run a `reachable` script of Python.
+    """The command and variables with which the account can run a `reachable` Python script.
 
-    The script's first line names its interpreter, which may lie in root's home, as pyenv's do.
+    The script's first line names its interpreter, which may be in root's home, as with pyenv.
     """
     with script.open("rb") as file:
-        # Where that line would be too long, pip writes the name on the second.
+        # If that line would be too long, pip writes the name on the second line.
         named = re.search(rb"/[^\s'\"]*/python[\d.]*", file.readline() + file.readline())
     if account is None or named is None:
         return [script], {}
@@ -226,7 +228,7 @@ def reachable_script(
 
 
 def _link_or_copy(source: str, target: str) -> None:
-    """An installation has hundreds of MB; within one file system a link takes no time."""
+    """Prefer a hard link, which is instant, because an installation has hundreds of MB."""
     try:
         os.link(source, target)
     except OSError:
@@ -236,7 +238,8 @@ def _link_or_copy(source: str, target: str) -> None:
 def can_enter(folder: Path, account: Account) -> bool:
     """Whether the account can open files in a folder."""
     return all(
-        _may_pass(at.stat(), account) for at in (folder.resolve(), *folder.resolve().parents)
+        _may_pass(ancestor.stat(), account)
+        for ancestor in (folder.resolve(), *folder.resolve().parents)
     )
 
 

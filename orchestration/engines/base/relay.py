@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 HOST = "127.0.0.1"
 CHUNK_BYTES = 64 * 1024
-# How many chunks may wait on one connection; then the sender has to wait, too.
+# How many chunks may be queued on one connection before the sender is blocked.
 MAX_CHUNKS = 1_024
 FULL_POLL_S = 0.001
 # A connection is refused after this long, since some callers try again without a pause.
@@ -84,11 +84,13 @@ class Link:
 
     def draw_ms(self) -> float:
         self.chunks += 1
-        share = self._random.random()
-        upper = bisect_right(self._shares, share)
-        from_share, to_share = self._shares[upper - 1 : upper + 1]
+        fraction = self._random.random()
+        upper = bisect_right(self._shares, fraction)
+        from_fraction, to_fraction = self._shares[upper - 1 : upper + 1]
         from_ms, to_ms = self._times_ms[upper - 1 : upper + 1]
-        return float(from_ms + (share - from_share) / (to_share - from_share) * (to_ms - from_ms))
+        return float(
+            from_ms + (fraction - from_fraction) / (to_fraction - from_fraction) * (to_ms - from_ms)
+        )
 
     def _connect(self, near: socket.socket) -> None:
         far = socket.create_connection((HOST, self._target))
@@ -97,7 +99,7 @@ class Link:
 
 
 class Members:
-    """Members with one address each. Member i has link i - 1; member 0 has that of the leader."""
+    """Members with one address each. Member i uses link i - 1; member 0 uses the leader's link."""
 
     def __init__(self, links: Sequence[Link]) -> None:
         self.leader = 0
@@ -172,7 +174,7 @@ def _process_at(port: int) -> psutil.Process | None:
 
 
 def _listen(port: int, connect: Callable[[socket.socket], None]) -> int:
-    """Pass each connection to a port on to ``connect``; returns the port, any free one for 0."""
+    """Pass each connection on a port to ``connect``. Return the port; 0 selects a free one."""
     server = socket.create_server((HOST, port))
 
     def accept() -> None:

@@ -1,7 +1,7 @@
 """etcd: a local cluster, or an existing one. Its members elect their leader.
 
-A write is acknowledged once a majority has it on disk: so a sweep varies the number of members, not
-the write quorum.
+A write is acknowledged once a majority has it on disk. A sweep therefore varies the number of
+members, not the write quorum.
 """
 
 import shlex
@@ -38,7 +38,7 @@ OURS = {
 
 
 class EtcdServers(BaseCluster):
-    """Calls for local and attached etcd."""
+    """Requests that local and existing etcd clusters share."""
 
     secret: str  # the token of a user
 
@@ -46,11 +46,11 @@ class EtcdServers(BaseCluster):
         super().__init__(engine, spec, context)
         # HTTP_PROXY and the like are ignored, as members are on this machine or in its network.
         self._client = httpx.Client(timeout=ANSWER_TIMEOUT_S, trust_env=False)
-        # Not closed by `stop`: members may be asked after it, too.
+        # Not closed by `stop`, because members may still be queried afterward.
         weakref.finalize(self, self._client.close)
 
     def positions(self) -> Positions:
-        """The revision of each member, which every write raises by one."""
+        """The revision of each member, which every write increments."""
         followers = [FollowerPosition(url, self._revision(url)) for url in self.follower_urls]
         return Positions(self._revision(self.leader_url) or 0, tuple(followers))
 
@@ -62,10 +62,10 @@ class EtcdServers(BaseCluster):
         self._status(self.leader_url)
 
     def contents(self, url: str) -> Mapping[str, str]:
-        found = self._ask(url, "/v3/kv/range", {**OURS, "serializable": True})
+        response = self._ask(url, "/v3/kv/range", {**OURS, "serializable": True})
         return {
-            _text(one["key"]).removeprefix(PREFIX): _text(one.get("value", ""))
-            for one in found.get("kvs", ())
+            _text(entry["key"]).removeprefix(PREFIX): _text(entry.get("value", ""))
+            for entry in response.get("kvs", ())
         }
 
     def _revision(self, url: str) -> int | None:
@@ -110,9 +110,9 @@ class EtcdCluster(EtcdServers, ElectingCluster):
 
     def is_ready(self) -> bool:
         """Whether all members have the same leader."""
-        found = {node.url: self._status(node.url) for node in self.nodes}
-        leaders = {status.get("leader") for status in found.values()}
-        for url, status in found.items():
+        statuses = {node.url: self._status(node.url) for node in self.nodes}
+        leaders = {status.get("leader") for status in statuses.values()}
+        for url, status in statuses.items():
             if leaders == {status["header"]["member_id"]}:
                 self.lead(url)
                 return True
@@ -123,7 +123,7 @@ class EtcdCluster(EtcdServers, ElectingCluster):
         return bool(status.get("leader") == status["header"]["member_id"])
 
     def set_quorum(self, k: int) -> None:
-        """Look for the leader again: the members elect it."""
+        """Also find the current leader, because the members may have elected a new one."""
         super().set_quorum(k)
         if not self.is_ready():
             raise ClusterError("The etcd members do not agree on a leader.")
@@ -134,7 +134,7 @@ class EtcdCluster(EtcdServers, ElectingCluster):
 
 
 def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]) -> list[str]:
-    """The options of a member that has the name of its folder; ``peers`` has all members' URLs."""
+    """The options of a member that is named after its folder; ``peers`` has all members' URLs."""
     options = {
         "name": folder.name,
         "data-dir": folder,
@@ -144,7 +144,7 @@ def options_of(folder: Path, port: int, peer_port: int, peers: Mapping[str, str]
         "initial-advertise-peer-urls": peers[folder.name],
         "initial-cluster": ",".join(f"{name}={peer}" for name, peer in peers.items()),
         "initial-cluster-state": "new",
-        "pre-vote": "true",  # as from 3.5 on: a member that was cut off starts no election
+        "pre-vote": "true",  # the default since 3.5: a partitioned member starts no election
         "logger": "zap",
         "log-level": "warn",
     }
@@ -167,7 +167,7 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
     def examine(self) -> None:
         """Check that we may write and delete our keys, and that there is space.
 
-        The transaction has a condition that no key fulfils, so that it deletes nothing.
+        The transaction has a condition that no key satisfies, so it deletes nothing.
         """
         never = {"key": OURS["key"], "target": "VERSION", "result": "LESS", "version": "0"}
         delete = {"requestDeleteRange": OURS}
@@ -192,15 +192,17 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
         return f"etcdctl --endpoints={shlex.quote(self.leader_url)} del --prefix {PREFIX}"
 
     def quorum(self) -> Quorum:
-        """The followers that a majority needs beside the leader; learners have no vote."""
+        """The followers that a majority needs besides the leader; learners have no vote."""
         status, members = self._status(self.leader_url), self._members()
         if (leader := status.get("leader")) != status["header"]["member_id"]:
-            urls = [url for one in members if one["ID"] == leader for url in one["clientURLs"]]
+            urls = [
+                url for member in members if member["ID"] == leader for url in member["clientURLs"]
+            ]
             advice = "The cluster has no leader. Try again after it has elected one."
             if urls:
                 advice = f"Use the URL of the leader, {' or '.join(urls)}."
             raise ClusterError(f"{self.leader_url} is not the leader. {advice}")
-        followers = sum(not one.get("isLearner") for one in members) - 1
+        followers = sum(not member.get("isLearner") for member in members) - 1
         return Quorum((followers + 1) // 2, followers, is_fixed=True)
 
     def ack(self) -> str:
@@ -208,24 +210,28 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
-        """The other members that vote, by the first URL that each has for clients."""
-        return {url: url for one in self._others() for url in one.get("clientURLs", ())[:1]}
+        """The other voting members, by the first client URL of each."""
+        return {url: url for member in self._others() for url in member.get("clientURLs", ())[:1]}
 
     def positions(self) -> Positions:
         """The revision of each member; None if another member answers at its URL."""
         followers = []
-        for one in self._others():
+        for member in self._others():
             position = None
             with suppress(ClusterError, IndexError):
-                header = self._status(one["clientURLs"][0])["header"]
-                position = int(header["revision"]) if header["member_id"] == one["ID"] else None
-            followers.append(FollowerPosition(one["name"], position))
+                header = self._status(member["clientURLs"][0])["header"]
+                position = int(header["revision"]) if header["member_id"] == member["ID"] else None
+            followers.append(FollowerPosition(member["name"], position))
         return Positions(self._revision(self.leader_url) or 0, tuple(followers))
 
     def _others(self) -> list[dict[str, Any]]:
-        """All members that vote, except the leader."""
+        """All voting members except the leader."""
         leader = self._status(self.leader_url)["header"]["member_id"]
-        return [one for one in self._members() if one["ID"] != leader and not one.get("isLearner")]
+        return [
+            member
+            for member in self._members()
+            if member["ID"] != leader and not member.get("isLearner")
+        ]
 
     def _members(self) -> list[dict[str, Any]]:
         return list(self._ask(self.leader_url, "/v3/cluster/member/list", {})["members"])

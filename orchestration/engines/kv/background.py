@@ -65,9 +65,9 @@ class KvBackground(Background):
         return _read(self._file).owner
 
     def is_running(self) -> bool:
-        kept = _read(self._file)
+        recorded = _read(self._file)
         with NodeClient.from_environment() as control:
-            return kept.engine == "compose" or any(_find_running(kept, control))
+            return recorded.engine == "compose" or any(_find_running(recorded, control))
 
     @contextmanager
     def connect(self, context: ClusterContext) -> Iterator[Cluster]:
@@ -81,9 +81,9 @@ class KvBackground(Background):
 
     @contextmanager
     def administer(self) -> Iterator[Administration]:
-        kept = _read(self._file)
+        recorded = _read(self._file)
         with NodeClient.from_environment() as control:
-            yield KvAdministration(control, [node.url for node in kept.nodes], kept)
+            yield KvAdministration(control, [node.url for node in recorded.nodes], recorded)
 
     def apply_action(self, action: str, name: str) -> str:
         # The settings that schema 1 lacks are read from the processes, one of which may end now.
@@ -101,9 +101,9 @@ class KvBackground(Background):
 
 
 def _read(state: KvStateFile) -> KeptCluster:
-    if (kept := state.read()) is None:
+    if (recorded := state.read()) is None:
         raise ClusterError("The background cluster has been stopped.")
-    return kept
+    return recorded
 
 
 class RecordedCluster(AttachedKvCluster):
@@ -112,11 +112,11 @@ class RecordedCluster(AttachedKvCluster):
     def __init__(
         self, state: KvStateFile, spec: ClusterSpec, context: ClusterContext, control: NodeClient
     ) -> None:
-        kept = _read(state)
-        super().__init__(replace(spec, location=Attached(kept.leader_url)), context, control)
+        recorded = _read(state)
+        super().__init__(replace(spec, location=Attached(recorded.leader_url)), context, control)
         self.spec = replace(self.spec, links=())  # the nodes already have their delays
         self._state = state
-        self._urls = {kept.leader_url: kept.leader_url, **kept.follower_urls}
+        self._urls = {recorded.leader_url: recorded.leader_url, **recorded.follower_urls}
         self._log_starts: dict[str, int] = {}
 
     @property
@@ -145,8 +145,8 @@ class RecordedCluster(AttachedKvCluster):
             self._restart(node_id)
 
     def _restart(self, node_id: str) -> None:
-        kept = _read(self._state)
-        (node,) = (node for node in kept.nodes if node.node_id == node_id)
+        recorded = _read(self._state)
+        (node,) = (node for node in recorded.nodes if node.node_id == node_id)
         if node.process is None or processes.find(node.process) is not None:
             return
         if not node.variables:
@@ -160,9 +160,9 @@ class RecordedCluster(AttachedKvCluster):
         with self.context.held():
             child = spawn_node(node.variables, os.environ, log_path, outlives=True)
             started = replace(node, process=processes.mark(child.pid))
-            nodes = tuple(started if other is node else other for other in kept.nodes)
-            self._state.write(replace(kept, nodes=nodes))
-        with suppress(ClusterError):  # a slow start is no error: it may have much data to load
+            nodes = tuple(started if other is node else other for other in recorded.nodes)
+            self._state.write(replace(recorded, nodes=nodes))
+        with suppress(ClusterError):  # a slow start is not an error: it may be loading data
             wait_until(
                 lambda: child.poll() is not None or _answers(self._control, node),
                 "",
@@ -192,7 +192,7 @@ def _start_local(
         nodes = (
             KeptNode(node.node_id, node.url, node.process, node.variables) for node in cluster.nodes
         )
-        kept = KeptCluster(
+        recorded = KeptCluster(
             engine="local",
             nodes=tuple(nodes),
             known_urls=tuple(cluster.follower_urls),
@@ -201,7 +201,7 @@ def _start_local(
             owner=owner,
             spec=spec,
         )
-        state.write(kept)
+        state.write(recorded)
 
     cluster = LocalKvCluster(spec, context, control, note=record, outlives=owner is None)
     cluster.is_forked = False
@@ -219,7 +219,7 @@ def _start_compose(
     assert isinstance(spec.location, Compose)  # noqa: S101 - see `KvBackground.start`
     cluster = ComposeCluster(spec, context, control)
     nodes = zip(NODE_IDS, NODE_URLS, strict=True)
-    kept = KeptCluster(
+    recorded = KeptCluster(
         engine="compose",
         nodes=tuple(KeptNode(node_id, url, None) for node_id, url in nodes),
         known_urls=NODE_URLS[1:],  # until the leader runs and reports the URLs that it uses
@@ -227,13 +227,13 @@ def _start_compose(
         owner=owner,
         spec=spec,
     )
-    state.write(kept)
+    state.write(recorded)
     with _stopped_on_error(cluster, state, context):
         cluster.start()
         if context.initial_quorum is not None:
             control.set_quorum(cluster.leader_url, context.initial_quorum)
         known = {reached: known for known, reached in cluster.follower_urls.items()}
-        state.write(replace(kept, known_urls=tuple(known[url] for url in NODE_URLS[1:])))
+        state.write(replace(recorded, known_urls=tuple(known[url] for url in NODE_URLS[1:])))
 
 
 @contextmanager
@@ -255,47 +255,47 @@ def _stopped_on_error(
 
 def stop_nodes(state: KvStateFile, control: NodeClient) -> str:
     """See `Background.stop`."""
-    kept = _read(state)
-    if kept.engine == "compose":
-        spec = ClusterSpec(engine=KV.name, location=Compose(kept.project))
+    recorded = _read(state)
+    if recorded.engine == "compose":
+        spec = ClusterSpec(engine=KV.name, location=Compose(recorded.project))
         ComposeCluster(spec, ClusterContext(), control).remove()
         state.remove()
-        return f"Removed the containers of {kept.project}."
-    running, doubts = _find_running(kept, control)
+        return f"Removed the containers of {recorded.project}."
+    running, doubts = _find_running(recorded, control)
     left = processes.stop(list(running.values()))
     doubts |= {
         name: f"process {mark.pid} did not exit" for name, mark in running.items() if mark in left
     }
     ended = len(running) - len(left)
     # tests/compat pins this wording.
-    text = f"Ended {ended} of {count(len(kept.nodes), 'node')}"
+    text = f"Ended {ended} of {count(len(recorded.nodes), 'node')}"
     if doubts:
         raise ClusterError(_still_kept(text, state, doubts))
     state.remove()
-    gone = len(kept.nodes) - ended
+    gone = len(recorded.nodes) - ended
     return f"{text}; {gone} had ended before." if gone else f"{text}."
 
 
 def forget_if_stopped(state: KvStateFile, control: NodeClient) -> None:
     """See `Background.forget_if_stopped`."""
-    kept = _read(state)
-    running, doubts = _find_running(kept, control) if kept.engine == "local" else ({}, {})
-    if running or kept.engine == "compose":
-        raise already_running(kept.leader_url)
+    recorded = _read(state)
+    running, doubts = _find_running(recorded, control) if recorded.engine == "local" else ({}, {})
+    if running or recorded.engine == "compose":
+        raise already_running(recorded.leader_url)
     if doubts:
         raise ClusterError(_still_kept("A background cluster already exists", state, doubts))
     state.remove()
 
 
 def _find_running(
-    kept: KeptCluster, control: NodeClient
+    recorded: KeptCluster, control: NodeClient
 ) -> tuple[dict[str, processes.ProcessMark], dict[str, str]]:
     """By name, the processes of running nodes, and the reasons why other nodes may still run."""
     running: dict[str, processes.ProcessMark] = {}
     doubts: dict[str, str] = {}
-    for node in kept.nodes:
+    for node in recorded.nodes:
         try:
-            process = _find_process(node, kept)
+            process = _find_process(node, recorded)
         except psutil.AccessDenied:
             doubts[node.node_id] = "its process belongs to another user"
         except ClusterError as doubt:
@@ -303,23 +303,23 @@ def _find_running(
         else:
             if process is not None and node.process is not None:
                 running[node.node_id] = node.process
-    ended = [node for node in kept.nodes if node.node_id not in running | doubts]
+    ended = [node for node in recorded.nodes if node.node_id not in running | doubts]
     answers = control.healths([node.url for node in ended])
     for node in ended:
         health = answers[node.url]
-        if isinstance(health, Health) and _is_of(health, node, kept):
+        if isinstance(health, Health) and _is_of(health, node, recorded):
             doubts[node.node_id] = f"it still responds at {node.url}"
     return running, doubts
 
 
-def _is_of(health: Health, node: KeptNode, kept: KeptCluster) -> bool:
-    if kept.start_id:
-        return health.start_id == kept.start_id
+def _is_of(health: Health, node: KeptNode, recorded: KeptCluster) -> bool:
+    if recorded.start_id:
+        return health.start_id == recorded.start_id
     return health.node_id == node.node_id  # schema 1 has no START_ID, and its processes have ended
 
 
-def _find_process(node: KeptNode, kept: KeptCluster) -> psutil.Process | None:
-    """The process of a node; None if it has surely ended.
+def _find_process(node: KeptNode, recorded: KeptCluster) -> psutil.Process | None:
+    """The process of a node; None if it has certainly exited.
 
     If no process here has its pid, it may still run on another machine or in another container.
 
@@ -330,11 +330,11 @@ def _find_process(node: KeptNode, kept: KeptCluster) -> psutil.Process | None:
     if node.process is None:
         return None
     process = processes.find(node.process)
-    if process is not None and processes.has_variable(process, "START_ID", kept.start_id):
+    if process is not None and processes.has_variable(process, "START_ID", recorded.start_id):
         return process
     if process is not None:
         raise ClusterError(f"process {node.process.pid} is not the node that was started")
-    if doubt := why_not_visible(kept.place):
+    if doubt := why_not_visible(recorded.place):
         raise ClusterError(doubt)
     return None
 

@@ -25,7 +25,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 # --------------------------------------------------------------------------------------------------
-# The nodes' answers.
+# The nodes' responses.
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class Digest:
     Attributes:
         max_seq: the position of the newest entry.
         buckets: a hash for each bucket of keys, over keys, values and versions.
-        versions: epoch and position of each key in the bucket that was asked for.
+        versions: the epoch and position of each key in the requested bucket.
     """
 
     max_seq: int
@@ -77,10 +77,10 @@ class Digest:
 
 @dataclass(frozen=True, slots=True)
 class Delays:
-    """Link delays, as a leader answers and takes them.
+    """Link delays, in the form that a leader reports and accepts.
 
     Attributes:
-        links: by URL, those of followers that differ from the range (docs/store/settings.md).
+        links: the follower links that differ from the range, by URL (docs/store/settings.md).
     """
 
     min_delay_ms: float
@@ -101,7 +101,7 @@ class Delays:
 
 
 def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any]:
-    """Links as nodes take them, for followers at these URLs."""
+    """Return the links to the followers at these URLs, in the form that nodes accept."""
     if len(links) not in {0, 1, len(urls)}:
         raise ClusterError(
             f"--delay specifies {count(len(links), 'link')}, but the cluster has "
@@ -113,7 +113,7 @@ def by_url(urls: Collection[str], links: Sequence[NetworkLink]) -> dict[str, Any
 
 
 def as_record(kind: type[R], answer: object) -> R:
-    """Convert a node's answer to a record; texts in it become one line, safe to print."""
+    """Convert a node's response to a record, with each string made one safely printable line."""
     return msgspec.convert(_in_lines(answer), kind)
 
 
@@ -126,18 +126,18 @@ def _in_lines(answer: object) -> object:
 
 
 # --------------------------------------------------------------------------------------------------
-# The calls. Each failure is a `ClusterError` with the node's URL and its answer.
+# The calls. Each failure is a `ClusterError` with the node's URL and its response.
 
 CONTROL_TIMEOUT_S = 5.0
-# For the health of many nodes at once.
+# For polling the health of many nodes at once.
 LOOK_TIMEOUT_S = 1.0
-# A promotion waits for nodes that do not answer, and copies data to those that lack it.
+# A promotion waits for unreachable nodes, and copies data to nodes that are missing it.
 PROMOTE_TIMEOUT_S = 60.0
 # A dump has all the data.
 DUMP_TIMEOUT_S = 30.0
 # The default of a node's MAX_BATCH_OPERATIONS.
 BATCH_OPERATIONS = 1_000
-# Raised when an answer has other fields or types than a node's: another program may have answered.
+# Raised when a response has unexpected fields or types, possibly because another program sent it.
 UNREADABLE = (ArithmeticError, AttributeError, LookupError, RecursionError, TypeError, ValueError)
 # With these errors the request did not reach a node.
 _UNSENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.UnsupportedProtocol)
@@ -196,7 +196,7 @@ class NodeClient:
         return as_record(Health, self._call("GET", url, "/health", timeout_s=timeout_s))
 
     def healths(self, urls: Collection[str]) -> "dict[str, Health | ClusterError]":
-        """Each node's health, or why it did not answer within `LOOK_TIMEOUT_S`."""
+        """Each node's health, or why it did not respond within `LOOK_TIMEOUT_S`."""
         return ask_at_once(urls, lambda url: self.health(url, timeout_s=LOOK_TIMEOUT_S))
 
     def check_ready(self, url: str, *, timeout_s: float = CONTROL_TIMEOUT_S) -> bool:
@@ -210,13 +210,13 @@ class NodeClient:
     def promote(
         self, url: str, *, write_quorum: int | None, force: bool, members: Collection[str] = ()
     ) -> dict[str, Any]:
-        """Make a node the leader of a new epoch, and return its answer.
+        """Make a node the leader of a new epoch, and return its response.
 
         Args:
-            url: of that node.
-            write_quorum: k from then on; None keeps the k that was set last.
-            force: whether it becomes the leader even if too few nodes answer it.
-            members: the only nodes that it asks; empty is all.
+            url: the URL of that node.
+            write_quorum: the new k; None keeps the most recently set k.
+            force: whether it becomes the leader even if it can reach too few nodes.
+            members: the only nodes that it contacts; empty means all.
 
         Raises:
             OutcomeUnknownError: The node may still become the leader.
@@ -229,11 +229,11 @@ class NodeClient:
         return self._call("POST", url, "/admin/promote", json=body, timeout_s=PROMOTE_TIMEOUT_S)
 
     def isolate(self, url: str, *, is_on: bool) -> None:
-        """Cut a node off from all others, or reconnect it."""
+        """Partition a node from all others, or reconnect it."""
         self._call("POST", url, "/admin/isolation", json={"isolated": is_on})
 
     def slow_disk(self, url: str, delay_ms: float) -> None:
-        """Make each sync of a node's disk take this much longer; 0 ends that."""
+        """Add this delay to each disk sync of a node; 0 removes the delay."""
         self._call("POST", url, "/admin/disk", json={"sync_delay_ms": delay_ms})
 
     def preview_promotion(
@@ -242,7 +242,7 @@ class NodeClient:
         """Return what `promote` would do now; nothing changes.
 
         Raises:
-            ClusterError: The node refused, or did not answer.
+            ClusterError: The node refused, or is unreachable.
         """
         # Safe with nodes of the first version, too: they answer 400 to the unknown field dry_run.
         body = {"dry_run": True, "force": force, "write_quorum": write_quorum}
@@ -252,7 +252,7 @@ class NodeClient:
             raise ClusterError(str(error)) from error
 
     def put(self, url: str, key: str, value: str, *, timeout_s: float) -> dict[str, Any]:
-        """Write a key; return the node's answer once the write is acknowledged.
+        """Write a key; return the node's response once the write is acknowledged.
 
         Raises:
             OutcomeUnknownError: The write may still succeed.
@@ -263,14 +263,14 @@ class NodeClient:
         return self._call("PUT", url, path, json={"value": value}, timeout_s=timeout_s)
 
     def delete(self, url: str, key: str, *, timeout_s: float) -> dict[str, Any]:
-        """Delete a key and return the node's answer; raises as `put` does."""
+        """Delete a key and return the node's response; raises as `put` does."""
         return self._call("DELETE", url, f"/kv/{quote(key, safe='')}", timeout_s=timeout_s)
 
     def delete_all(self, url: str, keys: Sequence[str]) -> None:
         """Delete keys in batches; raises as `put` does."""
         for first in range(0, len(keys), BATCH_OPERATIONS):
-            some = keys[first : first + BATCH_OPERATIONS]
-            body = {"operations": [{"op": "delete", "key": key} for key in some]}
+            batch = keys[first : first + BATCH_OPERATIONS]
+            body = {"operations": [{"op": "delete", "key": key} for key in batch]}
             self._call("POST", url, "/kv", json=body, timeout_s=DUMP_TIMEOUT_S)
 
     @_of_a_node
@@ -286,7 +286,7 @@ class NodeClient:
     def acknowledgments(
         self, leader_url: str
     ) -> tuple[Counter[tuple[int, float]], Counter[tuple[str, int]]]:
-        """Numbers of writes: by k and the ms until k followers had them; by follower and rank."""
+        """Write counts by k and the ms until k followers had them, and by follower and rank."""
         body = self._call("GET", leader_url, "/admin/waits")
         waits, ranks = body["waits"].items(), body["ranks"].items()
         return (
@@ -296,16 +296,16 @@ class NodeClient:
 
     @_of_a_node
     def delays(self, leader_url: str) -> Delays:
-        found = as_record(Delays, self._call("GET", leader_url, "/admin/delays"))
-        if not 0 <= found.min_delay_ms <= found.max_delay_ms < math.inf:
-            msg = f"invalid delay range: {found}"
+        delays = as_record(Delays, self._call("GET", leader_url, "/admin/delays"))
+        if not 0 <= delays.min_delay_ms <= delays.max_delay_ms < math.inf:
+            msg = f"invalid delay range: {delays}"
             raise ValueError(msg)
-        return found
+        return delays
 
     def set_delays(
         self, leader_url: str, delay_ms: tuple[float, float], by_url: Mapping[str, Any]
     ) -> None:
-        """Set the range of all links, and those of single followers by URL."""
+        """Set the delay range of all links, and the delays of individual followers by URL."""
         low, high = delay_ms
         body = {"min_delay_ms": low, "max_delay_ms": high} | ({"links": by_url} if by_url else {})
         self._call("POST", leader_url, "/admin/delays", json=body)
@@ -342,7 +342,7 @@ class NodeClient:
 
     @_of_a_node
     def relayed_digests(self, leader_url: str, bucket: int | None = None) -> dict[str, Digest]:
-        """The digests of the followers that answer the leader, by URL; the leader asks them."""
+        """The digests of the followers that the leader can reach, by URL, fetched through it."""
         path = _with_bucket("/admin/digests", bucket)
         body = self._call("GET", leader_url, path, timeout_s=DUMP_TIMEOUT_S)
         return {
@@ -353,9 +353,9 @@ class NodeClient:
 
     @_of_a_node
     def relayed_dumps(self, leader_url: str) -> dict[str, dict[str, str]]:
-        """The data of the followers that answer the leader, by URL; the leader asks them."""
+        """The data of the followers that the leader can reach, by URL, fetched through it."""
         body = self._call("GET", leader_url, "/admin/replica-status", timeout_s=DUMP_TIMEOUT_S)
-        # A key may be called "error", too, but its value is a text.
+        # A key may also be named "error", but its value is a string.
         return {
             url: dump
             for url, dump in body["followers"].items()
@@ -406,7 +406,7 @@ class NodeClient:
 
 
 def ask_at_once(urls: Collection[str], ask: Callable[[str], R]) -> dict[str, R | ClusterError]:
-    """Call ``ask`` for all URLs at the same time; return each answer or error by URL."""
+    """Call ``ask`` for all URLs concurrently; return each response or error by URL."""
 
     def answer(url: str) -> R | ClusterError:
         try:
@@ -419,7 +419,7 @@ def ask_at_once(urls: Collection[str], ask: Callable[[str], R]) -> dict[str, R |
 
 
 def newest_leader(answers: Mapping[str, Health | ClusterError]) -> str:
-    """The URL of the leader of the newest epoch; "" if none of these nodes leads."""
+    """The URL of the leader of the newest epoch; "" if none of these nodes is a leader."""
     epochs = {
         url: health.epoch
         for url, health in answers.items()
@@ -433,7 +433,7 @@ def _with_bucket(path: str, bucket: int | None) -> str:
 
 
 def _kind_of(method: str, status: int, body: object) -> type[ClusterError]:
-    """The kind of error that an unexpected answer is."""
+    """Return the error class for an unexpected response."""
     error = body.get("error") if isinstance(body, dict) else None
     is_definite = error.get("definite") is True if isinstance(error, dict) else False
     if method != "GET" and status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_definite:

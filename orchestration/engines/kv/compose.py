@@ -20,8 +20,8 @@ from orchestration.engines.status import Node
 from orchestration.errors import ClusterError, PortTakenError
 
 COMPOSE_FILE = Path(__file__).resolve().parents[3] / "docker-compose.yml"
-# As in docker-compose.yml: the number of followers, and the host's port of the leader; the
-# followers have the next ones.
+# As in docker-compose.yml: the number of followers, and the leader's port on the host. The
+# followers use the subsequent ports.
 FOLLOWERS = KV.fixed_followers["compose"]
 FIRST_PORT = 8000
 NODE_URLS = tuple(f"http://127.0.0.1:{FIRST_PORT + index}" for index in range(FOLLOWERS + 1))
@@ -38,9 +38,9 @@ PORT_TAKEN_WORDS = ("port is already allocated", "address already in use")
 
 
 class ComposeCluster(AttachedKvCluster):
-    """Builds the image, starts the containers, and removes all that belongs to their project.
+    """Builds the image, starts the containers, and removes everything in their project.
 
-    Delays that the spec leaves open are those of docker-compose.yml.
+    Delays that the spec does not set come from docker-compose.yml.
     """
 
     def __init__(self, spec: ClusterSpec, context: ClusterContext, control: NodeClient) -> None:
@@ -58,7 +58,7 @@ class ComposeCluster(AttachedKvCluster):
         return tuple(Node(name, url, None) for name, url in zip(NODE_IDS, NODE_URLS, strict=True))
 
     def start(self) -> None:
-        """Build the image, start the containers; returns once the leader is ready.
+        """Build the image and start the containers; return once the leader is ready.
 
         Raises:
             ClusterError: There is no Docker engine, or it failed; the message has its last lines.
@@ -86,13 +86,13 @@ class ComposeCluster(AttachedKvCluster):
             with suppress(OSError):  # even if the disk is full, remove the containers
                 self._keep_logs(self.context.log_dir)
         down = ("down", "-v", "--remove-orphans")
-        done = self._run(*down, "-t", str(STOP_TIMEOUT_S), timeout_s=DOWN_TIMEOUT_S)
-        if done.returncode:
+        process = self._run(*down, "-t", str(STOP_TIMEOUT_S), timeout_s=DOWN_TIMEOUT_S)
+        if process.returncode:
             command = shlex.join([*self._command, *self._file, *down])
             raise ClusterError(
                 f"The containers of {self._project} could not be removed and may still be "
                 f"running. Remove them with {command}. The last lines from "
-                f"Docker:\n{_tail(done.stdout + done.stderr)}"
+                f"Docker:\n{_tail(process.stdout + process.stderr)}"
             )
         self._command = None
 
@@ -120,18 +120,18 @@ class ComposeCluster(AttachedKvCluster):
         return True
 
     def _compose(self, *arguments: str, timeout_s: float) -> None:
-        done = self._run(*arguments, timeout_s=timeout_s)
-        said = done.stdout + done.stderr
-        if done.returncode and any(words in said for words in PORT_TAKEN_WORDS):
+        process = self._run(*arguments, timeout_s=timeout_s)
+        output = process.stdout + process.stderr
+        if process.returncode and any(words in output for words in PORT_TAKEN_WORDS):
             raise PortTakenError(
                 f"Docker cannot publish the nodes at {NODE_URLS[0]} to {NODE_URLS[-1]}, because "
                 "another program or cluster is using one of these ports. Stop it, and try again. "
-                f"The last line from Docker:\n{_tail(said, 1)}"
+                f"The last line from Docker:\n{_tail(output, 1)}"
             )
-        if done.returncode:
+        if process.returncode:
             raise ClusterError(
                 f"{' '.join(self._command or [])} {arguments[0]} exited with code "
-                f"{done.returncode}. The last lines of its output:\n{_tail(said)}"
+                f"{process.returncode}. The last lines of its output:\n{_tail(output)}"
             )
 
     def _keep_logs(self, folder: Path) -> None:
@@ -147,7 +147,7 @@ def find_compose() -> list[str]:
     """The command of Docker Compose: the plugin, or else the older program docker-compose.
 
     Raises:
-        ClusterError: Docker or Compose is missing, or Docker's engine does not answer.
+        ClusterError: Docker or Compose is missing, or the Docker engine is not responding.
     """
     if shutil.which("docker") is None:
         raise ClusterError(
@@ -174,8 +174,8 @@ def _environment(spec: ClusterSpec) -> dict[str, str]:
     """Compose's environment, with the spec's delays, and without the user's variables for k."""
     others = {*DELAY_VARIABLES, "WRITE_QUORUM"}
     inherited = {name: value for name, value in os.environ.items() if name not in others}
-    asked = (*(spec.delay_ms or (None, None)), spec.delay_model)
-    delays = zip(DELAY_VARIABLES, asked, strict=True)
+    requested = (*(spec.delay_ms or (None, None)), spec.delay_model)
+    delays = zip(DELAY_VARIABLES, requested, strict=True)
     return inherited | {name: str(value) for name, value in delays if value is not None}
 
 

@@ -20,7 +20,7 @@ class Target:
 
     Attributes:
         follower_urls: see `Cluster.follower_urls`.
-        answers: each node's answer by URL, if all were asked which one leads.
+        answers: each node's answer by URL, if all were asked for the leader.
     """
 
     leader_url: str

@@ -26,11 +26,11 @@ _Answer = TypeVar("_Answer")
 
 
 class Replicas:
-    """Digests and contents of a leader and its followers; the leader's answers are cached.
+    """Digests and contents of a leader and its followers; the leader's responses are cached.
 
-    If a follower does not answer, the leader is asked for its data: followers in containers may be
-    reachable only from there. All calls raise `ClusterError` without an answer. Writes must have
-    stopped.
+    The data of an unreachable follower is requested through the leader, because followers in
+    containers may be reachable only from there. All calls raise `ClusterError` if they get no
+    response. Writes must have stopped.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class Replicas:
         self.leader_contents = cache(partial(control.dump, leader_url))
         self._relayed_digests = cache(partial(control.relayed_digests, leader_url))
         self._relayed_contents = cache(partial(control.relayed_dumps, leader_url))
-        # Cached, since each node that does not answer costs a timeout.
+        # Cached, since each request to an unreachable node costs a timeout.
         self._unreachable = dict(unreachable or {})
 
     def digest(self, known_url: str, url: str, bucket: int | None = None) -> Digest:
@@ -80,19 +80,19 @@ class Replicas:
 
 def lagging(positions: Positions) -> dict[str, str]:
     """Why followers are not at the leader's position, by their URL as the leader knows it."""
-    found: dict[str, str] = {}
+    reasons: dict[str, str] = {}
     for link in positions.links:
         if not link.is_connected:
-            found[link.url] = "is not connected to the leader" + (
+            reasons[link.url] = "is not connected to the leader" + (
                 f": {link.detail}" if link.detail else ""
             )
         elif link.is_learner:
-            found[link.url] = "started without its data, and is still catching up"
+            reasons[link.url] = "started without its data, and is still catching up"
         elif link.contiguous < positions.last_seq:
-            found[link.url] = (
+            reasons[link.url] = (
                 f"is behind the leader (position {link.contiguous:,} of {positions.last_seq:,})"
             )
-    return found
+    return reasons
 
 
 def check_parity(
@@ -108,24 +108,24 @@ def check_parity(
 ) -> Parity:
     """Wait until the connected followers have caught up, then compare contents.
 
-    Writes must have stopped. A follower that does not answer, or does not catch up, has the status
-    ``error``, and so have all if the leader does not answer.
+    Writes must have stopped. A follower that is unreachable or does not catch up has the status
+    ``error``. If the leader is unreachable, all followers have that status.
 
-    For ``follower_urls`` see `Cluster`. Followers that are known to be ``unreachable`` are not
-    asked, only the leader about them. For the other arguments see `wait_until_settled`.
+    For ``follower_urls`` see `Cluster`. Followers that are known to be ``unreachable`` are queried
+    only through the leader. For the other arguments see `wait_until_settled`.
     """
 
     def waiting_for() -> dict[str, int]:
         now = control.positions(leader_url)
         reasons = lagging(now)
-        found = {
+        backlog = {
             f"{link.url} {reasons[link.url]}": now.last_seq - link.contiguous
             for link in now.links
             if link.is_connected and link.url in reasons
         }
         if uncommitted := now.last_seq - now.stable_seq:
-            found[f"the leader has {count(uncommitted, 'uncommitted entry')}"] = uncommitted
-        return found
+            backlog[f"the leader has {count(uncommitted, 'uncommitted entry')}"] = uncommitted
+        return backlog
 
     try:
         wait_until_settled(
@@ -176,7 +176,7 @@ def _has_digests(replicas: Replicas) -> bool:
 def _compare_digests(replicas: Replicas, known_url: str, url: str) -> ReplicaParity:
     leader, follower = replicas.leader_digest(), replicas.digest(known_url, url)
     pairs = enumerate(zip_longest(leader.buckets, follower.buckets))
-    differing = [bucket for bucket, (one, other) in pairs if one != other]
+    differing = [bucket for bucket, (expected, actual) in pairs if expected != actual]
     if not differing:
         return ReplicaParity(url=url, status="match")
     if leader.max_seq != follower.max_seq:
@@ -199,10 +199,10 @@ def _find_keys(
     need_values = False
     for bucket in buckets:
         expected = replicas.leader_digest(bucket).versions
-        found = replicas.digest(known_url, url, bucket).versions
-        need_values |= expected == found
+        actual = replicas.digest(known_url, url, bucket).versions
+        need_values |= expected == actual
         leader |= expected
-        follower |= found
+        follower |= actual
     if need_values:
         leader = _with_values(leader, replicas.leader_contents())
         follower = _with_values(follower, replicas.contents(known_url, url))

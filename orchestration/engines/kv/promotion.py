@@ -24,8 +24,8 @@ class Member:
     """A node as the cluster's configuration names it.
 
     Attributes:
-        node_id: empty if the node did not answer when the cluster was made.
-        url: the one that the other nodes use. It may not work from here.
+        node_id: empty if the node was unreachable when the cluster was created.
+        url: the URL that the other nodes use. It may not work from here.
     """
 
     node_id: str
@@ -69,16 +69,17 @@ class ClusterView:
     """The cluster as seen from here.
 
     Attributes:
-        nodes: The nodes that answer, by URL.
-        silent: The URLs that do not answer, with the reason.
+        nodes: The reachable nodes, by URL.
+        silent: The unreachable URLs, each with the reason.
         inside: The silent URLs that probably work only between nodes, such as http://node1:8000.
-        leader: The node that takes writes; of several, the one with the newest epoch.
-        cut_off: That node instead, if it should be replaced: it is isolated, or most nodes that
-            answer have promised a newer epoch, or k > 0 and none of them has a channel to it.
-        led: Without a ``leader``: a node that has a channel to one all the same. That leader does
-            not answer here, or its epoch is not open yet. None if most nodes have no such channel.
-        candidate: The node to promote: the one with the newest base, and of several the one with
-            the most entries. Never ``cut_off`` or an isolated node.
+        leader: The node that accepts writes; if several do, the one with the newest epoch.
+        cut_off: Holds that node instead of ``leader`` if it should be replaced: it is isolated, or
+            most reachable nodes have promised a newer epoch, or k > 0 and none has a channel to it.
+        led: If there is no ``leader``, a node that still has a channel to one. That leader is
+            unreachable from here, or its epoch is not open yet. None if most nodes have no such
+            channel.
+        candidate: The node to promote: the one with the newest base, with ties broken by the number
+            of entries. Never ``cut_off`` or an isolated node.
     """
 
     nodes: Mapping[str, NodeStatus]
@@ -93,11 +94,11 @@ class ClusterView:
 def inspect(control: NodeClient, urls: Sequence[str]) -> ClusterView:
     """Ask the nodes at these URLs for their status, then the other members that they name.
 
-    A node that answers at two URLs, such as http://node1:8000 and http://localhost:8001, is in the
-    view once.
+    A node that responds at two URLs, such as http://node1:8000 and http://localhost:8001, appears
+    in the view once.
 
     Raises:
-        ClusterError: No node answers.
+        ClusterError: No node is reachable.
     """
 
     def ask(url: str) -> NodeStatus:
@@ -106,8 +107,8 @@ def inspect(control: NodeClient, urls: Sequence[str]) -> ClusterView:
     nodes: dict[str, NodeStatus] = {}
     silent: dict[str, str] = {}
     refused = ""
-    given = tuple(dict.fromkeys(url.rstrip("/") for url in urls))
-    waiting, is_first = list(given), True
+    seed_urls = tuple(dict.fromkeys(url.rstrip("/") for url in urls))
+    waiting, is_first = list(seed_urls), True
     while waiting:
         asked = [
             url for url in dict.fromkeys(waiting) if url not in silent and not _is_heard(url, nodes)
@@ -121,7 +122,7 @@ def inspect(control: NodeClient, urls: Sequence[str]) -> ClusterView:
             elif all(answer.incarnation != other.incarnation for other in nodes.values()):
                 nodes[url] = answer
                 waiting += [member.url for member in answer.members]
-        if is_first and not (nodes or refused):  # ask again: a busy machine may delay answers
+        if is_first and not (nodes or refused):  # retry, as a busy machine may delay responses
             waiting = list(silent)
             silent.clear()
         is_first = False
@@ -133,20 +134,20 @@ def inspect(control: NodeClient, urls: Sequence[str]) -> ClusterView:
                 f"of a running one. ({next(iter(silent.values()))})"
             )
         )
-    silent, inner = _unreachable(silent, nodes, given)
+    silent, inner = _unreachable(silent, nodes, seed_urls)
     if inner and is_on_cluster_network(control, next(iter(nodes))):
         inner = []
     return view_of(nodes, silent, inner)
 
 
 def _unreachable(
-    failures: Mapping[str, str], nodes: Mapping[str, NodeStatus], given: Sequence[str]
+    failures: Mapping[str, str], nodes: Mapping[str, NodeStatus], seed_urls: Sequence[str]
 ) -> tuple[dict[str, str], list[str]]:
     """Return one URL and reason per unreachable node, and the URLs that may be private."""
     silent = _once_each({url: why for url, why in failures.items() if not _is_heard(url, nodes)})
     members = {endpoint(member.url) for node in nodes.values() for member in node.members}
     outer = [url for url in silent if endpoint(url) not in members]
-    inner = [url for url in silent if endpoint(url) in members and url not in given]
+    inner = [url for url in silent if endpoint(url) in members and url not in seed_urls]
     if len(outer) == len(inner):
         # Each dead node is listed twice: by its published port, and by its URL between the nodes.
         return {url: why for url, why in silent.items() if url not in inner}, []
@@ -180,8 +181,8 @@ def is_on_cluster_network(control: NodeClient, url: str) -> bool:
 
 
 def _is_heard(url: str, nodes: Mapping[str, NodeStatus]) -> bool:
-    """Whether the node has answered, at this URL or another."""
-    members = [one for node in nodes.values() for one in node.members if one.url == url]
+    """Whether the node has responded, at this URL or another."""
+    members = [member for node in nodes.values() for member in node.members if member.url == url]
     return any(find(member, nodes) is not None for member in (Member("", url), *members))
 
 
@@ -192,7 +193,7 @@ def view_of(
     opened = max((n for n in nodes.values() if n.is_open), key=lambda n: n.epoch, default=None)
     cut_off = opened if opened is not None and _is_cut_off(opened, nodes) else None
     leader = opened if cut_off is None else None
-    # To promote a leader that is cut off changes nothing: it replies that it leads already.
+    # Promoting a partitioned leader has no effect: it replies that it is already the leader.
     able = [n for n in nodes.values() if n.base_epoch > 0 and n is not cut_off and not n.isolated]
     return ClusterView(
         nodes=nodes,
@@ -219,8 +220,8 @@ def _led(nodes: Mapping[str, NodeStatus], cut_off: NodeStatus | None) -> NodeSta
 def _is_cut_off(leader: NodeStatus, nodes: Mapping[str, NodeStatus]) -> bool:
     """Whether an open leader should be replaced: see `ClusterView.cut_off`.
 
-    If no other node with data answers, the leader may still have channels to followers that only we
-    cannot reach. So it is not replaced.
+    If no other node with data is reachable, the leader is not replaced, because it may still have
+    channels to followers that only this process cannot reach.
     """
     if leader.isolated:
         return True
@@ -231,23 +232,23 @@ def _is_cut_off(leader: NodeStatus, nodes: Mapping[str, NodeStatus]) -> bool:
 
 
 def has_channel(leader: NodeStatus, nodes: Mapping[str, NodeStatus]) -> bool:
-    """Whether a leader has a channel to any of the nodes that answer."""
+    """Whether a leader has a channel to any of the reachable nodes."""
     return any(node.is_led and node.epoch == leader.epoch for node in nodes.values())
 
 
 def find(member: Member, nodes: Mapping[str, NodeStatus]) -> NodeStatus | None:
-    """The status of a member; None if it did not answer.
+    """The status of a member; None if it is unreachable.
 
-    It may have answered at another URL, such as a published port. Then it is recognised by the
+    It may have responded at another URL, such as a published port. It is then recognized by the
     member URL that it reports, or by its name.
     """
     if member.url in nodes:
         return nodes[member.url]
     by_url = [node for node in nodes.values() if node.member_url == member.url]
     by_name = [node for node in nodes.values() if member.node_id and node.node_id == member.node_id]
-    for found in (by_url, by_name):
-        if len(found) == 1:
-            return found[0]
+    for matches in (by_url, by_name):
+        if len(matches) == 1:
+            return matches[0]
     return None
 
 
@@ -266,15 +267,15 @@ def name_of(url: str, nodes: Mapping[str, NodeStatus]) -> str:
 
 
 def read_status(url: str, body: Mapping[str, Any]) -> NodeStatus:
-    """Parse a node's answer.
+    """Parse a node's response.
 
     Raises:
-        RefusedError: It is no status.
+        RefusedError: The response is not a status.
     """
     try:
         # Nodes of the first version cannot be isolated, and do not report it.
-        known = {"isolated": False, **body, "url": url, "member_url": body["url"]}
-        return as_record(NodeStatus, known)
+        fields = {"isolated": False, **body, "url": url, "member_url": body["url"]}
+        return as_record(NodeStatus, fields)
     except UNREADABLE as error:
         raise RefusedError(
             f"{url} did not return the status of a node. Check whether another program is using "
@@ -298,11 +299,11 @@ class PromotionPreview:
     `PromotionOutlook` in ``kv_app/api/schemas.py`` explains the other fields.
 
     Attributes:
-        missing: Names of the nodes that do not answer, or have no data.
+        missing: Names of the nodes that are unreachable or have no data.
         others: How many voters would follow the new leader.
         next_quorum: The k with which the new epoch would begin.
-        unseen_leader: The URL of a leader that answers that node, but not us. Empty if a majority
-            answers us: then `ClusterView.led` shows whether that leader still has followers.
+        unseen_leader: The URL of a leader that this node can reach, but we cannot. Empty if we can
+            reach a majority, since `ClusterView.led` then shows whether that leader has followers.
     """
 
     reason: str
@@ -330,7 +331,7 @@ def preview(
     """Ask a node what its promotion would do; no node changes anything.
 
     Raises:
-        ClusterError: the node does not answer, or refuses to say.
+        ClusterError: The node is unreachable, or rejects the request.
     """
     if target is None:
         other = "" if view.cut_off is None else "other "
@@ -352,32 +353,32 @@ def preview(
 
 
 def _read_preview(body: Mapping[str, Any], view: ClusterView) -> PromotionPreview:
-    voters = [one["node_id"] for one in body["nodes"] if one["is_voter"]]
-    found = {
+    voters = [node["node_id"] for node in body["nodes"] if node["is_voter"]]
+    derived = {
         "missing": [name_of(url, view.nodes) for url in body["missing"]],
         "others": sum(name != body["leader"] for name in voters),
         "next_quorum": body["write_quorum"],
         "unseen_leader": _unseen_leader(body, view),
     }
-    return as_record(PromotionPreview, {**body, **found})
+    return as_record(PromotionPreview, {**body, **derived})
 
 
 def _unseen_leader(body: Mapping[str, Any], view: ClusterView) -> str:
     """See `PromotionPreview.unseen_leader`."""
     if len(view.nodes) >= body["majority"]:
         return ""
-    newest = max(one["epoch"] for one in body["nodes"])
-    for one in body["nodes"]:
-        is_seen = find(Member(one["node_id"], one["url"]), view.nodes) is not None
-        if one["is_leading"] and one["epoch"] == newest and not is_seen:
-            return one_line(one["url"])
+    newest = max(node["epoch"] for node in body["nodes"])
+    for node in body["nodes"]:
+        is_seen = find(Member(node["node_id"], node["url"]), view.nodes) is not None
+        if node["is_leading"] and node["epoch"] == newest and not is_seen:
+            return one_line(node["url"])
     return ""
 
 
 def promote(
     control: NodeClient, target: NodeStatus, quorum: int | None, *, force: bool
 ) -> dict[str, Any]:
-    """Promote a node and test it with a write; return its answer, and how long both took.
+    """Promote a node and test it with a write; return its response, and how long both took.
 
     ``first_write_ms`` is None if the write was not acknowledged. ``write_problem`` says why, or
     that the test key could not be deleted; else it is empty.
@@ -388,16 +389,16 @@ def promote(
     """
     began_s = time.perf_counter()
     try:
-        done = control.promote(target.url, write_quorum=quorum, force=force)
+        response = control.promote(target.url, write_quorum=quorum, force=force)
     except OutcomeUnknownError as error:
         raise OutcomeUnknownError(
             f"{_sentence(error)} {target.node_id} may still become the leader. Check with "
             f"quorumeter status --attach {target.url}"
         ) from error
     open_s = time.perf_counter()
-    written_s, problem = _write_once(control, target, str(done["epoch"]))
+    written_s, problem = _write_once(control, target, str(response["epoch"]))
     return {
-        **done,
+        **response,
         "open_ms": round(1000 * (open_s - began_s), 1),
         "first_write_ms": None if written_s is None else round(1000 * (written_s - began_s), 1),
         "write_problem": problem,
@@ -426,7 +427,7 @@ def _write_once(control: NodeClient, leader: NodeStatus, value: str) -> tuple[fl
 
 
 def _retry(write: Callable[[float], object]) -> None:
-    """Repeat a write until the leader takes it, for at most `WRITE_TIMEOUT_S`.
+    """Retry a write until the leader accepts it, for at most `WRITE_TIMEOUT_S`.
 
     Just after a promotion, fewer than k followers may be connected.
 

@@ -71,11 +71,11 @@ class ConnectionString(NamedTuple):
             if name.lower() not in _DISCOVERY_OPTIONS
         ]
         resolved = {name.lower(): value for name, value in resolved_options.items()}
-        given = {"tls" if name == "ssl" else name for name in self.options}
+        explicit = {"tls" if name == "ssl" else name for name in self.options}
         options += [
             (name, "true" if value is True else value)
             for name in _OPTIONS_FROM_DNS
-            if name.lower() not in given and (value := resolved.get(name.lower()))
+            if name.lower() not in explicit and (value := resolved.get(name.lower()))
         ]
         query = urlencode(options, safe="/,:$", quote_via=quote)
         return f"mongodb://{self.login}{hosts}/{self.database}{query and f'?{query}'}"

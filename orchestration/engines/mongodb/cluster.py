@@ -1,7 +1,7 @@
 """MongoDB: a local replica set, or an existing one.
 
-Clients say with each write how many members must have it, so no setting is changed. The members
-elect their primary. One that comes back with writes that the others lack rolls them back.
+Clients specify with each write how many members must acknowledge it, so no setting is changed. The
+members elect their primary. A member that rejoins with writes that the others lack rolls them back.
 """
 
 from __future__ import annotations
@@ -43,14 +43,14 @@ if TYPE_CHECKING:
     from orchestration.engines.spec import ClusterSpec
 
 DATABASE, COLLECTION = "quorumeter", "kv"
-# Our own writes wait for no secondary; by default they would for a majority.
+# Our own writes wait for no secondary. By default, they would wait for a majority.
 ALONE = {"writeConcern": {"w": 1}}
 UNAUTHORIZED = 13
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
 
 class MongoServers(BaseCluster):
-    """Commands for local and attached MongoDB."""
+    """Commands that local and existing MongoDB replica sets share."""
 
     secret: str
     connect_timeout_ms: ClassVar[int] = ANSWER_TIMEOUT_MS
@@ -62,28 +62,35 @@ class MongoServers(BaseCluster):
         weakref.finalize(self, close_all, self._clients)
 
     def positions(self) -> Positions:
-        """When the last write that each member has applied was made, in ms, by the primary."""
+        """The time in ms, by the primary's clock, of the last write applied by each member."""
         members = self._status(self.leader_url)["members"]
-        found = {one["name"]: _applied_ms(one) for one in members if one["stateStr"] != "ARBITER"}
-        (own,) = (one["name"] for one in members if one.get("self"))
-        leader = found.pop(own) or 0
-        return Positions(leader, tuple(FollowerPosition(*one) for one in found.items()))
+        applied_ms = {
+            member["name"]: _applied_ms(member)
+            for member in members
+            if member["stateStr"] != "ARBITER"
+        }
+        (own_name,) = (member["name"] for member in members if member.get("self"))
+        leader = applied_ms.pop(own_name) or 0
+        return Positions(leader, tuple(FollowerPosition(*pair) for pair in applied_ms.items()))
 
     def written(self) -> Written:
         """The writes to our collection since the primary started."""
         with self._client(self.leader_url) as client:
-            (found,) = client[DATABASE][COLLECTION].aggregate(
+            (stats,) = client[DATABASE][COLLECTION].aggregate(
                 [{"$collStats": {"latencyStats": {}}}]
             )
         start = self._ask(self.leader_url, {"hello": 1})["topologyVersion"]["processId"]
-        return Written(str(start), found["latencyStats"]["writes"]["ops"])
+        return Written(str(start), stats["latencyStats"]["writes"]["ops"])
 
     def check(self) -> None:
         self._ask(self.leader_url, {"ping": 1})
 
     def contents(self, url: str) -> Mapping[str, str]:
         with self._client(url) as client:
-            return {one["_id"]: one["value"] for one in client[DATABASE][COLLECTION].find()}
+            return {
+                document["_id"]: document["value"]
+                for document in client[DATABASE][COLLECTION].find()
+            }
 
     def make_place(self) -> None:
         self._ask(self.leader_url, {"create": COLLECTION, **ALONE}, DATABASE)
@@ -107,7 +114,7 @@ class MongoServers(BaseCluster):
                     )
                 yield self._clients[url]
         except RefusedError as error:
-            # A login while the member started can be lost.
+            # A login that was made during the member's startup can be lost.
             if getattr(error.__cause__, "code", None) == UNAUTHORIZED:
                 self._clients.pop(url).close()
             raise
@@ -116,8 +123,8 @@ class MongoServers(BaseCluster):
 def _applied_ms(member: Mapping[str, Any]) -> int | None:
     if member["state"] not in {PRIMARY, SECONDARY}:
         return None
-    at: datetime = member["lastAppliedWallTime"]
-    return round(1_000 * at.replace(tzinfo=UTC).timestamp())
+    applied_at: datetime = member["lastAppliedWallTime"]
+    return round(1_000 * applied_at.replace(tzinfo=UTC).timestamp())
 
 
 # --------------------------------------------------------------------------------------------------
@@ -126,16 +133,16 @@ def _applied_ms(member: Mapping[str, Any]) -> int | None:
 USER = "quorumeter"
 # Members log in to each other under this name, with the key as their password.
 SYSTEM_URL = "mongodb://__system@{address}/?authSource=local"
-HEARTBEATS = 5  # in one election timeout, as by default
+HEARTBEATS = 5  # per election timeout, as in the default configuration
 
 
 class MongoCluster(MongoServers, ElectingCluster):
-    """Members on this machine; the first one leads at first."""
+    """Members on this machine; the first member is the initial primary."""
 
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: (
         process.kill()  # a clean shutdown waits 15 s for clients
     )
-    connect_timeout_ms = 1_000  # a member that was killed must not hold up a look at the others
+    connect_timeout_ms = 1_000  # a killed member must not delay polling the others
 
     def launch(self, ports: Sequence[int]) -> None:
         self._key, self._is_set_up = secrets.token_hex(16), False
@@ -155,7 +162,7 @@ class MongoCluster(MongoServers, ElectingCluster):
                 "port": port,
                 "keyFile": key_file,
                 "oplogSize": 1_024,  # MB; by default a twentieth of the disk
-                "slowms": 60_000,  # else a busy member logs each write
+                "slowms": 60_000,  # otherwise a busy member logs every write
                 "wiredTigerCacheSizeGB": 0.25,
                 "setParameter": "enableLocalhostAuthBypass=false",
             }
@@ -164,24 +171,24 @@ class MongoCluster(MongoServers, ElectingCluster):
             self.spawn([self.program, *words, "--nounixsocket", "--quiet"], url)
 
     def is_ready(self) -> bool:
-        """Whether the primary sees all others follow, and they have applied a write of its term."""
+        """Whether the primary sees all others as secondaries that have a write from its term."""
         if not self._is_set_up and not self._set_up():
             return False
-        found = {node.url: self._status(node.url) for node in self.nodes}
-        leaders = [url for url, status in found.items() if status["myState"] == PRIMARY]
+        statuses = {node.url: self._status(node.url) for node in self.nodes}
+        leaders = [url for url, status in statuses.items() if status["myState"] == PRIMARY]
         if len(leaders) != 1:
             return False
         self.lead(leaders[0])
-        primary = found.pop(self.leader_url)
+        primary = statuses.pop(self.leader_url)
         wanted = SECONDARY, primary["term"]
-        known = sum(one["state"] == SECONDARY for one in primary["members"])
-        return known == len(found) and all(
-            (one["myState"], one["optimes"]["appliedOpTime"]["t"]) == wanted
-            for one in found.values()
+        secondaries = sum(member["state"] == SECONDARY for member in primary["members"])
+        return secondaries == len(statuses) and all(
+            (status["myState"], status["optimes"]["appliedOpTime"]["t"]) == wanted
+            for status in statuses.values()
         )
 
     def _set_up(self) -> bool:
-        """Take the next step to a replica set with our user; returns whether it was the last."""
+        """Run the next step of creating the replica set and our user; return whether it is done."""
         addresses = [urlsplit(node.url).netloc.partition("@")[2] for node in self.nodes]
         urls = [SYSTEM_URL.format(address=address) for address in addresses]
         hellos = []
@@ -192,7 +199,7 @@ class MongoCluster(MongoServers, ElectingCluster):
             self._ask(urls[0], {"replSetInitiate": self._config(addresses)})
         elif not hellos[0]["isWritablePrimary"]:
             self._ask(urls[0], {"replSetStepUp": 1})  # without waiting for the election timeout
-        elif all(one["secondary"] for one in hellos[1:]):
+        elif all(hello["secondary"] for hello in hellos[1:]):
             everywhere = {"writeConcern": {"w": len(urls)}}
             self._ask(urls[0], {"create": COLLECTION}, DATABASE)
             self._ask(
@@ -211,7 +218,7 @@ class MongoCluster(MongoServers, ElectingCluster):
         settings = {
             "electionTimeoutMillis": timeout_ms,
             "heartbeatIntervalMillis": timeout_ms // HEARTBEATS,
-            "chainingAllowed": False,  # else a secondary may copy from another, over two links
+            "chainingAllowed": False,  # a secondary must not replicate from another, over two links
         }
         return {"_id": DATABASE, "members": members, "settings": settings}
 
@@ -219,7 +226,7 @@ class MongoCluster(MongoServers, ElectingCluster):
         return bool(self._ask(url, {"hello": 1})["isWritablePrimary"])
 
     def set_quorum(self, k: int) -> None:
-        """Find the primary, too. With a member down, the others may be unable to elect one."""
+        """Also find the primary. With a member down, the others may be unable to elect one."""
         super().set_quorum(k)
         urls = [self.leader_url, *(node.url for node in self.nodes)]
         wait_until(lambda: self.is_degraded() or self.has_leader(urls), "there is no primary")
@@ -233,7 +240,9 @@ class MongoCluster(MongoServers, ElectingCluster):
     def positions(self) -> Positions:
         names = dict(zip(self._hosts, (node.node_id for node in self.nodes), strict=True))
         leader, followers = super().positions()
-        return Positions(leader, tuple(one._replace(name=names[one.name]) for one in followers))
+        return Positions(
+            leader, tuple(follower._replace(name=names[follower.name]) for follower in followers)
+        )
 
     def stop(self) -> None:
         close_all(self._clients)
@@ -281,16 +290,22 @@ class AttachedMongo(MongoServers, AttachedCluster):
             return bool(client[DATABASE].list_collection_names())
 
     def remove_place(self) -> None:
-        """Remove our collection; the database is gone with its last one."""
+        """Drop our collection. A database disappears with its last collection."""
         self._ask(self.leader_url, {"drop": COLLECTION, **ALONE}, DATABASE)
 
     def examine(self) -> None:
-        asked = {"connectionStatus": 1, "showPrivileges": True}
-        user = self._ask(self.leader_url, asked)["authInfo"]
+        command = {"connectionStatus": 1, "showPrivileges": True}
+        user = self._ask(self.leader_url, command)["authInfo"]
         ours = [{"db": name, "collection": ""} for name in (DATABASE, "")] + [{"anyResource": True}]
-        rights = [one for one in user["authenticatedUserPrivileges"] if one["resource"] in ours]
-        # Without a user `quorum` was refused already, unless the deployment has no logins at all.
-        if user["authenticatedUsers"] and ACTIONS.difference(*(one["actions"] for one in rights)):
+        privileges = [
+            privilege
+            for privilege in user["authenticatedUserPrivileges"]
+            if privilege["resource"] in ours
+        ]
+        # Without a user, `quorum` has already failed, unless authentication is disabled.
+        if user["authenticatedUsers"] and ACTIONS.difference(
+            *(privilege["actions"] for privilege in privileges)
+        ):
             raise ClusterError(
                 f"Cannot measure {self.leader_url}: the user lacks privileges on the database "
                 f"{DATABASE}. Grant it the role readWrite on {DATABASE}."
@@ -347,7 +362,9 @@ class AttachedMongo(MongoServers, AttachedCluster):
 
     def positions(self) -> Positions:
         (leader, followers), counted = super().positions(), self.counted()
-        return Positions(leader, tuple(one for one in followers if one.name in counted))
+        return Positions(
+            leader, tuple(follower for follower in followers if follower.name in counted)
+        )
 
     def why_fixed(self) -> str:
         return "the URL specifies w=majority"

@@ -1,6 +1,6 @@
 """MySQL and MariaDB, with semi-synchronous replication.
 
-`queries`, `local` and `attached` have what the two share; `mysql` and `mariadb` have the rest.
+`queries`, `local` and `attached` contain the shared code, and `mysql` and `mariadb` the rest.
 """
 
 import re

@@ -77,11 +77,11 @@ def resolve(address: str) -> Address:
         UsageError: The file cannot be read, or the options are incomplete.
     """
     try:
-        given = parse_url(address)
-        path = _option_file(given)
+        explicit = parse_url(address)
+        path = _option_file(explicit)
         lines = _read_group(path) if path else {}
         from_file = _options_in(lines, path)
-        options = given.over(from_file)
+        options = explicit.over(from_file)
         if not options.user:
             options = replace(options, user=getpass.getuser() if options.socket else USER)
         servers = _servers(options)
@@ -100,12 +100,12 @@ def resolve(address: str) -> Address:
 def resolve_replica(url: str, primary: Address) -> Server:
     """Return a replica, which has the primary's user and TLS options unless it names its own."""
     try:
-        given = parse_url(url)
-        default_mode = max(given.default_mode, primary.options.default_mode)
-        servers = _servers(replace(given.over(primary.options), default_mode=default_mode))
+        explicit = parse_url(url)
+        default_mode = max(explicit.default_mode, primary.options.default_mode)
+        servers = _servers(replace(explicit.over(primary.options), default_mode=default_mode))
     except ValueError as problem:
         raise UsageError(f"--follower: {problem}.") from None
-    if given.option_file or not (given.socket or len(given.hosts) == 1):
+    if explicit.option_file or not (explicit.socket or len(explicit.hosts) == 1):
         raise UsageError(
             "--follower must name one server, and no option file. Repeat it for each replica."
         )
@@ -132,9 +132,9 @@ def _path(text: str) -> Path:
     return Path(os.path.expanduser(text)).absolute()  # noqa: PTH111 - Path's raises without a home
 
 
-def _option_file(given: Options) -> Path | None:
-    if given.option_file is not None:
-        return _path(given.option_file) if given.option_file else None
+def _option_file(explicit: Options) -> Path | None:
+    if explicit.option_file is not None:
+        return _path(explicit.option_file) if explicit.option_file else None
     return path if os.path.isfile(path := _path(OPTION_FILE)) else None  # noqa: PTH113 - never raises
 
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 # What a run does to its table. There is no table of this name, so that these statements only fail,
-# and the error says whether the user lacks the right.
+# and the error says whether the user lacks the privilege.
 STATEMENTS = (
     "DROP TABLE quorumeter.{0}",
     "SELECT 1 FROM quorumeter.{0}",
@@ -97,8 +97,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     @property
     def follower_urls(self) -> Mapping[str, str]:
-        given = self.location.follower_urls
-        urls = [url_of(resolve_replica(url, self._address), url) for url in given]
+        addresses = self.location.follower_urls
+        urls = [url_of(resolve_replica(url, self._address), url) for url in addresses]
         return {url: url for url in urls}
 
     def _describe_connection(self) -> list[str]:
@@ -242,7 +242,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         return "fsync" if has_all and {*source, *replicas} == {1} else "memory"
 
     def _last_logged(self) -> str | None:
-        """Return the GTID of this session's last transaction; None if the server does not tell."""
+        """Return the GTID of this session's last transaction; None if none is reported."""
         return None
 
     def _version(self) -> str:
@@ -253,7 +253,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         return {name: int(self._ask(self.leader_url, f"SELECT @@{name}")[0][0]) for name in names}
 
     def _is_denied(self, statement: str) -> bool:
-        """Whether the user lacks the right; other failures do not count."""
+        """Whether the user lacks the privilege; other failures do not count."""
         try:
             self._ask(self.leader_url, statement)
         except ClusterError as problem:

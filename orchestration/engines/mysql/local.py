@@ -91,10 +91,10 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         """Return the server options that only this engine has."""
 
     def rejoin(self, index: int) -> None:
-        """Start an empty server in place of one that has ended; `is_ready` has it follow.
+        """Start an empty server in place of a stopped one; `is_ready` starts its replication.
 
-        With its own data a former primary could not follow: it may have writes that no other has.
-        Its clients have to leave before it gets the table, since it would take their writes.
+        A former primary cannot reuse its data, as it may have writes that no other server has.
+        Its clients must disconnect before it gets the table, since it would accept their writes.
         """
         url = self.nodes[index].url
         self._forget(url)
@@ -143,12 +143,12 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)
         quorum, stop = self.quorum(), f"STOP {self.replica}"
-        # By "most-applied" all threads stop, and what a replica has only received is lost.
+        # With "most-applied", all threads stop, and received but unapplied writes are lost.
         thread = "" if rule == "most-applied" else "IO_THREAD"
         answering = self._replica_positions(rule)
         choose(rule, answering, quorum, "replica")  # or raise an error
-        # A replica that has received more than the new primary could not follow it: so all stop,
-        # at the same time, since each waits for a second if the old primary is frozen.
+        # A replica that has received more than the new primary could not follow it. Stop them all
+        # concurrently, since each takes a second if the old primary is frozen.
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda url: self._ask(url, f"{stop} {thread}"), answering))
         chosen = choose(rule, positions := self._replica_positions(rule), quorum, "replica")
@@ -169,7 +169,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         return promoted(chosen, positions, quorum)
 
     def _replica_positions(self, rule: str) -> dict[str, int]:
-        """The position of each replica that answers and has a primary, by URL."""
+        """The position of each reachable replica that has a primary, by URL."""
         positions = {}
         for url in self.follower_urls:
             with suppress(ClusterError):

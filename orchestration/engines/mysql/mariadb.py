@@ -66,7 +66,7 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
 
     def _copy_data(self, url: str) -> None:
         self._dump_and_load(url, "mariadb-dump", "mariadb", "--master-data", "--gtid")
-        # Else, as the next primary, it would take a replica at this position for one that diverged.
+        # Otherwise, once promoted, it would treat a replica at this position as diverged.
         ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
         self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)
 
@@ -77,7 +77,7 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
 
 class AttachedMariadb(MariadbQueries, AttachedSemiSync):
     def why_fixed(self) -> str:
-        """Tested by listing the replicas, which takes the same right as changing k."""
+        """Tested by listing the replicas, which requires the same privilege as changing k."""
         may_not = (
             "the user lacks the privilege to change it (GRANT REPLICATION MASTER ADMIN ON *.*)"
         )

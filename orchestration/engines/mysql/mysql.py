@@ -1,7 +1,7 @@
 """What is specific to MySQL: a commit waits for k replicas, and GTIDs are sets.
 
-Version 8.0.22 brought the words source and replica into statements, and 8.0.26 a plugin that has
-them in its variables. A deployment may have the older words in either.
+Version 8.0.22 introduced the terms source and replica in statements, and 8.0.26 added a plugin that
+uses them in its variables. A deployment may use the older terms in either.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class MysqlQueries(SemiSyncQueries):
 # --------------------------------------------------------------------------------------------------
 # MySQL on this machine.
 
-# Each server executes this, so it is not replicated. One statement a line.
+# Each server executes this, so it is not replicated. One statement per line.
 ACCOUNTS = """SET sql_log_bin = 0;
 DROP USER root@localhost;
 CREATE USER {user}@'{host}' IDENTIFIED BY '{secret}';
@@ -90,7 +90,7 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
         self.run(
             self.program, "--no-defaults", "--initialize-insecure", f"--datadir={folder}", *small
         )
-        (folder / "auto.cnf").unlink()  # each server draws its own UUID
+        (folder / "auto.cnf").unlink()  # each server generates its own UUID
 
     def _copy_data(self, url: str) -> None:
         self._dump_and_load(url, "mysqldump", "mysql", "--set-gtid-purged=ON")
@@ -120,7 +120,7 @@ class AttachedMysql(MysqlQueries, AttachedSemiSync):
     settings_of_k = 2
 
     def why_fixed(self) -> str:
-        """Tested with a value that the variable does not take: the right is checked first."""
+        """Tested with an invalid value, because the server checks the privilege first."""
         (switch,) = self._settings_for(0)
         may_not = (
             "the user lacks the privilege to change it (GRANT SYSTEM_VARIABLES_ADMIN ON *.*, or "

@@ -89,7 +89,7 @@ class SemiSyncQueries(BaseCluster):
         return Written(self.leader_url, sum(int(status[name]) for name in WRITES))
 
     def unconfirmed(self) -> int:
-        """How many commits too few replicas acknowledged since the start."""
+        """The number of commits since startup that too few replicas acknowledged."""
         return int(self._semi_sync()["no_tx"])
 
     def check(self) -> None:
@@ -101,7 +101,7 @@ class SemiSyncQueries(BaseCluster):
         return Positions(self.position(self.leader_url) or 0, tuple(followers))
 
     def position(self, url: str) -> int | None:
-        """How far a server has come; None if it does not answer."""
+        """A server's replication position; None if it is unreachable."""
         with suppress(ClusterError):
             return self._applied(url)
         return None
@@ -141,7 +141,7 @@ class SemiSyncQueries(BaseCluster):
         return dict(self._ask(self.leader_url, "SHOW GLOBAL STATUS LIKE %s", pattern))
 
     def _ask(self, url: str, query: str, *values: object) -> list[tuple[Any, ...]]:
-        """Rows of a query; ClusterError if the server does not answer."""
+        """Return the rows of a query, or raise `ClusterError`."""
         return [tuple(row.values()) for row in self._ask_by_name(url, query, *values)]
 
     def _ask_by_name(self, url: str, query: str, *values: object) -> list[dict[str, Any]]:
@@ -160,7 +160,7 @@ class SemiSyncQueries(BaseCluster):
             with self._connections[url].cursor(pymysql.cursors.DictCursor) as cursor:
                 cursor.execute(query, values or None)
                 return list(cursor.fetchall())
-        except RuntimeError as problem:  # MySQL's login needs a package that pymysql does not bring
+        except RuntimeError as problem:  # MySQL's login needs an optional package of pymysql
             raise ClusterError(
                 f"Logging in to {url} requires another Python package. Install it with: "
                 f"{command_to_install(self.engine.library)}"
@@ -188,5 +188,5 @@ class SemiSyncQueries(BaseCluster):
 
     def _forget(self, url: str) -> None:
         if connection := self._connections.pop(url, None):
-            with suppress(Exception):  # pymysql raises an error if it is closed already
+            with suppress(Exception):  # pymysql raises an error if it is already closed
                 connection.close()

@@ -1,7 +1,7 @@
-"""NATS JetStream on this machine: servers that all have a replica of one stream.
+"""A local NATS JetStream cluster, in which every server has a replica of one stream.
 
 The stream keeps the last message of each subject, as a key-value store does. A write is
-acknowledged by a majority of the replicas: so a sweep varies their number, not the write quorum.
+acknowledged by a majority of the replicas, so a sweep varies their number, not the write quorum.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 ANSWER_TIMEOUT_S = 5.0
 ELECTION_POLL_S = 0.25
-# Requests before we read the replies: a server closes connections that read too slowly.
+# Requests sent before the replies are read. A server closes connections that read too slowly.
 ASKED_AT_ONCE = 500
 STREAM = "quorumeter"
 API = "$JS.API"
@@ -38,14 +38,14 @@ server_name: {name}
 listen: "{host}:{port}"
 jetstream {{ store_dir: {folder}{sync_interval} }}
 """
-# Left out for a single server, which would wait for others.
+# Omitted for a single server, which would otherwise wait for peers.
 CLUSTER = """
 cluster {{ name: quorumeter, listen: "{host}:{port}", advertise: "{address}", routes: {routes} }}
 """
 
 
 class NatsCluster(ElectingCluster):
-    """Servers on this machine; the leader is the one that leads the stream."""
+    """Servers on this machine; the leader is the stream's leader."""
 
     def launch(self, ports: Sequence[int]) -> None:
         routes = free_ports(len(ports))
@@ -60,9 +60,9 @@ class NatsCluster(ElectingCluster):
                 sync_interval=SYNC_INTERVAL[self.spec.ack],
             )
             if len(ports) > 1:
-                urls = json.dumps([f"nats://{each}" for each in addresses])
-                own = addresses[index]
-                config += CLUSTER.format(host=HOST, port=route, address=own, routes=urls)
+                urls = json.dumps([f"nats://{address}" for address in addresses])
+                advertised = addresses[index]
+                config += CLUSTER.format(host=HOST, port=route, address=advertised, routes=urls)
             path = self.home / f"{name}.conf"
             path.write_text(config, encoding="utf-8")
             self.spawn([self.program, "--config", path], f"nats://{HOST}:{port}")
@@ -77,18 +77,18 @@ class NatsCluster(ElectingCluster):
             "num_replicas": self.spec.followers + 1,
             "allow_direct": True,
         }
-        # To create a stream again with the same settings changes nothing.
+        # Creating a stream again with the same settings has no effect.
         self._ask(url, f"{API}.STREAM.CREATE.{STREAM}", settings)
         return self._has_leader()
 
     def leads(self, url: str) -> bool:
-        """Ask with a short timeout: during an election no server answers."""
+        """Use a short timeout, because no server responds during an election."""
         (answer,) = _ask_all(url, [(f"{API}.STREAM.INFO.{STREAM}", b"")], ELECTION_POLL_S)
         names = {node.url: node.node_id for node in self.nodes}
         return bool((json.loads(answer).get("cluster") or {}).get("leader") == names[url])
 
     def set_quorum(self, k: int) -> None:
-        """Look for the leader again: the servers elect it."""
+        """Also find the current leader, because the servers may have elected a new one."""
         super().set_quorum(k)
         if not self._has_leader():
             raise ClusterError(
@@ -106,14 +106,15 @@ class NatsCluster(ElectingCluster):
         replicas = (info.get("cluster") or {}).get("replicas") or ()
         followers = [
             FollowerPosition(
-                one["name"], None if one.get("offline") else last - int(one.get("lag", 0))
+                replica["name"],
+                None if replica.get("offline") else last - int(replica.get("lag", 0)),
             )
-            for one in replicas
+            for replica in replicas
         ]
         return Positions(last, tuple(followers))
 
     def written(self) -> Written:
-        """The last sequence number, which every write raises by one."""
+        """The last sequence number, which every write increments."""
         info = self._info()
         return Written(info["created"], int(info["state"]["last_seq"]))
 
@@ -127,18 +128,22 @@ class NatsCluster(ElectingCluster):
         """
         subjects: list[str] = []
         while True:  # an answer has at most 100,000 subjects
-            asked = {"subjects_filter": f"{STREAM}.>", "offset": len(subjects)}
-            info = self._ask(self.leader_url, f"{API}.STREAM.INFO.{STREAM}", asked)
+            query = {"subjects_filter": f"{STREAM}.>", "offset": len(subjects)}
+            info = self._ask(self.leader_url, f"{API}.STREAM.INFO.{STREAM}", query)
             subjects += (page := info["state"].get("subjects") or ())
             if not page or len(subjects) >= info.get("total", 0):
                 break
         if url == self.leader_url:
             request = f"{API}.STREAM.MSG.GET.{STREAM}"
-            asks = [(request, json.dumps({"last_by_subj": one}).encode()) for one in subjects]
-            messages = [json.loads(one).get("message", {}) for one in _ask_all(url, asks)]
-            values = [b64decode(one.get("data", "")) for one in messages]
+            requests = [
+                (request, json.dumps({"last_by_subj": subject}).encode()) for subject in subjects
+            ]
+            messages = [json.loads(reply).get("message", {}) for reply in _ask_all(url, requests)]
+            values = [b64decode(message.get("data", "")) for message in messages]
         else:
-            values = _ask_all(url, [(f"{API}.DIRECT.GET.{STREAM}.{one}", b"") for one in subjects])
+            values = _ask_all(
+                url, [(f"{API}.DIRECT.GET.{STREAM}.{subject}", b"") for subject in subjects]
+            )
         return {
             key_of(subject): value.decode(errors="replace")
             for subject, value in zip(subjects, values, strict=True)
@@ -146,14 +151,14 @@ class NatsCluster(ElectingCluster):
 
     def _has_leader(self) -> bool:
         """Note the stream's leader; return whether there is one and all replicas are up to date."""
-        found = self._info().get("cluster") or {}
+        cluster = self._info().get("cluster") or {}
         if not self.spec.followers:
             return True
         names = {node.node_id: node.url for node in self.nodes}
-        if found.get("leader") not in names:
+        if cluster.get("leader") not in names:
             return False
-        self.lead(names[found["leader"]])
-        return all(one.get("current") for one in found.get("replicas", ()))
+        self.lead(names[cluster["leader"]])
+        return all(replica.get("current") for replica in cluster.get("replicas", ()))
 
     def _info(self) -> dict[str, Any]:
         return self._ask(self.leader_url, f"{API}.STREAM.INFO.{STREAM}")
@@ -164,14 +169,14 @@ class NatsCluster(ElectingCluster):
         self.refuse_if_frozen(url)
         body = b"" if document is None else json.dumps(document).encode()
         (answer,) = _ask_all(url, [(subject, body)])
-        found: dict[str, Any] = json.loads(answer)
-        if error := found.get("error"):
+        response: dict[str, Any] = json.loads(answer)
+        if error := response.get("error"):
             raise RefusedError(f"{url} rejected {subject}: {error.get('description')}")
-        return found
+        return response
 
 
 def key_of(subject: str) -> str:
-    """The key that the load's client has encoded in a subject."""
+    """The key that the load driver has encoded in a subject."""
     return urlsafe_b64decode(subject.rpartition(".")[2] + "==").decode(errors="replace")
 
 
@@ -179,11 +184,11 @@ def _ask_all(
     url: str, questions: Sequence[tuple[str, bytes]], timeout_s: float = ANSWER_TIMEOUT_S
 ) -> list[bytes]:
     """The server's reply to each request; ClusterError if one is missing."""
-    at = urlsplit(url)
-    found: dict[int, bytes] = {}
+    parts = urlsplit(url)
+    replies: dict[int, bytes] = {}
     try:
         with (
-            socket.create_connection((at.hostname, at.port), timeout_s) as connection,
+            socket.create_connection((parts.hostname, parts.port), timeout_s) as connection,
             connection.makefile("rb") as answers,
         ):
             connection.sendall(b'CONNECT {"verbose":false,"headers":true}\r\nSUB _INBOX.q.* 1\r\n')
@@ -194,14 +199,14 @@ def _ask_all(
                     for number, (subject, body) in enumerate(batch, first)
                 ]
                 connection.sendall(b"".join(lines))
-                while len(found) < first + len(batch):
+                while len(replies) < first + len(batch):
                     number, reply = _read_reply(answers)
-                    found[number] = reply
+                    replies[number] = reply
     except OSError as problem:
         raise ClusterError(f"The connection to {url} failed: {problem}") from problem
     except ValueError as problem:
         raise RefusedError(f"{url} reported an error: {problem}") from problem
-    return [found[number] for number in range(len(questions))]
+    return [replies[number] for number in range(len(questions))]
 
 
 def _read_reply(answers: BinaryIO) -> tuple[int, bytes]:
@@ -214,7 +219,7 @@ def _read_reply(answers: BinaryIO) -> tuple[int, bytes]:
             raise ValueError(b" ".join(words[1:]).decode())
         if words[0] in {b"MSG", b"HMSG"}:
             data = answers.read(int(words[-1]) + 2)[:-2]
-            # Data of an HMSG begin with headers.
+            # The payload of an HMSG begins with headers.
             body = data[int(words[-2]) :] if words[0] == b"HMSG" else data
             return int(words[1].rpartition(b".")[2]), body
 

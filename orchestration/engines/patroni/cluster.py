@@ -1,6 +1,6 @@
-"""PostgreSQL on this machine, with a Patroni beside each server, and one etcd for all.
+"""Local PostgreSQL servers, each managed by a Patroni agent, with one etcd for all of them.
 
-Patroni starts the servers, writes ``synchronous_standby_names``, notices a lost primary, and
+Patroni starts the servers, writes ``synchronous_standby_names``, detects a primary failure, and
 promotes a standby. k=0 is ``synchronous_mode: off``; any other k is ``synchronous_node_count``.
 """
 
@@ -48,15 +48,15 @@ if TYPE_CHECKING:
     from orchestration.engines.spec import ClusterSpec
     from orchestration.engines.status import ClusterInfo
 
-# The shortest times that Patroni allows, in s; it comes with 30, 10, 10 and 300. With the last one
-# above 0 it would start a crashed primary again, and promote no standby.
+# The shortest times that Patroni allows, in seconds; its defaults are 30, 10, 10 and 300. With
+# primary_start_timeout above 0, it would restart a crashed primary instead of promoting a standby.
 TIMES = {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "primary_start_timeout": 0}
 ANSWER_TIMEOUT_S = 5.0
 SYNCHRONOUS = {"sync_standby", "quorum_standby"}  # roles of members
 
 
 class PatroniCluster(PostgresServers, ElectingCluster):
-    """Each node is a Patroni and its server; the first one leads at first."""
+    """Each node is a Patroni agent and its server; the first node is the initial primary."""
 
     refuses_root = True
     unset = ("PATRONI", "ETCD_")
@@ -77,7 +77,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
             self.spawn([*self._script, path], url, None, **self._variables)
 
     def _start_etcd(self) -> str:
-        """Start etcd, and return where members reach it."""
+        """Start etcd, and return the address at which members reach it."""
         port, peer_port = free_ports(2)
         peers = {"etcd": f"http://{HOST}:{peer_port}"}
         options = etcd.options_of(self.home / "etcd", port, peer_port, peers)
@@ -128,7 +128,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
                     f"host {to} all {HOST}/32 scram-sha-256" for to in ("all", "replication")
                 ],
                 "basebackup": [{"checkpoint": "fast"}, "no-sync"],
-                # An old primary may have writes that no other has: then it gets a new copy.
+                # A former primary may have writes that no other server has, and needs a new copy.
                 "remove_data_directory_on_diverged_timelines": True,
             },
             "tags": {"sync_priority": self.spec.followers + 1 - index},
@@ -150,9 +150,9 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         return not self._ask(url, "SELECT pg_is_in_recovery()")[0][0]
 
     def is_ready(self) -> bool:
-        """Whether all standbys stream from the primary, and both Patroni and commits know of k."""
+        """Whether all standbys stream from the primary, and Patroni and the primary both use k."""
         members = self._api("GET", "cluster")["members"]
-        leaders = [one["name"] for one in members if one["role"] == "leader"]
+        leaders = [member["name"] for member in members if member["role"] == "leader"]
         if not leaders:
             return False
         self.lead(self.nodes[self.index_of(leaders[0])].url)
@@ -164,8 +164,8 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         is_quorum = runbook.parameters(self.policy(self._k))["synchronous_mode"] == "quorum"
         counting = followers if is_quorum else self._k
         return (
-            sum(one["state"] == "streaming" for one in members) == followers
-            and sum(one["role"] in SYNCHRONOUS for one in members) == counting
+            sum(member["state"] == "streaming" for member in members) == followers
+            and sum(member["role"] in SYNCHRONOUS for member in members) == counting
             and quorum_of(self._ask(self.leader_url, f"SHOW {SETTING}")[0][0]) == self._k
         )
 
@@ -182,11 +182,11 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         return min(self._k, self.healthy_followers()) <= quorum_of(setting) <= self._k
 
     def info(self) -> ClusterInfo:
-        found = super().info()
-        return found._replace(version=f"{found.version}, postgres {version_of(self._server)}")
+        info = super().info()
+        return info._replace(version=f"{info.version}, postgres {version_of(self._server)}")
 
     def stop(self) -> None:
-        """End the agents first, which would start their servers again."""
+        """Stop the agents first, because they would restart their servers."""
         close_all(self._connections)
         for node in self.nodes:
             if node.process is not None and (agent := processes.find(node.process)) is not None:
@@ -202,7 +202,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         super().stop()
 
     def _api(self, method: str, path: str, document: object = None) -> dict[str, Any]:
-        """Call the Patroni that leads, as far as we know."""
+        """Call the REST API of the last known leader."""
         url = f"http://{HOST}:{self._api_ports[self._leader]}/{path}"
         return self._call(method, url, document, auth=(USER, self.secret))
 

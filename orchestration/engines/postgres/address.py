@@ -54,16 +54,18 @@ def parse(address: str, option: str) -> str:
         if POSTGRES.missing_client():  # a command that never connects works without it
             return address
     try:
-        given = _parameters_of(address)
-        check_parameters(urlencode(given), POSTGRES.url_parameters or {}, POSTGRES.name, option)
+        explicit = _parameters_of(address)
+        check_parameters(urlencode(explicit), POSTGRES.url_parameters or {}, POSTGRES.name, option)
         # A name such as service=shop can mean another cluster tomorrow, so the hosts are stored.
-        parameters = given if _names_hosts(given) else given | _identity(_with_defaults(given))
+        parameters = (
+            explicit if _names_hosts(explicit) else explicit | _identity(_with_defaults(explicit))
+        )
         _split(parameters)
     except ValueError as problem:
         raise UsageError(f"{option} cannot be used: {problem}.") from None
     # Otherwise successive connections could go to different servers behind one name.
     parameters = {name: text for name, text in parameters.items() if name != "load_balance_hosts"}
-    return address if scheme_of(address) and parameters == given else _url_of(parameters)
+    return address if scheme_of(address) and parameters == explicit else _url_of(parameters)
 
 
 def server_urls(address: str, *, of_standbys: bool = False) -> list[str]:
@@ -75,15 +77,15 @@ def server_urls(address: str, *, of_standbys: bool = False) -> list[str]:
         ClusterError: libpq does not accept the address.
     """
     try:
-        given = _parameters_of(address)
-        effective = _with_defaults(given)
+        explicit = _parameters_of(address)
+        effective = _with_defaults(explicit)
         servers = _split(effective)
-        is_complete = _names_hosts(given) and servers == _split(given)
+        is_complete = _names_hosts(explicit) and servers == _split(explicit)
     except ValueError as problem:
         raise ClusterError(f"The address of the cluster cannot be used: {problem}.") from None
     if is_complete and len(servers) == 1:
         return [address]
-    shared = given | _identity(effective)
+    shared = explicit | _identity(effective)
     accepted = ("any",) if of_standbys else _ACCEPT_PRIMARY
     if effective.get("target_session_attrs", "any") not in accepted:
         shared["target_session_attrs"] = "any"
@@ -144,7 +146,7 @@ def _parameters_of(address: str) -> Parameters:
     return {name: str(value) for name, value in parameters.items()}
 
 
-def _with_defaults(given: Parameters) -> Parameters:
+def _with_defaults(explicit: Parameters) -> Parameters:
     """Return the parameters in effect, including those of a service file and of PG* variables.
 
     libpq has no function for this. It fills in the defaults at the start of a connection attempt,
@@ -154,7 +156,7 @@ def _with_defaults(given: Parameters) -> Parameters:
 
     def attempt(name: str) -> Parameters:
         # With a password of its own, the attempt does not read the user's.
-        query = _query_of(given | {name: "invalid", "password": "unused"})
+        query = _query_of(explicit | {name: "invalid", "password": "unused"})
         connection = pq.PGconn.connect_start(f"postgresql://{query}".encode())
         try:
             values = {

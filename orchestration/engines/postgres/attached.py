@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 
 ROLE = "SELECT pg_is_in_recovery(), extract(epoch FROM pg_postmaster_start_time())"
 PARALLEL_CONNECTIONS = 16
-# SQL conditions under which a server cannot be measured, each with the reason and what to do; the
-# first ones also if it is only read.
+# SQL conditions under which a server cannot be measured, each with the reason and what to do.
+# NOT_READABLE also applies if the server is only read.
 NOT_READABLE = {
     "pg_is_in_recovery()": "it is a standby. Use the URL of its primary",
     "pg_backend_pid() <> {pid}": "it is a connection pooler. Use the URL of the server itself",
@@ -113,7 +113,7 @@ AUTO_FILE = "postgresql.auto.conf"
 SET_TIMEOUT_S = 5.0
 # Our own statements wait for no standby, and for a lock 3 s at most.
 SHORT_WAITS = "SET synchronous_commit = local; SET lock_timeout = '3s'"
-# A commit that waits for a standby goes on without its client, and keeps the table locked.
+# A commit that waits for a standby outlives its client, and keeps the table locked.
 # Only writers take this lock; others, such as pg_dump, are left alone.
 END_WRITES = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -263,7 +263,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             self._ask(self.leader_url, "DROP SCHEMA quorumeter")
 
     def check(self) -> None:
-        """Ask on a new connection: only connecting has a time limit."""
+        """Use a new connection, because only connecting has a timeout."""
         self._forget(self.leader_url)
         super().check()
 
@@ -276,12 +276,12 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def ack(self) -> str:
         """From ``synchronous_commit`` as this user's sessions have it."""
         query = "SELECT reset_val FROM pg_settings WHERE name = 'synchronous_commit'"
-        (found,) = self._ask(self.leader_url, query)[0]
+        (level,) = self._ask(self.leader_url, query)[0]
         kinds = {value: kind for kind, value in runbook.SYNCHRONOUS_COMMIT.items()}
-        return kinds.get(found, f"synchronous_commit={found}")
+        return kinds.get(level, f"synchronous_commit={level}")
 
     def quorum(self) -> Quorum:
-        """How many standbys this user's commits wait for, and how many follow."""
+        """How many standbys this user's commits wait for, and how many are connected."""
         self.refuse(NOT_READABLE | NOT_WRITABLE)
         standbys = self._counted_standbys()
         counted = {standby.pid for standby in standbys}
@@ -349,8 +349,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
         def is_back() -> bool:
             self._forget(self.leader_url)
-            found, file = self._value()
-            return found == setting[SETTING] or not file.endswith(AUTO_FILE)
+            current, file = self._value()
+            return current == setting[SETTING] or not file.endswith(AUTO_FILE)
 
         wait_until(
             is_back,
@@ -400,16 +400,16 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             "pid": self._connections[self.leader_url].info.backend_pid,
             "may_not_set": MAY_NOT_SET if int(version) >= PRIVILEGES_SINCE else IS_NO_SUPERUSER,
         }
-        asked = ", ".join(conditions).format(**words)
-        found = self._ask(self.leader_url, f"SELECT {asked}")[0]
-        texts = zip(found, conditions.values(), strict=True)
+        columns = ", ".join(conditions).format(**words)
+        row = self._ask(self.leader_url, f"SELECT {columns}")[0]
+        texts = zip(row, conditions.values(), strict=True)
         return next((text.format(**words) for is_true, text in texts if is_true), "")
 
 
 def _change_back(setting: Mapping[str, str]) -> str:
-    """What undoes our ALTER SYSTEM: SET the old value, or RESET if it stands in another file.
+    """What undoes our ALTER SYSTEM: SET the old value, or RESET if it came from another file.
 
-    Earlier versions noted no file: then an old value is set, so that it is not lost.
+    Earlier versions recorded no file. In that case, the old value is set so that it is not lost.
     """
     value = setting[SETTING]
     if not setting.get("file", AUTO_FILE if value else "").endswith(AUTO_FILE):

@@ -32,11 +32,11 @@ PARAMETERS = {
     "max_connections": 300,
     "max_wal_senders": 32,  # enough for all standbys and a pg_basebackup
     "shared_buffers": "32MB",
-    "wal_keep_size": "256MB",  # a copy follows although another one was made after it
-    "wal_retrieve_retry_interval": "100ms",  # between two tries to reach the primary
+    "wal_keep_size": "256MB",  # a base backup can still catch up after another was taken
+    "wal_retrieve_retry_interval": "100ms",  # between attempts to reach the primary
     "lc_messages": "C",  # in English, as `start` looks for PORT_TAKEN in the log
 }
-# The standby that has received most is promoted; by the rule "most-applied", that has applied most.
+# The standby that has received the most WAL is promoted, or with "most-applied", replayed the most.
 POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
 RECEIVING = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
 
@@ -80,7 +80,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
     def rejoin(self, index: int) -> None:
         """Start a server as a standby, from a new copy of the primary's files.
 
-        With its own files a former primary could not follow: it may have writes that no other has.
+        A former primary cannot reuse its files, as it may have writes that no other server has.
         """
         url, leader = self.nodes[index].url, urlsplit(self.leader_url)
         self._forget(url)
@@ -122,7 +122,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
         function, quorum = POSITIONS.get(rule, runbook.RECEIVED), self.quorum()
         answering = self._standby_positions(function)
         choose(rule, answering, quorum, "standby")  # or raise an error
-        # A standby that has received more than the new primary could not follow it: so all stop.
+        # Stop all standbys, since one that received more than the new primary could not follow it.
         self._follow(answering, NOWHERE)
         wait_until(
             lambda: not any(self._ask(url, RECEIVING) for url in answering),
@@ -143,9 +143,9 @@ class PostgresCluster(PostgresServers, LocalCluster):
         return promoted(chosen, positions, quorum)
 
     def _standby_positions(self, function: str) -> dict[str, int]:
-        """The position of each standby that answers, by URL."""
-        found = {url: self._position(url, function) for url in self.follower_urls}
-        return {url: position for url, position in found.items() if position is not None}
+        """The position of each reachable standby, by URL."""
+        positions = {url: self._position(url, function) for url in self.follower_urls}
+        return {url: position for url, position in positions.items() if position is not None}
 
     def _follow(self, urls: Collection[str], port: int) -> None:
         """Have these running standbys stream from this port; from `NOWHERE`, they stop."""
@@ -180,9 +180,9 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
 
 def free_shared_memory(servers: LocalCluster, program: Path, folder: Path) -> None:
-    """Free the shared memory that killed servers of a folder have left; else it stays until a boot.
+    """Free the shared memory of killed servers in a folder, which would remain until a reboot.
 
-    A new start on their data frees it. A standby in single-user mode exits right after that.
+    Starting a server on their data frees it. A standby in single-user mode exits right after that.
     """
     for pid_file in [*folder.glob("postmaster.pid"), *folder.glob("*/postmaster.pid")]:
         with suppress(ClusterError, OSError):

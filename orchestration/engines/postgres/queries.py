@@ -143,7 +143,7 @@ class PostgresServers(BaseCluster):
         return dict(self._ask(url, f"SELECT key, value FROM {TABLE}"))  # noqa: S608 - a name of our own
 
     def _set(self, change: str) -> None:
-        """Change a setting of the primary for good, by "SET name = value" or "RESET name"."""
+        """Change a setting of the primary persistently, with "SET name = value" or "RESET name"."""
         self._ask(self.leader_url, f"ALTER SYSTEM {change}")
         self._ask(self.leader_url, "SELECT pg_reload_conf()")
 
@@ -154,7 +154,7 @@ class PostgresServers(BaseCluster):
         return None
 
     def _ask(self, url: str, query: str, *values: object) -> list[tuple[Any, ...]]:
-        """Rows of a query; ClusterError if the server does not answer."""
+        """Return the rows of a query, or raise `ClusterError`."""
         self.refuse_if_frozen(url)
         try:
             import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
@@ -186,7 +186,7 @@ class PostgresServers(BaseCluster):
 
 
 def error_of(url: str, problem: psycopg.Error) -> ClusterError:
-    """Tell a server's refusal from a failed connection.
+    """Distinguish a server's refusal from a failed connection.
 
     libpq gives a failed login no SQLSTATE, but it quotes the server's message with its severity.
     """
@@ -203,8 +203,8 @@ def quorum_of(setting: str) -> int:
     """The k of "ANY 2 (a, b)", "FIRST 1 (a)", "2 (a, b)" or "a, b"."""
     if not setting.strip():
         return 0
-    found = re.match(r"\s*(?:ANY|FIRST)?\s*(\d+)\s*\(", setting, re.IGNORECASE)
-    return int(found[1]) if found else 1
+    match = re.match(r"\s*(?:ANY|FIRST)?\s*(\d+)\s*\(", setting, re.IGNORECASE)
+    return int(match[1]) if match else 1
 
 
 def listed_names(setting: str) -> list[str]:

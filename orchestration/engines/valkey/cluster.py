@@ -1,12 +1,12 @@
 """Valkey and Redis: a local cluster, or an existing one.
 
-Replication is asynchronous: to wait for k replicas, a client sends ``WAIT k`` after its write. So
-the load generator needs k, and the servers do not. WAIT returns how many replicas have the write;
-the primary keeps the write even if they are too few.
+Replication is asynchronous. To wait for k replicas, a client sends ``WAIT k`` after its write, so
+the load generator needs k and the servers do not. WAIT returns how many replicas have the write.
+The primary keeps the write even if too few have it.
 
-At a steady rate of 30 or 100 writes/s the median of a WAIT can be the time between two writes, but
-not at 10/s: it seems that the replica's TCP delays an acknowledgment until the next write comes, or
-for 40 ms. Plain sockets show the same (Valkey 9.1, Linux 6.18).
+At a steady 30 or 100 writes/s, but not at 10/s, the median latency of WAIT can equal the interval
+between writes. The replica's TCP stack appears to delay an acknowledgment until the next write
+arrives, or for 40 ms. Plain sockets behave the same way (Valkey 9.1, Linux 6.18).
 """
 
 from __future__ import annotations
@@ -52,10 +52,10 @@ WRITE_COMMANDS = ("set", "del")
 SETTINGS = {
     "bind": HOST,
     "save": "",
-    # A replica gets its first copy at once, and not through a file.
+    # A replica's initial sync starts immediately, and does not go through a file.
     "repl-diskless-sync-delay": "0",
     "repl-diskless-load": "on-empty-db",
-    # Else a primary waits at its end for replicas that have ended, too.
+    # Otherwise, a primary that shuts down also waits for replicas that have exited.
     "shutdown-timeout": "0",
 }
 # The field of INFO that a promotion compares, if it is not the number of bytes received.
@@ -63,7 +63,7 @@ OFFSETS = {"most-applied": "slave_repl_offset"}
 
 
 class ValkeyServers(BaseCluster):
-    """Commands for local and attached Valkey and Redis."""
+    """Commands that local and existing Valkey and Redis clusters share."""
 
     secret: str
     pattern: ClassVar[str] = "*"
@@ -78,15 +78,15 @@ class ValkeyServers(BaseCluster):
         self._ask(self.leader_url, "PING")
 
     def contents(self, url: str) -> Mapping[str, str]:
-        found: dict[str, str] = {}
+        contents: dict[str, str] = {}
         for names in self._scan(url):
             values = self._ask(url, "MGET", *names)
-            found |= {
+            contents |= {
                 name.removeprefix(PREFIX): value.decode(errors="replace")
                 for name, value in zip(names, values, strict=True)
                 if value is not None
             }
-        return found
+        return contents
 
     def _scan(self, url: str) -> Iterator[list[str]]:
         """The names of all keys that match the `pattern`, in batches."""
@@ -137,8 +137,8 @@ class ValkeyCluster(ValkeyServers, LocalCluster):
     def is_ready(self) -> bool:
         """Whether the primary streams writes to all replicas.
 
-        It begins to stream a second after it has copied its data to a replica, and the first WAIT
-        would take that second. So this waits until a message without a subscriber has arrived.
+        Streaming begins one second after the initial sync of a replica, which would delay the first
+        WAIT. This therefore publishes a message that has no subscriber, and waits until it arrives.
         """
         leader, followers = self.positions()
         if any(position is None for _, position in followers):
@@ -160,7 +160,7 @@ class ValkeyCluster(ValkeyServers, LocalCluster):
             try:
                 offsets[url] = int(self._info(url)[OFFSETS.get(rule, runbook.RECEIVED)])
             except (ClusterError, KeyError):
-                continue  # the replica does not answer, or has no primary
+                continue  # the replica is unreachable, or has no primary
         chosen = choose(rule, offsets, self.quorum(), "replica")
         ask(chosen, "REPLICAOF", "NO", "ONE")
         self.lead(chosen)
@@ -198,7 +198,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         super().__init__(engine, spec, context)
         url, follower_urls = self.location.url, self.location.follower_urls
         if any(map(_has_user, (url, *follower_urls))) and not context.secret:
-            # Not repeated: valkey-cli reads a single word before the @ as the password.
+            # The message omits the URL: valkey-cli reads a single word before @ as the password.
             raise UsageError(
                 "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD. "
                 "If the text before the @ is the password, also remove it from the URL."
@@ -255,15 +255,20 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
 
     def examine(self) -> None:
         """Try each command on a key that does not exist, and check the free memory."""
-        none = f"{PREFIX}{secrets.token_hex(8)}"
-        on_key = ("SET", none, "", "XX"), ("GET", none), ("MGET", none), ("DEL", none)
+        missing_key = f"{PREFIX}{secrets.token_hex(8)}"
+        on_key = (
+            ("SET", missing_key, "", "XX"),
+            ("GET", missing_key),
+            ("MGET", missing_key),
+            ("DEL", missing_key),
+        )
         for command in (*on_key, ("ROLE",), ("WAIT", "0", "1"), ("PING",)):
             self._ask(self.leader_url, *command)
         info = self._info(self.leader_url)
-        most, used = int(info.get("maxmemory", 0)), int(info.get("used_memory", 0))
-        if most and used + self.context.planned_bytes > most:
+        limit, used = int(info.get("maxmemory", 0)), int(info.get("used_memory", 0))
+        if limit and used + self.context.planned_bytes > limit:
             raise ClusterError(
-                f"{self.leader_url} uses {used:,} of {most:,} bytes of memory (maxmemory), "
+                f"{self.leader_url} uses {used:,} of {limit:,} bytes of memory (maxmemory), "
                 f"and the load would add up to {self.context.planned_bytes:,} bytes. The server "
                 "could then evict other keys or reject writes. Reduce the load, or increase "
                 "maxmemory."
@@ -302,7 +307,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         return Quorum(0, len(self.positions().followers))
 
     def replicas(self) -> list[Replica]:
-        """Only a replica knows its priority, so that is known for those in ``follower_urls``."""
+        """Only a replica knows its priority, so only those in ``follower_urls`` are checked."""
         unfit = set()
         for url in self.follower_urls:
             if self._info(url).get("slave_priority") == "0":
@@ -330,10 +335,10 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
     def ack(self) -> str:
         """From the settings of the append-only file, if readable."""
         try:
-            found = self._ask(self.leader_url, "CONFIG", "GET", "append*")
+            reply = self._ask(self.leader_url, "CONFIG", "GET", "append*")
         except ClusterError:
             return "unknown"
-        settings = dict(zip(found[::2], found[1::2], strict=True))
+        settings = dict(zip(reply[::2], reply[1::2], strict=True))
         is_synced = (settings[b"appendonly"], settings[b"appendfsync"]) == (b"yes", b"always")
         return "fsync" if is_synced else "memory"
 
@@ -352,8 +357,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
 def _replicas(info: Mapping[str, str]) -> list[dict[str, str]]:
     """The replicas that the primary lists, without clients that only read the stream (port 0)."""
     lines = [info[f"slave{index}"] for index in range(int(info["connected_slaves"]))]
-    found = [dict(part.split("=", 1) for part in line.split(",")) for line in lines]
-    return [one for one in found if one["port"] != "0"]
+    replicas = [dict(part.split("=", 1) for part in line.split(",")) for line in lines]
+    return [replica for replica in replicas if replica["port"] != "0"]
 
 
 def _name_of(replica: Mapping[str, str]) -> str:
