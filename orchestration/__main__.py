@@ -32,16 +32,16 @@ def main() -> None:
         sys.exit(ExitCode.USAGE)
     try:
         # Imported late, because it needs the modules that were just checked.
-        from orchestration.cli.ending import end  # noqa: PLC0415
+        from orchestration.cli.exit_codes import run_to_exit_code  # noqa: PLC0415
     except KeyboardInterrupt:
         sys.stderr.write("quorumeter: stopped by SIGINT\n")
         sys.exit(128 + signal.SIGINT)
 
-    sys.exit(end(_run))
+    sys.exit(run_to_exit_code(_run))
 
 
 def _run() -> int:
-    from orchestration.cli.main import run  # noqa: PLC0415 - `end` also reports a failed import
+    from orchestration.cli.main import run  # noqa: PLC0415 - late, to report a failed import
 
     return run(sys.argv[1:])
 

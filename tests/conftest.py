@@ -1,4 +1,4 @@
-"""What holds for every test."""
+"""Settings and fixtures that apply to every test."""
 
 import gc
 import os
@@ -24,7 +24,7 @@ settings.register_profile(
 settings.register_profile("quick", settings.get_profile("thorough"), max_examples=25)
 settings.load_profile("quick")
 
-# No test may end or change the cluster that a user has kept: `quorumeter down` is among the tests.
+# Tests run `quorumeter down`, and must not stop or change the user's background cluster.
 _state = TemporaryDirectory(prefix="quorumeter-tests-", ignore_cleanup_errors=True)
 os.environ["QUORUMETER_STATE_DIR"] = _state.name
 

@@ -1,1 +1,1 @@
-"""Reads the options of the command line, and hands them on."""
+"""Parses the command line, and passes the options to the commands."""

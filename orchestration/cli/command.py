@@ -116,9 +116,9 @@ class Command(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Undo faults that a killed command left behind, then run this command."""
-        from orchestration.engines import faults  # noqa: PLC0415 - too slow for --help
+        from orchestration.engines import journal  # noqa: PLC0415 - too slow for --help
 
-        for message in faults.mend_leftovers():
+        for message in journal.recover():
             warn(message)
         return super().invoke(ctx)
 

@@ -15,7 +15,7 @@ import click
 
 from orchestration.cli import cluster, faults, runs, sweep
 from orchestration.cli.command import Program
-from orchestration.cli.ending import end
+from orchestration.cli.exit_codes import run_to_exit_code
 from orchestration.config.target import refuse_passwords
 
 INTRODUCTION = """\
@@ -90,7 +90,7 @@ def cli(ctx: click.Context, *, is_debug: bool) -> None:
 
 def _manual() -> Path:
     """Return the folder that contains docs/: the repository, or the installed package's data."""
-    from importlib.metadata import files  # noqa: PLC0415 - only here, and it takes a while
+    from importlib.metadata import files  # noqa: PLC0415 - slow, and needed only here
 
     for path in files("quorumeter") or ():
         if path.match("docs/tutorial.md"):
@@ -100,13 +100,15 @@ def _manual() -> Path:
 
 def run(arguments: Sequence[str]) -> int:
     """Run the command line and return its exit code; errors are printed on stderr."""
-    chosen = GlobalOptions()
+    global_options = GlobalOptions()
 
     def invoke() -> object:
         refuse_passwords(arguments)
-        return cli.main(list(arguments), prog_name="quorumeter", standalone_mode=False, obj=chosen)
+        return cli.main(
+            list(arguments), prog_name="quorumeter", standalone_mode=False, obj=global_options
+        )
 
-    return end(
+    return run_to_exit_code(
         invoke,
-        is_debug=lambda: chosen.is_debug,
+        is_debug=lambda: global_options.is_debug,
     )

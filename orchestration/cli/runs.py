@@ -20,7 +20,7 @@ from orchestration.engines.registry import all_engines, load_plugins
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import series
 
-# 100 sweeps of a minute and more take hours: a larger number is most likely a typing error.
+# 100 sweeps of a minute or more each take hours, so a larger number is probably a typo.
 RUNS = limits.whole(2, 100)
 MARGIN = limits.real(0.1, 100.0, "percent, such as 5%")
 
@@ -342,15 +342,15 @@ def compare_engines(
                 "measurement do not apply. Omit those options, or omit RUNS to measure again."
             )
         return engines_command.compare(runs, root, is_quiet=is_quiet, is_json=is_json)
-    order = engines_command.EnginesOptions(
+    engines_options = engines_command.EnginesOptions(
         request=SweepRequest(**chosen),
         engines=names,
         seed=secrets.randbelow(limits.SEED.high + 1) if seed is None else seed,
         out=root,
     )
     if is_dry_run:
-        return engines_command.dry_run(order, is_json=is_json)
-    return engines_command.run(order, is_quiet=is_quiet, is_json=is_json)
+        return engines_command.dry_run(engines_options, is_json=is_json)
+    return engines_command.run(engines_options, is_quiet=is_quiet, is_json=is_json)
 
 
 _CHARTS = (".png", ".svg")

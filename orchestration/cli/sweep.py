@@ -169,14 +169,16 @@ def sweep(
 def _refuse_beside_resume() -> None:
     """Refuse options beside --resume that would change what is measured, even to their default."""
     context = click.get_current_context()
-    chosen = [
+    conflicting = [
         param.opts[0]
         for param in context.command.params
         if param.name not in BESIDE_RESUME
         and context.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
     ]
-    if chosen:
-        raise UsageError(f"--resume uses the settings of the original run. Omit {series(chosen)}.")
+    if conflicting:
+        raise UsageError(
+            f"--resume uses the settings of the original run. Omit {series(conflicting)}."
+        )
 
 
 def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:

@@ -40,7 +40,7 @@ from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 from orchestration.text import ABSENT, count, exact, fixed, series
 
 DEFAULT_RUNS = 10
@@ -89,7 +89,7 @@ def dry_run(calibration: Calibration, *, is_json: bool) -> int:
     """Print what would run and for how long; start nothing."""
     scenario = resolve(calibration.sweeps()[0], fresh_seed=0)
     for sentence in foreseen(scenario):
-        tell(sentence)
+        print_problem(sentence)
     total_s = calibration.runs * expected_duration_s(scenario)
     content = {
         "scenario": scenario.as_dict(),
@@ -132,7 +132,7 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
             for line in explain_missing_floors(runs):
                 print_note(line)
             if floor is None or not floor.deviation:
-                tell(
+                print_problem(
                     f"No noise floor was written. It requires at least {RUNS_NEEDED} complete "
                     "sweeps, and a k with valid results in all of them. "
                     f"{count(len(runs), 'sweep')} completed. Run `quorumeter calibrate` again, "
@@ -145,7 +145,7 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
             if not is_quiet:
                 print_note(f"Noise floor: {path}")
             if code != ExitCode.OK:
-                tell(
+                print_problem(
                     f"The noise floor in {path} is based on {count(len(runs), 'complete sweep')}. "
                     "At least one sweep was stopped or reported a problem (see above)."
                 )

@@ -17,7 +17,7 @@ from orchestration.histories.register import RegisterFindings
 from orchestration.histories.sessions import first_loss
 from orchestration.report import charts, history_chart
 from orchestration.runs.folder import to_json
-from orchestration.system.terminal import make_console, print_json, print_whole, tell
+from orchestration.system.terminal import make_console, print_json, print_problem, print_whole
 from orchestration.text import ABSENT, count, decimals_apart, estimated, fixed
 
 if TYPE_CHECKING:
@@ -57,10 +57,10 @@ def check(
     notes = _notes(history, judgment)
     code = OF_VERDICT[judgment.verdict]
     if code is not ExitCode.OK:
-        tell(sentence)
+        print_problem(sentence)
     if code is not ExitCode.OK or not is_quiet:
         for note in notes:
-            tell(f"{note[0].upper()}{note[1:]}.")
+            print_problem(f"{note[0].upper()}{note[1:]}.")
     if is_json:
         _print_json(judgment, sentence, notes, model, len(operations))
     elif not is_quiet:
@@ -101,7 +101,7 @@ def _draw(
         return
     path.write_bytes(charts.to_png(figure))
     if history_chart.has_missing_glyphs(figure):
-        tell(
+        print_problem(
             f"Some characters appear as boxes in {path}, because the chart's font does not have "
             "them. To see them, pass --chart with an .svg file."
         )

@@ -38,7 +38,7 @@ from orchestration.runner.output import OutputOptions, print_plan, report_page
 from orchestration.runner.progress import announcement
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import print_note, tell
+from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ def dry_run(options: EnginesOptions, *, is_json: bool) -> int:
     sweeps = options.sweeps().items()
     scenarios = {name: resolve(request, fresh_seed=0) for name, request in sweeps}
     for sentence in dict.fromkeys(chain(*map(foreseen, scenarios.values()))):
-        tell(sentence)
+        print_problem(sentence)
     times_s = {name: expected_duration_s(scenario) for name, scenario in scenarios.items()}
     total_s = sum(times_s.values())
     plan = {
@@ -138,7 +138,7 @@ def run(options: EnginesOptions, *, is_quiet: bool, is_json: bool) -> int:
 def compare(folders: Sequence[Path], out: Path, *, is_quiet: bool, is_json: bool) -> int:
     runs = [run for folder in folders if (run := read_run(folder)).rows]
     if not runs:
-        tell("There is nothing to compare, because none of the runs completed a trial.")
+        print_problem("There is nothing to compare, because none of the runs completed a trial.")
         return ExitCode.UNKNOWN
     comparison = compare_engines(runs)
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)

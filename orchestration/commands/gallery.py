@@ -29,7 +29,7 @@ from orchestration.runner.outcome import worst
 from orchestration.runs.folder import create_run_folder, to_json
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, print_json, print_whole, tell
+from orchestration.system.terminal import make_console, print_json, print_problem, print_whole
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def reproduce(names: Iterable[str], out: Path, *, is_quiet: bool, is_json: bool)
             try:
                 codes.append(_reproduce(failure, out, guard, is_quiet=is_quiet, is_json=is_json))
             except ClusterError as problem:
-                tell(f"Could not reproduce {failure.name}. {problem}")
+                print_problem(f"Could not reproduce {failure.name}. {problem}")
                 codes.append(problem.exit_code)
     return worst(codes)
 
@@ -116,7 +116,7 @@ def _reproduce(
             make_console().print(text, soft_wrap=True)
     if observation.has_occurred:
         return ExitCode.OK
-    tell(f"The failure did not occur this time. The logs are in {run.path}.")
+    print_problem(f"The failure did not occur this time. The logs are in {run.path}.")
     return ExitCode.VIOLATED
 
 
@@ -200,7 +200,7 @@ def _scripted(script: Callable[[ClusterContext], Observation]) -> Callable[[Scen
             data_dir=context.run.path / "data",
             secret=context.secret,
             held=context.guard.held,
-            say=tell,
+            say=print_problem,
         )
     )
 

@@ -26,7 +26,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
-from orchestration.system.terminal import print_note, tell
+from orchestration.system.terminal import print_note, print_problem
 
 
 class ResolvedCluster(NamedTuple):
@@ -129,7 +129,7 @@ def confirm(warning: str, *, is_confirmed: bool) -> None:
     """Print the warning, and ask for confirmation unless it was given by an option."""
     if not warning:
         return
-    tell(warning)
+    print_problem(warning)
     if is_confirmed:
         return
     if not sys.stdin.isatty():

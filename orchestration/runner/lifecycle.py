@@ -30,7 +30,7 @@ from orchestration.runs.records import RunHeader
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted
 from orchestration.system.machine import machine, versions
-from orchestration.system.terminal import tell
+from orchestration.system.terminal import print_problem
 from orchestration.text import series
 
 
@@ -167,7 +167,7 @@ class ActiveRun:
         self.folder.remove_node_data()
         if not why_no_report:
             return report_run(self.folder.path, outcome, output, root=self.folder.root)
-        tell(
+        print_problem(
             f"{outcome.message} There is no report, because {why_no_report}. The logs are in "
             f"{self.folder.node_logs}.".strip()
         )

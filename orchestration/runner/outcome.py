@@ -6,7 +6,7 @@ from pathlib import Path
 
 from orchestration.errors import ExitCode
 from orchestration.runs.folder import RunStatus
-from orchestration.system.terminal import tell
+from orchestration.system.terminal import print_problem
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ def explain_end(
     """
     if reason := explanation(outcome, conclusion):
         # The hint comes last and on its own line, because it may end with a command to paste.
-        tell("\n".join(filter(None, [reason, f"Report: {page}", hint])))
+        print_problem("\n".join(filter(None, [reason, f"Report: {page}", hint])))
     return conclusion[0] if outcome.exit_code is None else outcome.exit_code
 
 

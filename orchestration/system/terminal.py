@@ -100,7 +100,7 @@ def print_whole(console: Console, table: Table) -> None:
         console.width = width
 
 
-def tell(sentence: str) -> None:
+def print_problem(sentence: str) -> None:
     """Print an error or a warning on stderr."""
     make_console(stderr=True).print(f"quorumeter: {sentence}", soft_wrap=True)
 

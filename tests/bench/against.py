@@ -79,7 +79,7 @@ def measure_against(bench: Bench, revision: str) -> None:
                 turns[tree].append(measure_turn(bench, tree))
             finished = f"round {number} of {bench.rounds}" if number else "the warm-up round"
             bench.console.print(f"[dim]Finished {finished}.[/]", highlight=False)
-        counted = {tree: by_figure(found[1:]) for tree, found in turns.items()}
+        counted = {tree: by_figure(tree_turns[1:]) for tree, tree_turns in turns.items()}
         bench.console.print(ratio_table(counted[old], counted[new], (old.name, new.name)))
 
 
@@ -121,19 +121,19 @@ def _in_memory(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[s
         url = cluster.leader_url
         many, many_us = _write(bench, cluster, requests, CONNECTIONS)
         leader_mib = psutil.Process(cluster.nodes[0].process.pid).memory_info().rss / MIB
-        one, one_us = _write(bench, cluster, requests, 1)
+        single, single_us = _write(bench, cluster, requests, 1)
         gets = write_requests(folder / "gets", get_one())
         reads = run_wrk(url, gets, connections=CONNECTIONS, duration_s=bench.seconds)
-        require_replicas(cluster, many.succeeded + one.succeeded)
+        require_replicas(cluster, many.succeeded + single.succeeded)
         return {
             "start_s": start_s,
             "writes_per_s": many.rate_per_s,
-            "write_p50_ms": one.p50_ms,
+            "write_p50_ms": single.p50_ms,
             "reads_per_s": reads.rate_per_s,
             "leader_us": many_us[0],
             "followers_us": many_us[1],
-            "lone_leader_us": one_us[0],
-            "lone_followers_us": one_us[1],
+            "lone_leader_us": single_us[0],
+            "lone_followers_us": single_us[1],
             "leader_mib": leader_mib,
             **_generator(bench, tree, url, folder),
         }
@@ -154,9 +154,9 @@ def _on_disk(bench: Bench, tree: Tree, folder: Path, requests: Path) -> dict[str
     with _store(tree, folder, is_durable=True, **ON_DISK) as cluster:
         url = cluster.leader_url
         many = run_wrk(url, requests, connections=CONNECTIONS, duration_s=bench.seconds)
-        one = run_wrk(url, requests, connections=1, duration_s=bench.seconds)
-        require_replicas(cluster, many.succeeded + one.succeeded)
-        return {"disk_writes_per_s": many.rate_per_s, "disk_write_p50_ms": one.p50_ms}
+        single = run_wrk(url, requests, connections=1, duration_s=bench.seconds)
+        require_replicas(cluster, many.succeeded + single.succeeded)
+        return {"disk_writes_per_s": many.rate_per_s, "disk_write_p50_ms": single.p50_ms}
 
 
 @contextlib.contextmanager
@@ -185,10 +185,10 @@ def _generator(bench: Bench, tree: Tree, url: str, folder: Path) -> dict[str, fl
     }
     run = run_quorumeter("sweep", options, folder / "reports", tree.environment())
     row = json.loads(rows_path(run).read_text(encoding="utf-8"))
-    found = {"send_delay_p99_ms": row.get("send_delay_ms", {}).get("p99")}
+    metrics = {"send_delay_p99_ms": row.get("send_delay_ms", {}).get("p99")}
     if row.get("generator_cpu_share") and row.get("achieved_rate"):
-        found["generator_us"] = row["generator_cpu_share"] / row["achieved_rate"] * US_PER_S
-    return {name: value for name, value in found.items() if value is not None}
+        metrics["generator_us"] = row["generator_cpu_share"] / row["achieved_rate"] * US_PER_S
+    return {name: value for name, value in metrics.items() if value is not None}
 
 
 def _cpu_s(processes: list[psutil.Process]) -> float:

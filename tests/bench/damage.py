@@ -66,8 +66,8 @@ def measure_damage(bench: Bench) -> None:
         with bench.fresh_folder() as folder:
             original = _write(case, folder)
             for label, damage in (("Flipped bit", flip_bit), ("Truncation", cut_off)):
-                found = _count_outcomes(case, original, damage)
-                counts = [str(found[outcome] or "") for outcome in OUTCOMES]
+                outcome_counts = _count_outcomes(case, original, damage)
+                counts = [str(outcome_counts[outcome] or "") for outcome in OUTCOMES]
                 table.add_row(name, label, *counts)
     bench.console.print(table)
 
@@ -97,7 +97,7 @@ def _write(case: Case, folder: Path) -> Path:
 
 def _count_outcomes(case: Case, original: Path, damage: Damage) -> Counter[str]:
     choices = random.Random(SEED)
-    found: Counter[str] = Counter()
+    outcome_counts: Counter[str] = Counter()
     copy = original.with_name("copy")
     for _ in range(ATTEMPTS):
         shutil.copytree(original, copy)
@@ -107,13 +107,13 @@ def _count_outcomes(case: Case, original: Path, damage: Damage) -> Counter[str]:
         used = [index for index, byte in enumerate(data) if byte]
         damage(data, choices.choice(used), choices)
         path.write_bytes(data)
-        found[_open_apart(case.open_store, copy)] += 1
+        outcome_counts[_open_apart(case.open_store, copy)] += 1
         shutil.rmtree(copy)
-    return found
+    return outcome_counts
 
 
 def _open_apart(open_store: Callable[[Path], Store], folder: Path) -> str:
-    """How a process fares that opens the folder; a damaged map may end it by a signal."""
+    """Open the folder in a separate process, since a damaged memory map can kill it with a signal."""
     context = multiprocessing.get_context("fork")
     ours, theirs = context.Pipe(duplex=False)
     reader = context.Process(target=_judge, args=(open_store, folder, theirs))
@@ -130,12 +130,12 @@ def _open_apart(open_store: Callable[[Path], Store], folder: Path) -> str:
 
 def _judge(open_store: Callable[[Path], Store], folder: Path, outcome: Connection) -> None:
     try:
-        found = open_store(folder).entries()
+        entries = open_store(folder).entries()
     except Exception:  # noqa: BLE001 - whatever it raises, it has refused
         outcome.send(REFUSED)
         return
     complete = dict.fromkeys(range(ENTRIES), ENTRY)
-    if found == complete:
+    if entries == complete:
         outcome.send(WHOLE)
     else:
-        outcome.send(FEWER if found.items() <= complete.items() else WRONG)
+        outcome.send(FEWER if entries.items() <= complete.items() else WRONG)

@@ -67,16 +67,16 @@ def measure_durability(bench: Bench) -> None:
     table = Table(title=f"{WRITES} writes on one connection, {FOLLOWERS} followers, k={FOLLOWERS}")
     for column in ("Node", "Syncs", "Writes synced before the response"):
         table.add_column(column, justify="left" if column == "Node" else "right")
-    covered = {name: count_covered(writes, found) for name, found in syncs.items()}
-    for name, found in syncs.items():
-        table.add_row(name, str(len(found)), f"{covered[name]} of {WRITES}")
+    covered = {name: count_covered(writes, intervals) for name, intervals in syncs.items()}
+    for name, intervals in syncs.items():
+        table.add_row(name, str(len(intervals)), f"{covered[name]} of {WRITES}")
     bench.console.print(table)
     if min(covered.values()) < WRITES:
         raise SystemExit("Durability is violated: a write was acknowledged before it was synced.")
 
 
 def count_covered(writes: list[Interval], syncs: list[Interval]) -> int:
-    """How many writes had a sync of their own time, begun and ended inside."""
+    """Count the writes for which a sync both began and ended during the request."""
     return sum(
         any(write.begin_s <= sync.begin_s and sync.end_s <= write.end_s for sync in syncs)
         for write in writes
@@ -86,7 +86,7 @@ def count_covered(writes: list[Interval], syncs: list[Interval]) -> int:
 def parse(text: str) -> list[Interval]:
     """The successful syncs in what strace wrote with ``-f -ttt -T``."""
     begun: dict[tuple[str, str], tuple[float, str]] = {}
-    found: list[Interval] = []
+    intervals: list[Interval] = []
     for line in text.splitlines():
         if match := _BEGUN.match(line):
             thread, begin_s, call, arguments = match.groups()
@@ -101,8 +101,8 @@ def parse(text: str) -> list[Interval]:
         else:
             continue
         if _is_sync(call, arguments) and int(result) >= 0:
-            found.append(Interval(begin, begin + float(duration_s)))
-    return found
+            intervals.append(Interval(begin, begin + float(duration_s)))
+    return intervals
 
 
 def _is_sync(call: str, arguments: str) -> bool:
@@ -139,7 +139,7 @@ def _trace(pid: int, path: Path) -> Iterator[None]:
 def _write(url: str) -> list[Interval]:
     address = urlsplit(url)
     connection = http.client.HTTPConnection(address.hostname or "", address.port, timeout=30)
-    requests, found = puts(), []
+    requests, intervals = puts(), []
     with contextlib.closing(connection):
         for number in range(WRITES):
             request = requests[number % KEYS]
@@ -149,7 +149,7 @@ def _write(url: str) -> list[Interval]:
             )
             answer = connection.getresponse()
             body = json.load(answer)
-            found.append(Interval(begin_s, time.time()))
+            intervals.append(Interval(begin_s, time.time()))
             if answer.status != http.client.OK:
                 raise SystemExit(f"The measurement failed, because {url} rejected a write: {body}")
-    return found
+    return intervals

@@ -132,16 +132,16 @@ class Lmdb:
 
 
 def engines() -> dict[str, Callable[[Path], Engine]]:
-    """What can be measured here, by its name in tables."""
-    found: dict[str, Callable[[Path], Engine]] = {
+    """Return the storage engines that are available here, by their names in tables."""
+    factories: dict[str, Callable[[Path], Engine]] = {
         "Plain file, fdatasync": Append,
         "RocksDB, write": RocksSyncWrite,
         "RocksDB, flush_wal": RocksFlushWal,
         "SQLite": Sqlite,
     }
     if has_lmdb():
-        found["LMDB"] = Lmdb
-    return found
+        factories["LMDB"] = Lmdb
+    return factories
 
 
 def has_lmdb() -> bool:

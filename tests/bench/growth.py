@@ -38,7 +38,7 @@ MOST_OFF = 0.2
 
 
 class Load(NamedTuple):
-    """What the store has to do: the same everywhere, but for one of these."""
+    """The load on the store. Each series varies one of these parameters."""
 
     followers: int = 5
     value_bytes: int = 16
@@ -119,7 +119,7 @@ def measure_growth(bench: Bench) -> None:
                     turns[load].append(turn)
         for where, cluster in clusters.items():
             require_replicas(cluster, counted[where])
-    medians = {load: Turn.median(found) for load, found in turns.items()}
+    medians = {load: Turn.median(load_turns) for load, load_turns in turns.items()}
     for axis in AXES:
         _print_axis(bench, axis, medians)
     with report_charts.style():
@@ -198,7 +198,7 @@ def _print_axis(bench: Bench, axis: str, medians: Mapping[Load, Turn]) -> None:
 
 
 def _all_us(load: Load, medians: Mapping[Load, Turn]) -> float:
-    """Processor time of all nodes for a write."""
+    """CPU time per write, summed over all nodes."""
     turn = medians[load]
     return turn.leader_us + load.followers * turn.follower_us
 
@@ -209,7 +209,7 @@ def _rest(axis: str) -> str:
 
 
 def off_line(at: Sequence[float], values: Sequence[float]) -> list[float]:
-    """How far each value is from the straight line between the first and the last, as its share."""
+    """The relative deviation of each value from the line between the first and the last."""
     rise = (values[-1] - values[0]) / (at[-1] - at[0])
     return [
         value / (values[0] + rise * (place - at[0])) - 1
@@ -218,7 +218,7 @@ def off_line(at: Sequence[float], values: Sequence[float]) -> list[float]:
 
 
 def draw(medians: Mapping[Load, Turn], machine: str) -> Figure:
-    """Returns the chart: a column for each axis, a row for each figure, one scale in each row."""
+    """Return the chart: one column per axis, and one row per metric with a shared scale."""
     figure = report_charts.new_figure(
         "How the built-in store scales",
         "Each column varies one parameter. The leader and k followers always form a majority.",
@@ -247,7 +247,7 @@ def draw(medians: Mapping[Load, Turn], machine: str) -> Figure:
 def _draw_lines(
     axes: Axes, axis: str, lines: Mapping[str, str], medians: Mapping[Load, Turn]
 ) -> None:
-    """Draws some figures along an axis, both logarithmic."""
+    """Draw metrics along an axis, on logarithmic scales."""
     loads = _loads(axis)
     places = [getattr(load, axis) for load in loads]
     for field, colour in lines.items():
@@ -266,7 +266,7 @@ def _draw_lines(
 def _name_lines(
     axes: Axes, axis: str, lines: Mapping[str, str], medians: Mapping[Load, Turn]
 ) -> None:
-    """Says whose each line is, if there are several."""
+    """Label the lines if there are several."""
     load = _loads(axis)[0]
     for field, colour in lines.items() if len(lines) > 1 else ():
         place = getattr(load, axis), getattr(medians[load], field)

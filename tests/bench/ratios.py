@@ -1,4 +1,4 @@
-"""What two candidates that took turns differ by: a ratio of each figure, and where it lies."""
+"""Compares two alternately measured candidates: a ratio per metric, with its interval."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Ratio:
 
     @property
     def holds_no_change(self) -> bool:
-        """Whether chance alone explains it: 1 lies in the interval."""
+        """Whether noise alone can explain the ratio, because the interval contains 1."""
         return self.low <= 1 <= self.high
 
 
@@ -73,7 +73,7 @@ def verdict(ratio: Ratio | None, *, is_more_better: bool) -> str:
 
 
 def by_figure(turns: Sequence[Mapping[str, float]]) -> dict[str, list[float]]:
-    """One candidate's turns, turned around: of each figure that all turns have, the values."""
+    """Group one candidate's values by metric, for the metrics that all turns have."""
     if not turns:
         return {}
     shared = [name for name in turns[0] if all(name in turn for turn in turns)]

@@ -8,7 +8,7 @@ from tests.bench.native import redis_benchmark
 
 
 def test_every_engine_has_a_native_client():
-    """Who adds an engine says what its latencies are held against."""
+    """Every engine needs a reference client with which its latencies are compared."""
     assert YARDSTICKS.keys() == ENGINES.keys()
 
 

@@ -1,4 +1,4 @@
-"""The ratios of two candidates that took turns."""
+"""Ratios between two candidates that were measured alternately."""
 
 import math
 import random
@@ -11,13 +11,13 @@ from tests.bench.ratios import Ratio, by_figure, paired_ratio, verdict
 def test_drift_that_meets_both_of_a_pair_leaves_the_ratio():
     """A machine that becomes half as fast between rounds changes no ratio."""
     old = [100.0, 50.0, 80.0, 20.0]
-    found = paired_ratio(old, [each * 1.1 for each in old])
-    assert found is not None
-    assert (found.value, found.low, found.high) == pytest.approx((1.1, 1.1, 1.1))
+    ratio = paired_ratio(old, [sample * 1.1 for sample in old])
+    assert ratio is not None
+    assert (ratio.value, ratio.low, ratio.high) == pytest.approx((1.1, 1.1, 1.1))
 
 
 def test_intervals_of_a_table_hold_all_at_once():
-    """Of tables of ten figures that have not changed, about 5% show any change, not 40%."""
+    """Of tables with ten unchanged metrics, about 5% show any change, not 40%."""
     rng = random.Random(7)
     wrong = 0
     tables = 400
@@ -25,23 +25,23 @@ def test_intervals_of_a_table_hold_all_at_once():
         pairs = [
             [[math.exp(rng.gauss(0, 0.05)) for _ in range(10)] for _ in range(2)] for _ in range(10)
         ]
-        found = [paired_ratio(old, new, comparisons=10) for old, new in pairs]
-        wrong += any(each is not None and not each.holds_no_change for each in found)
+        ratios = [paired_ratio(old, new, comparisons=10) for old, new in pairs]
+        wrong += any(ratio is not None and not ratio.holds_no_change for ratio in ratios)
     assert wrong / tables < 0.09
 
 
 def test_interval_of_one_figure_is_students():
     """Ratios of 1 and of e, twice each: log mean 0.5, t(0.975, 3) = 3.1824, sd 0.57735."""
-    found = paired_ratio([1.0] * 4, [1.0, math.e, 1.0, math.e])
-    assert found is not None
-    assert math.log(found.value) == pytest.approx(0.5)
-    assert math.log(found.high) - 0.5 == pytest.approx(3.182446 * 0.577350 / 2, rel=1e-5)
-    assert 0.5 - math.log(found.low) == pytest.approx(3.182446 * 0.577350 / 2, rel=1e-5)
+    ratio = paired_ratio([1.0] * 4, [1.0, math.e, 1.0, math.e])
+    assert ratio is not None
+    assert math.log(ratio.value) == pytest.approx(0.5)
+    assert math.log(ratio.high) - 0.5 == pytest.approx(3.182446 * 0.577350 / 2, rel=1e-5)
+    assert 0.5 - math.log(ratio.low) == pytest.approx(3.182446 * 0.577350 / 2, rel=1e-5)
 
 
 @pytest.mark.parametrize(("old", "new"), [([1.0], [1.0]), ([1.0, 0.0], [1.0, 1.0])])
 def test_no_ratio_of_one_round_or_of_zero(old, new):
-    """What cannot be compared is said to be so."""
+    """Metrics that cannot be compared are reported as such."""
     assert paired_ratio(old, new) is None
     assert verdict(None, is_more_better=True) == "not comparable"
 
@@ -62,13 +62,13 @@ def test_verdict_is_the_intervals(
     is_more_better,
     expected,
 ):
-    """A change is one if its whole interval is on one side of 1."""
+    """A change is significant if its whole interval is on one side of 1."""
     ratio = Ratio((low + high) / 2, low, high)
     assert verdict(ratio, is_more_better=is_more_better) == expected
 
 
 def test_figure_that_a_turn_lacks_is_left_out():
-    """An old tree may not tell all that a new one tells."""
+    """An old revision may report fewer metrics than a new one."""
     turns = [{"a": 1.0, "b": 2.0}, {"a": 3.0}]
     assert by_figure(turns) == {"a": [1.0, 3.0]}
     assert by_figure([]) == {}

@@ -57,7 +57,7 @@ def test_revision_that_is_none_is_refused(revision):
 
 @pytest.mark.usefixtures("checkout")
 def test_revision_without_a_store_is_refused(tmp_path):
-    """It says what the revision lacks."""
+    """The error says what the revision is missing."""
     (tmp_path / "old").mkdir()
     with pytest.raises(SystemExit, match=r"does not contain kv_app/__main__\.py"):
         tree.check_out("HEAD~1", tmp_path / "old")

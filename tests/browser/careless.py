@@ -1,6 +1,7 @@
-"""A node that every page may steer: what the pages of the test try has to succeed on it.
+"""A node without protection against web pages, on which the test pages' requests must succeed.
 
-It is the true node, from whom all that it goes by is hidden; and its answers allow all to read.
+It is the real node, but the headers that it checks are hidden from it, and its responses allow any
+origin to read them.
 """
 
 from __future__ import annotations

@@ -43,8 +43,8 @@ def assert_usable():
             page.set_viewport_size({"width": width, "height": 900})
             for scheme in ("dark", "light"):
                 page.emulate_media(color_scheme=scheme)
-                found = Axe().run(page)
-                assert not found.violations_count, found.generate_report()
+                audit = Axe().run(page)
+                assert not audit.violations_count, audit.generate_report()
             assert page.evaluate("document.documentElement.scrollWidth") <= width
 
     return check

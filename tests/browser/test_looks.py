@@ -1,4 +1,4 @@
-"""How a page looks in a browser: what is measured of its layout."""
+"""Measures the layout of a page in a browser."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ MEASURE = """
 
 @pytest.fixture(scope="module")
 def page(tmp_path_factory):
-    """A page with every column but the ack's: intervals, stamps, parity and errors; measured."""
+    """Measure a page with intervals, statuses, replica checks and errors, but no ack column."""
     rows = simulated.sweep()
     for row in rows:
         row |= {"uncorrected_ms": row["response_ms"], "uncorrected_samples": 1_000}
@@ -50,7 +50,7 @@ def page(tmp_path_factory):
 
 
 def measured(page, *options):
-    """What a browser with these options finds on the page."""
+    """Return the page's layout measurements in a browser with these options."""
     assert CHROMIUM, "These tests need chromium on the PATH."
     command = [CHROMIUM, "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom"]
     profile = f"--user-data-dir={page.parent / 'profile'}"
@@ -62,17 +62,17 @@ def measured(page, *options):
         check=True,
     )
     (title,) = re.findall(r"<title>(.*?)</title>", done.stdout)
-    found: dict[str, Any] = json.loads(title)
-    return found
+    layout: dict[str, Any] = json.loads(title)
+    return layout
 
 
 def test_everything_fits_a_usual_window_and_charts_keep_their_colours(page):
     """At 1280 pixels nothing has to be scrolled sideways."""
-    found = measured(page, "--window-size=1280,900", "--blink-settings=preferredColorScheme=1")
-    assert max(found["scrolls"]) == 0
-    assert found["hint"] == "none"
-    assert found["dark"] == "none"
-    assert not found["isWider"]
+    layout = measured(page, "--window-size=1280,900", "--blink-settings=preferredColorScheme=1")
+    assert max(layout["scrolls"]) == 0
+    assert layout["hint"] == "none"
+    assert layout["dark"] == "none"
+    assert not layout["isWider"]
 
 
 def test_narrow_window_says_what_to_scroll_and_darkness_reaches_the_charts(page):
@@ -80,10 +80,10 @@ def test_narrow_window_says_what_to_scroll_and_darkness_reaches_the_charts(page)
 
     The first chart is on the first screen, and whole.
     """
-    found = measured(page, "--window-size=500,900", "--blink-settings=preferredColorScheme=0")
-    assert found["isWhole"]
-    assert not found["noKeys"]
-    assert max(found["scrolls"]) > 0
-    assert "scroll" in found["hint"]
-    assert "invert" in found["dark"]
-    assert not found["isWider"]
+    layout = measured(page, "--window-size=500,900", "--blink-settings=preferredColorScheme=0")
+    assert layout["isWhole"]
+    assert not layout["noKeys"]
+    assert max(layout["scrolls"]) > 0
+    assert "scroll" in layout["hint"]
+    assert "invert" in layout["dark"]
+    assert not layout["isWider"]

@@ -64,7 +64,7 @@ class Node:
 
     @contextlib.contextmanager
     def running(self):
-        """Runs it, and waits until it answers."""
+        """Start the node, and wait until it responds."""
         own = {name: text for name, text in os.environ.items() if name in {"PATH", "HOME"}}
         environment = {**own, **self.settings, "PORT": str(self.port)}
         command = [sys.executable, "-m", self.module]
@@ -108,14 +108,14 @@ class Site(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_POST(self):
-        """Takes a report."""
+        """Receive a report."""
         body = self.rfile.read(int(self.headers["content-length"]))
         self._reports.put(json.loads(body))
         self.send_response(204)
         self.end_headers()
 
     def log_message(self, *_):
-        """Says nothing."""
+        """Suppress logging."""
 
 
 @contextlib.contextmanager
@@ -162,7 +162,7 @@ def browser(url, profile):
 
 @dataclass
 class Outcome:
-    """What pages saw, and what became of the nodes."""
+    """What the pages observed, and the resulting state of the nodes."""
 
     seen: dict[str, dict[str, Any]]
     keys: dict[str, set[str]]
@@ -242,7 +242,7 @@ def test_page_reaches_nothing_of_a_node(true_nodes, page):
 def test_nodes_are_as_they_were_after_all_pages(true_nodes):
     """Also what no page can see of its attempts did nothing."""
     assert [set(keys) for keys in true_nodes.keys.values()] == [{"secret"}, set()]
-    assert [one["max_delay_ms"] for one in true_nodes.delays] == [0, 0]
+    assert [delay["max_delay_ms"] for delay in true_nodes.delays] == [0, 0]
     follower = true_nodes.follower
     assert (follower["epoch"], follower["cluster_id"], follower["promise"]) == (0, "", None)
 
@@ -259,5 +259,5 @@ def test_same_page_reaches_everything_of_a_node_that_believes_it(careless_nodes,
 
 def test_what_no_page_can_see_changes_a_node_that_believes_it(careless_nodes):
     """The delays of both leaders, and to whom the follower has promised itself."""
-    assert [one["max_delay_ms"] for one in careless_nodes.delays] == [2, 2]
+    assert [delay["max_delay_ms"] for delay in careless_nodes.delays] == [2, 2]
     assert careless_nodes.follower["promise"] == "evil"

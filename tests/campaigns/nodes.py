@@ -68,7 +68,7 @@ class Node:
 
     @property
     def log(self) -> Path:
-        """What it printed, over all its starts."""
+        """The node's output across all its starts."""
         return self.folder / "node.log"
 
     @property
@@ -162,7 +162,7 @@ class Cluster:
 
     @property
     def leader(self) -> Node:
-        """The node that leads, as far as ``find_leader`` found last; the first one before."""
+        """The leader that ``find_leader`` last found; initially the first node."""
         return self.nodes[self._leading]
 
     @property
@@ -180,18 +180,18 @@ class Cluster:
         return self.leader
 
     def _look_for_leader(self) -> bool:
-        found = (0, -1)
+        newest = (0, -1)
         for number, node in enumerate(self.nodes):
             status = self.status(node)
             if status is not None and status["is_open"]:
-                found = max(found, (status["epoch"], number))
-        if found[1] < 0:
+                newest = max(newest, (status["epoch"], number))
+        if newest[1] < 0:
             return False
-        self._leading = found[1]
+        self._leading = newest[1]
         return True
 
     def status(self, node: Node) -> dict[str, Any] | None:
-        """``GET /admin/status`` of a node; None if it does not answer."""
+        """Return a node's ``GET /admin/status``, or None if it is unreachable."""
         if node.child is None:
             return None
         try:
@@ -215,17 +215,17 @@ class Cluster:
                 )
 
     def wait_up(self, *nodes: Node) -> None:
-        """Waits until each answers, in this start and no earlier one."""
+        """Wait until the current process of each node responds, not an earlier one."""
         for node in nodes:
             wait_until(lambda node=node: self.is_up(node), f"{node.name} answers", START_TIMEOUT_S)
 
     def start(self, *nodes: Node) -> None:
-        """Starts nodes side by side (all if none is named) and waits until each answers."""
+        """Start nodes concurrently (all if none is named), and wait until each responds."""
         self.launch(*(nodes or self.nodes))
         self.wait_up(*(nodes or self.nodes))
 
     def kill(self, *nodes: Node) -> None:
-        """Ends nodes at once and at the same time, as a crash does; those that do not run too."""
+        """Kill nodes simultaneously, as in a crash. Nodes that are not running may be included."""
         running = [node for node in nodes if node.child is not None]
         for node in running:
             if node.child is not None:
@@ -236,13 +236,13 @@ class Cluster:
             node.child = None
 
     def wipe(self, node: Node) -> None:
-        """Takes all data from a node that does not run."""
+        """Delete all data of a stopped node."""
         if node.child is not None:
             raise RuntimeError(f"{node.name} runs")
         shutil.rmtree(node.data)
 
     def is_up(self, node: Node) -> bool:
-        """Tells if a node's present start answers."""
+        """Whether the node's current process responds."""
         node.check_alive()
         try:
             health = self.client.get(f"{node.url}/health", timeout=2).json()

@@ -32,7 +32,7 @@ ROOT = Path(__file__).parents[2]
 START_TIMEOUT_S = 20.0
 WAIT_TIMEOUT_S = 15.0
 POLL_S = 0.02
-# A node that was away is looked for so often: tests wait for it, users may take the default.
+# Retry interval for an absent node; shorter than the default, because tests wait for it.
 RECONNECT_MAX_S = 0.1
 STORE_VARIABLES = NODE_VARIABLES | {"CLUSTER_TOKEN"}
 
@@ -56,7 +56,7 @@ def wait_until(condition: Callable[..., Any], what: str, timeout_s: float = WAIT
 
 
 def http_client(timeout_s: float) -> httpx.Client:
-    """A client for nodes; it loads no certificates, which takes longer than a node's answer."""
+    """An HTTP client for nodes. It skips loading certificates, which is slower than a request."""
     return httpx.Client(
         timeout=timeout_s,
         trust_env=False,
@@ -86,7 +86,7 @@ class Node:
         return self.process.pid
 
     def kill(self) -> None:
-        """Ends it at once, as a crash does."""
+        """Kill the node immediately, as in a crash."""
         psutil.Process(self.pid).kill()
         self.reap()
 
@@ -113,7 +113,7 @@ class Node:
             process.resume()
 
     def is_up(self, client: httpx.Client) -> bool:
-        """True once this start of the node answers, not an earlier one or a stranger's."""
+        """Whether this process of the node responds, not an earlier or unrelated one."""
         assert self.process is not None
         assert self.process.poll() is None, f"{self.name} ended with {self.process.returncode}"
         with contextlib.suppress(httpx.HTTPError):
@@ -140,7 +140,7 @@ class Cluster:
         return [node for name, node in self.nodes.items() if name != "leader"]
 
     def start(self, *names: str) -> None:
-        """Starts nodes side by side and waits until each answers."""
+        """Start nodes concurrently, and wait until each responds."""
         for name in names:
             self._launch(self.nodes[name])
         for node in (self.nodes[name] for name in names):
@@ -162,7 +162,7 @@ class Cluster:
         node.process, node.log = started.popen, Path(started.info[0].logpath)
 
     def stop(self) -> None:
-        """Ends every node that runs, paused ones too."""
+        """Stop every running node, including paused ones."""
         running = [node for node in self.nodes.values() if node.process is not None]
         for node in running:
             with contextlib.suppress(psutil.NoSuchProcess):
@@ -184,7 +184,7 @@ class Cluster:
         return self.client.get(f"{(node or self.leader).url}/kv/{key}")
 
     def put_many(self, writes: list[tuple[str, str]], workers: int = 16) -> list[httpx.Response]:
-        """Writes with some clients side by side; the answers come in the order of the writes."""
+        """Write with concurrent clients, and return the responses in the order of the writes."""
         with ThreadPoolExecutor(workers) as pool:
             return list(pool.map(lambda write: self.put(*write), writes))
 
@@ -193,14 +193,14 @@ class Cluster:
         return self.client.post(f"{self.leader.url}/admin/{path}", json=body)
 
     def links(self) -> dict[str, Any]:
-        """How far each follower is, by the follower's name."""
+        """Return each follower's position by name."""
         answer: dict[str, Any] = self.client.get(f"{self.leader.url}/admin/links").json()
         by_url = {node.url: node.name for node in self.followers}
         answer["links"] = {by_url[url]: link for url, link in answer["links"].items()}
         return answer
 
     def wait_ready(self) -> None:
-        """Waits until the leader takes writes."""
+        """Wait until the leader accepts writes."""
         wait_until(
             lambda: self.client.get(f"{self.leader.url}/ready").status_code == 200,
             "the leader is ready",
@@ -227,7 +227,7 @@ class Cluster:
         wait_until(converged, "every follower holds the whole log")
 
     def versions(self, node: Node, keys: list[str]) -> dict[str, tuple[Any, ...]]:
-        """What a node shows of some keys, versions and deletions included."""
+        """Return a node's view of some keys, including versions and deletions."""
         shown = {}
         for key in keys:
             body = self.get(key, node).json()
@@ -240,7 +240,7 @@ MakeCluster = Callable[..., Cluster]
 
 
 def run(xprocess, name, command, **options):
-    """Have xprocess start a program, which ends with its test."""
+    """Have xprocess start a program, which is stopped when the test ends."""
 
     class Starter(ProcessStarter):
         args = command

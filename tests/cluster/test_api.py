@@ -1,4 +1,4 @@
-"""What six real processes add to the API; `tests/kv_app/api` tests each call by itself."""
+"""The API across six real processes; `tests/kv_app/api` tests each call in isolation."""
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -88,7 +88,7 @@ def test_leader_counts_its_writes_and_the_lag_of_each_follower(cluster):
 
 
 def test_leader_shows_what_its_followers_hold(cluster):
-    """For clients that cannot reach them: data and positions, and digests as they answer them."""
+    """The leader relays data, positions and digests for clients that cannot reach its followers."""
     cluster.put("api-status", "x")
     cluster.wait_converged()
     status = cluster.client.get(f"{cluster.leader.url}/admin/replica-status").json()

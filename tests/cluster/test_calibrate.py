@@ -39,8 +39,8 @@ def test_stopped_calibration_leaves_the_floor_of_its_runs(tool, tmp_path):
     named = ("--noise", out / "noise_floor.json")
     compared = tool.run("compare", runs / done[0], runs / done[1], "--json", *named)
     assert compared.returncode == 0, compared.stderr
-    found = json.loads(compared.stdout)
-    assert found["differences"] == []
-    assert "2 runs on" in found["notes"][0]
-    # One trial a run: its figures are quoted, and not judged.
-    assert "has only one trial" in found["cells"][0]["figures"]["mean"]["reason"]
+    comparison = json.loads(compared.stdout)
+    assert comparison["differences"] == []
+    assert "2 runs on" in comparison["notes"][0]
+    # With one trial per run, the results are reported but not tested for significance.
+    assert "has only one trial" in comparison["cells"][0]["figures"]["mean"]["reason"]

@@ -35,8 +35,8 @@ class Kept(NamedTuple):
     client: httpx.Client
 
     def isolated(self):
-        found = [self.client.get(f"{url}/admin/status").json() for url in self.urls]
-        return [one["node_id"] for one in found if one["isolated"]]
+        statuses = [self.client.get(f"{url}/admin/status").json() for url in self.urls]
+        return [status["node_id"] for status in statuses if status["isolated"]]
 
 
 def summary_of(out):
@@ -56,7 +56,7 @@ def test_short_run_fails_over_without_data_loss(tool, tmp_path):
 
 
 def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_path):
-    """At k=1; the history says so too, and can be judged again by itself."""
+    """At k=1. The history confirms it, and can be checked again on its own."""
     done = tool.run("chaos", "--k", "1", *SHORT, "--label", "my note", "--out", tmp_path)
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
@@ -79,7 +79,7 @@ def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_
 
 
 def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
-    """At k=1, whether its data are gone or it cannot write any more; nor do followers that lag."""
+    """At k=1, whether the leader's data is wiped or its disk is full, and even if followers lag."""
     faults = ("wipe", "full-disk") if sys.platform == "linux" else ("wipe",)
     options = ("--k", "1", "--ack", "fsync", "--faults", ",".join(faults), "--lagging", "1")
     done = tool.run("chaos", *options, *SHORT, "--after-ack", "--out", tmp_path)
@@ -98,7 +98,7 @@ def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
 @pytest.mark.parametrize(
     ("name", "options", "model"),
     [
-        # The second one to be cut off was promoted: does it wait for a replica, too?
+        # The second partitioned leader had been promoted; it must wait for a replica too.
         pytest.param("mariadb", ("--k", "1", "--faults", "isolate"), "session", id="mariadb"),
         pytest.param("etcd", ("--faults", "crash,pause"), "linearizable", id="etcd"),
     ],
@@ -106,19 +106,19 @@ def test_lost_disk_of_a_leader_costs_no_acknowledged_write(tool, tmp_path):
 def test_other_engines_keep_what_a_follower_has_acknowledged(
     tool, tmp_path, require_server, name, options, model
 ):
-    """Whatever happens to their leaders, and whoever says which node leads next."""
+    """This holds for every leader fault, and whoever chooses the new leader."""
     require_server(name)
     done = tool.run("chaos", "--engine", name, *options, *SHORT, "--out", tmp_path)
     assert done.returncode == 0, done.stderr
     (goods,) = json.loads(done.stdout)["goods"]
-    # A crash may meet no write under way: etcd answers within a millisecond.
+    # A crash may hit no write in flight, because etcd responds within a millisecond.
     assert (goods["k"], goods["faults"] + goods["idle"], goods["lost"]) == (1, 2, 0)
     assert (goods["model"], goods["history"]) == (model, "valid")
     tool.assert_nothing_left()
 
 
 def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
-    """At k=0 the loss is counted, and is the exit code; nobody has to look into it."""
+    """At k=0 the loss is counted and sets the exit code, but needs no investigation."""
     options = ("--k", "0", "--faults", "isolate", "--ack", "fsync", *SHORT)
     done = tool.run("chaos", *options, "--out", tmp_path)
     assert done.returncode == 1, done.stderr
@@ -132,18 +132,18 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
 
 
 def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
-    """At k=1 another node leads only by force; k=2 waits for a follower elsewhere."""
+    """At k=1 only a forced promotion succeeds; k=2 waits for a follower in another zone."""
     options = ("--k", "1,2", "--kills", "1", "--faults", "zone", "--quiet")
     done = tool.run("chaos", *options, "--delay", "a=5,b=400:500,c=400:500", "--out", tmp_path)
     assert done.returncode == 1, done.stderr
     assert "data loss at k=1 (expected), none observed at k=2" in done.stdout
-    one, two = summary_of(tmp_path)["goods"]
-    assert (one["losing"], one["refused"]) == (1, 1)
-    assert (two["lost"], two["refused"]) == (0, 0)
+    at_k1, at_k2 = summary_of(tmp_path)["goods"]
+    assert (at_k1["losing"], at_k1["refused"]) == (1, 1)
+    assert (at_k2["lost"], at_k2["refused"]) == (0, 0)
     assert not list(run_folder(tmp_path).glob("violated_data/*"))
     rounds = (run_folder(tmp_path) / "rounds.jsonl").read_text().splitlines()
-    # Another node leads only after the longest link delay.
-    assert all(one["led_ns"] - one["began_ns"] > 500e6 for one in map(json.loads, rounds))
+    # Another node is promoted only after the longest link delay.
+    assert all(fault["led_ns"] - fault["began_ns"] > 500e6 for fault in map(json.loads, rounds))
 
 
 def one_fault(tool, out, engine, fault, *options):
@@ -203,7 +203,7 @@ def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch
         cluster.start()
         kill = processes.kill
         monkeypatch.setattr(
-            processes, "kill", lambda found: (states.append(found[0].status()), kill(found))
+            processes, "kill", lambda victims: (states.append(victims[0].status()), kill(victims))
         )
         faults.begin("zone", cluster, cluster.nodes[0])
     finally:
@@ -212,7 +212,7 @@ def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch
 
 
 def test_data_of_nodes_that_lost_what_they_had_promised_are_kept(tool, tmp_path):
-    """Where no loss is to be expected; here one is provoked by who leads next."""
+    """No loss is expected in this configuration; the choice of the new leader provokes one."""
     options = ("--k", "1", "--rule", "most-received", "--ack", "fsync", *SHORT)
     options += ("--faults", "zone", "--delay", "0:500", "--kills", "4")  # one fault may lose none
     done = tool.run("chaos", *options, "--out", tmp_path)
@@ -230,12 +230,12 @@ def test_what_a_killed_run_leaves_is_ended_by_the_next_command(tool, tmp_path):
         wait_until(lambda: [*histories.glob("*/histories/*")], "clients write", 40)
         nodes = [tool.node(name) for name in ("leader", "follower1", "follower2")]
         stopped = psutil.STATUS_STOPPED
-        wait_until(lambda: any(one.status() == stopped for one in nodes), "one is frozen", 40)
+        wait_until(lambda: any(node.status() == stopped for node in nodes), "one is frozen", 40)
         run.kill()
         run.wait()
-    found = tool.run("node", "freeze", "leader")
-    assert "No background cluster is running" in found.stderr
-    assert "left behind by a chaos run that was killed" in found.stderr
+    next_command = tool.run("node", "freeze", "leader")
+    assert "No background cluster is running" in next_command.stderr
+    assert "left behind by a chaos run that was killed" in next_command.stderr
     tool.assert_nothing_left()
 
 
@@ -278,7 +278,7 @@ def test_partition_that_is_interrupted_counts_as_a_failover_with_data_loss(tool,
 
 
 def test_second_ctrl_c_leaves_out_the_last_checks(tool, tmp_path):
-    """What they would have found is unknown then; nothing is left running all the same."""
+    """Their result is then unknown, but no process is left running."""
     with tool.started("chaos", *ENDLESS, "--faults", "crash", "--out", tmp_path) as run:
         wait_until(lambda: [*tmp_path.glob("chaos/*/histories/*")], "clients write", 40)
         log = run_folder(tmp_path) / "nodes" / "k1-0" / "leader.log"
@@ -297,20 +297,20 @@ def test_second_ctrl_c_leaves_out_the_last_checks(tool, tmp_path):
 
 @pytest.fixture
 def kept(tool):
-    """A cluster that runs, and goes on after each command but the last."""
+    """A background cluster that keeps running after each command except the last."""
     up = tool.run("up", "--followers", "3", "--k", "2", "--delay", "0:2", "--json")
     assert up.returncode == 0, up.stderr
-    found = json.loads(up.stdout)
+    addresses = json.loads(up.stdout)
     with http_client(10) as client:
-        yield Kept([found["leader_url"], *found["follower_urls"]], client)
+        yield Kept([addresses["leader_url"], *addresses["follower_urls"]], client)
     assert tool.run("down").returncode == 0
     tool.assert_nothing_left()
 
 
 def test_running_cluster_keeps_its_data_and_its_quorum(tool, kept, tmp_path):
-    """Its leaders are cut off, at another k; who leads is told, with what gives that back.
+    """Its leaders are partitioned at another k. The output names the new leader, and how to revert.
 
-    Its nodes know each other by other URLs than those that were given, as containers do.
+    The nodes know each other by different URLs than those passed, as containers do.
     """
     theirs = {"once-a-0": "theirs", "key-0": "theirs too"}
     for key, value in theirs.items():
@@ -329,7 +329,7 @@ def test_running_cluster_keeps_its_data_and_its_quorum(tool, kept, tmp_path):
 
 
 def test_isolation_that_a_killed_run_leaves_is_ended_by_the_next_command(tool, kept, tmp_path):
-    """Nobody else would end it: the nodes go on."""
+    """Nothing else would end the partition, because the nodes keep running."""
     options = ("--attach", kept.urls[0], "--allow-faults", NAMES, "--lagging", "1", "--yes")
     with tool.started("chaos", *options, "--kills", "100", "--out", tmp_path) as run:
 
@@ -344,14 +344,14 @@ def test_isolation_that_a_killed_run_leaves_is_ended_by_the_next_command(tool, k
         run.kill()
         run.wait()
     assert kept.isolated()
-    found = tool.run("engines")
-    assert "which was left partitioned by a chaos run that was killed" in found.stderr
+    next_command = tool.run("engines")
+    assert "which was left partitioned by a chaos run that was killed" in next_command.stderr
     assert not kept.isolated()
     assert tool.run("engines").stderr == ""
 
 
 def test_nodes_are_injured_by_hand(tool):
-    """One is frozen, cut off, killed, and each time it comes back."""
+    """A node is frozen, partitioned and killed, and recovers each time."""
     up = tool.run("up", "--followers", "2", "--k", "1", "--json")
     assert up.returncode == 0, up.stderr
     try:
@@ -362,7 +362,7 @@ def test_nodes_are_injured_by_hand(tool):
         for injury, cure in (("freeze", "thaw"), ("isolate", "reconnect"), ("kill", "start")):
             assert tool.run("node", injury, "follower1").returncode == 0
             assert injury == "isolate" or not is_well()
-            if injury == "freeze":  # or it would be cut off once it goes on
+            if injury == "freeze":  # or it would be partitioned once it resumes
                 assert "follower1 is frozen" in tool.run("node", "isolate", "follower1").stderr
             if injury == "kill":
                 address = urlsplit(json.loads(up.stdout)["follower_urls"][0])

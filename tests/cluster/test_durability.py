@@ -1,4 +1,4 @@
-"""Nodes with disks that fail, that are told to stop, and that are started twice on one disk."""
+"""Nodes whose disks fail, that are shut down, or that are started twice on one disk."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class Load:
             try:
                 answer = self.cluster.put(key, key)
             except httpx.HTTPError:
-                time.sleep(0.01)  # it is gone, and the outcome of this one is unknown
+                time.sleep(0.01)  # the node is down, and this write's outcome is unknown
                 continue
             if answer.status_code == 200:
                 self.acknowledged.append(key)
@@ -112,7 +112,7 @@ class Load:
                 self.others.append((answer.status_code, error["code"], error.get("reason")))
 
     def written(self, count):
-        """Tells if so many writes were acknowledged."""
+        """Whether that many writes were acknowledged."""
         return len(self.acknowledged) >= count
 
 
@@ -173,7 +173,7 @@ def check_holds(cluster, keys, node=None):
 def test_leader_whose_disk_fails_ends_with_a_sentence_and_comes_back_with_all_it_acknowledged(
     call, error, part, make_durable
 ):
-    """A sync is never tried again: what it was to make durable may be gone already."""
+    """A failed sync is never retried, because its data may already be lost."""
     cluster = make_durable(0, 0)
     load = Load(cluster)
     with load.running(clients=4):

@@ -25,8 +25,8 @@ def wait_follows(cluster, node, leader, epoch):
     """Waits until a node holds the base of a leader's epoch."""
 
     def follows():
-        found = status(cluster, node)
-        return bool(found["base_epoch"] == epoch and found["leader_url"] == leader.url)
+        node_status = status(cluster, node)
+        return bool(node_status["base_epoch"] == epoch and node_status["leader_url"] == leader.url)
 
     wait_until(follows, f"{node.name} follows {leader.name} in epoch {epoch}")
 
@@ -42,7 +42,7 @@ def wait_equal(cluster):
 
 
 def put_on_disks(cluster, folder):
-    """Starts a cluster anew, with its data in a folder per node."""
+    """Start a new cluster, with one data folder per node."""
     cluster.stop()
     cluster.client = http_client(timeout_s=20)
     for node in cluster.nodes.values():
@@ -76,7 +76,7 @@ def test_cluster_goes_on_under_another_leader_and_the_old_one_follows(make_clust
     wait_equal(cluster)
     assert cluster.client.get(f"{old.url}/kv/k0").json()["value"] == "after"
     again = promote(cluster, new)
-    assert (again.status_code, again.json()["epoch"]) == (200, 2)  # it leads already
+    assert (again.status_code, again.json()["epoch"]) == (200, 2)  # it is already the leader
 
 
 def test_frozen_leader_that_wakes_after_it_was_replaced(make_cluster, tmp_path):

@@ -10,7 +10,7 @@ from tests.cluster.nodes import http_client, wait_until
 
 
 def status_of(cluster, node):
-    """Where a node stands; empty if it does not answer."""
+    """Return a node's status; empty if it is unreachable."""
     try:
         return dict(cluster.client.get(f"{node.url}/admin/status").json())
     except httpx.HTTPError:
@@ -18,13 +18,17 @@ def status_of(cluster, node):
 
 
 def open_leaders(cluster):
-    """Who says that it leads and takes writes, with its epoch."""
+    """Return the epoch and name of each node that claims to be a leader open for writes."""
     statuses = {node.name: status_of(cluster, node) for node in cluster.nodes.values()}
-    return [(one["epoch"], name) for name, one in statuses.items() if one.get("is_open")]
+    return [
+        (node_status["epoch"], name)
+        for name, node_status in statuses.items()
+        if node_status.get("is_open")
+    ]
 
 
 def test_failover_explains_then_does_it_and_shows_the_first_write(make_cluster, tool):
-    """One URL names the others; a dry run changes nothing; afterwards writes go on."""
+    """One URL is enough to discover the others; a dry run changes nothing; writes then continue."""
     cluster = make_cluster(3, 2)
     cluster.wait_connected()
     for number in range(10):
@@ -85,7 +89,7 @@ def test_nodes_that_know_each_other_by_other_urls_are_each_seen_once(make_cluste
 
 
 def test_failover_that_would_be_refused_names_who_is_missing(make_cluster, tool):
-    """Nothing is changed; by force it goes on, and says what may be lost."""
+    """Nothing is changed. A forced promotion proceeds, and reports what may be lost."""
     cluster = make_cluster(3, 1)
     cluster.wait_connected()
     assert cluster.put("a", "1").status_code == 200
@@ -107,7 +111,7 @@ def test_failover_that_would_be_refused_names_who_is_missing(make_cluster, tool)
 
 
 def test_leader_that_has_a_channel_to_nobody_is_replaced(make_cluster, tool):
-    """It answers and is open, but acknowledges nothing; who replaces it is told that."""
+    """The leader is reachable and open, but acknowledges nothing; the failover reports that."""
     cluster = make_cluster(3, 2)
     cluster.wait_connected()
     assert cluster.put("a", "1").status_code == 200
@@ -130,7 +134,7 @@ def test_leader_that_has_a_channel_to_nobody_is_replaced(make_cluster, tool):
 
 
 def test_failover_without_a_terminal_and_without_yes_changes_nothing(make_cluster, tool):
-    """Nobody agreed; and where no cluster is known, one sentence says what to do."""
+    """Without confirmation or without a known cluster, one sentence says what to do."""
     cluster = make_cluster(2, 1)
     cluster.wait_connected()
     cluster.leader.kill()

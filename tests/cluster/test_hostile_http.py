@@ -49,7 +49,7 @@ def connect(node):
 
 
 def read_to_end(connection):
-    """Reads until the node ends the connection, however it does."""
+    """Read until the node closes or resets the connection."""
     parts = []
     with contextlib.suppress(ConnectionError):
         while part := connection.recv(1 << 16):
@@ -58,7 +58,7 @@ def read_to_end(connection):
 
 
 def talk(node, data):
-    """Sends bytes and returns all that comes back until the node ends the connection."""
+    """Send bytes, and return all that is received until the node closes the connection."""
     with connect(node) as connection:
         with contextlib.suppress(ConnectionError):
             connection.sendall(data)
@@ -66,7 +66,7 @@ def talk(node, data):
 
 
 def error_of(answer, status):
-    """The error in one raw answer."""
+    """Return the error in a raw response."""
     head, _, body = answer.partition(b"\r\n\r\n")
     assert head.startswith(f"HTTP/1.1 {status} ".encode()), answer[:500]
     assert b"content-type: application/json" in head
@@ -76,7 +76,7 @@ def error_of(answer, status):
 
 
 def put_raw(key, body, *headers):
-    """A whole PUT, which closes its connection."""
+    """A complete PUT request that closes its connection."""
     return b"\r\n".join(
         [
             f"PUT /kv/{key} HTTP/1.1".encode(),
@@ -141,7 +141,7 @@ def put_raw(key, body, *headers):
 def test_hostile_request_is_refused_with_a_reason_and_its_connection_ended(
     cluster, data, status, code
 ):
-    """Its sender is told why in the one shape, even if it is still sending; nothing is written."""
+    """The sender gets the standard error format, even while still sending; nothing is written."""
     answer = talk(cluster.leader, data)
     assert error_of(answer, status)["code"] == code
     assert cluster.get("bad").status_code == 404
@@ -149,7 +149,7 @@ def test_hostile_request_is_refused_with_a_reason_and_its_connection_ended(
 
 
 def test_pipelined_writes_are_answered_in_order_and_made_in_order(cluster):
-    """Forty writes in one packet are forty writes; what is no request ends the connection."""
+    """Forty pipelined writes are all applied; a malformed request closes the connection."""
     writes = [put_raw("pipelined", b'{"value": "%d"}' % number) for number in range(40)]
     answer = talk(cluster.leader, b"".join(writes) + b"\x00")
     *answers, last = answer.split(b"HTTP/1.1 ")[1:]
@@ -177,10 +177,10 @@ def test_methods_that_nobody_needs_have_the_error_shape(cluster, method, path):
     [("/kv/headed", 200), ("/kv/no", 404), ("/health", 200), ("/dump", 200), ("/kv", 405)],
 )
 def test_head_is_the_head_of_a_get_and_nothing_behind_it(cluster, path, status):
-    """Also of a dump, whose body nobody takes; the connection goes on."""
+    """This includes a dump, whose body is not sent; the connection stays open."""
     cluster.put("headed", "x")
-    one = f"HEAD {path} HTTP/1.1\r\nHost: localhost\r\n".encode()
-    raw = talk(cluster.leader, one + b"\r\n" + one + b"Connection: close\r\n\r\n")
+    head_request = f"HEAD {path} HTTP/1.1\r\nHost: localhost\r\n".encode()
+    raw = talk(cluster.leader, head_request + b"\r\n" + head_request + b"Connection: close\r\n\r\n")
     first, second, rest = raw.split(b"\r\n\r\n")
     for head in (first, second):
         assert head.startswith(b"HTTP/1.1 %d " % status)
@@ -215,7 +215,7 @@ def test_half_open_clients_do_not_keep_others_from_writing(cluster):
 
 
 def test_connections_above_the_limit_are_refused_and_channels_are_not(cluster):
-    """A node full of silent clients says so, lets its leader in, and is free again later."""
+    """A node filled with idle clients reports that, admits its leader, and later recovers."""
     follower = cluster.followers[0]
     with contextlib.ExitStack() as stack:
         for _ in range(MAX_CONNECTIONS):
@@ -283,7 +283,7 @@ KEYS = [
 
 @pytest.mark.parametrize("key", KEYS, ids=range(len(KEYS)))
 def test_key_of_any_text_up_to_the_limit_is_itself_on_every_replica(cluster, key):
-    """What a key looks like in a path is nothing that the store minds."""
+    """The store accepts any key, however it is spelled in a path."""
     path = quote(key, safe="").replace(".", "%2E")  # a client may take dots for folders
     written = cluster.put(path, key)
     assert written.json()["key"] == key

@@ -1,4 +1,4 @@
-"""What the store promises of each write, checked on real processes."""
+"""The store's guarantees for each write, checked on real processes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SEED = 7  # shared_cluster's DELAY_SEED
 @pytest.mark.parametrize("k", [1, 2, 3, 4, 5])
 @pytest.mark.smoke
 def test_write_with_delays_waits_for_its_kth_smallest_draw(cluster, k):
-    """I2: no write is answered earlier than the k-th smallest delay that was drawn for it."""
+    """I2: no write is acknowledged before the k-th smallest delay that was drawn for it."""
     cluster.admin("quorum", write_quorum=k)
     cluster.admin("delays", min_delay_ms=0, max_delay_ms=60)
     model = DelayModel(LinkDelay.of([0, 60]), SEED)
@@ -71,7 +71,7 @@ def test_what_was_sent_outlives_its_sender_but_not_its_link(make_cluster):
 
 @pytest.mark.parametrize("k", [1, 3, 5])
 def test_answered_write_is_on_k_followers_but_not_on_all(cluster, k):
-    """I3: at the answer at least k followers show the entry; below n not all of them do."""
+    """I3: on acknowledgment at least k followers show the entry; for k < n, not all of them do."""
     cluster.admin("quorum", write_quorum=k)
     cluster.admin("delays", min_delay_ms=0, max_delay_ms=400)
     shown_by = []

@@ -1,4 +1,4 @@
-"""Real nodes of which one is cut off from the others, while clients still reach it."""
+"""Real nodes, one of which is partitioned from the others while clients still reach it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def isolate(cluster, node, *, isolated=True):
 
 
 def promote(cluster, node):
-    """Makes a node lead; asks again while others answer too late for it."""
+    """Promote a node, and retry while the others respond too late."""
 
     def is_leading():
         answer = cluster.client.post(f"{node.url}/admin/promote", json={})
@@ -43,9 +43,9 @@ def test_isolated_leader_takes_writes_and_acknowledges_none(make_cluster):
         promote(cluster, new)
         answers = [each.result() for each in late]
     assert {answer.status_code for answer in answers} == {504}
-    found = status(cluster, old)
-    assert (found["isolated"], found["epoch"], found["is_open"]) == (True, 1, True)
-    assert found["max_seq"] >= CLIENTS
+    old_status = status(cluster, old)
+    assert (old_status["isolated"], old_status["epoch"], old_status["is_open"]) == (True, 1, True)
+    assert old_status["max_seq"] >= CLIENTS
     written = cluster.client.put(f"{new.url}/kv/after", json={"value": "2"})
     assert written.status_code == 200
 
@@ -56,7 +56,7 @@ def test_isolated_leader_takes_writes_and_acknowledges_none(make_cluster):
 
 
 def test_isolated_follower_gets_nothing_and_catches_up(make_cluster):
-    """Its leader is not told; neither a new channel nor a call comes through."""
+    """Its leader is not notified; neither a new channel nor a call gets through."""
     cluster = make_cluster(2, 1, HEARTBEAT_TIMEOUT_S="0.5")
     cluster.wait_connected()
     alone, other = cluster.followers

@@ -38,7 +38,7 @@ def test_up_keeps_a_cluster_that_down_ends(tool):
 
 
 def test_down_tolerates_nodes_that_died(tool):
-    """Down ends what is left, and says what was gone."""
+    """`down` stops the remaining nodes, and reports those that had already exited."""
     assert tool.run("up", "--followers", "2").returncode == 0
     tool.node("follower1").kill()
     down = tool.run("down")
@@ -78,7 +78,7 @@ def test_nodes_of_an_up_that_was_killed_are_ended_by_down(tool):
     [("started", "still responds at http"), ("start_id", "is not the node that was started")],
 )
 def test_down_forgets_no_node_that_lives(tool, spoil, words):
-    """Whatever is wrong with the note: it says so, keeps it, and ends what it surely knows."""
+    """`down` reports a damaged state file, keeps it, and stops only what it can identify."""
     assert tool.run("up", "--followers", "1").returncode == 0
     state = tool.home / "state" / "cluster.json"
     noted = state.read_text()
@@ -113,7 +113,7 @@ def test_taken_port_is_one_clear_sentence(tool, command, option):
 
 
 def served(process):
-    """What `web` says until its page is served."""
+    """Return the output of `web` until its page is served."""
     assert process.stdout is not None
     lines = []
     for line in process.stdout:
@@ -124,7 +124,7 @@ def served(process):
 
 
 def test_web_serves_locusts_page_until_it_is_stopped(tool):
-    """`web` starts a cluster and Locust's UI with our fields in its form, and ends both."""
+    """`web` starts a cluster and Locust's UI with our fields in its form, and stops both."""
     port = free_ports(1)[0]
     with tool.started("web", "--followers", "1", "--web-port", str(port)) as process:
         served(process)

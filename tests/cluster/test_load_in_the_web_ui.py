@@ -10,12 +10,12 @@ from tests.orchestration.load.test_web_form import FORM, web_ui
 
 
 def slowest_ms(url):
-    found = httpx.get(f"{url}/stats/requests", timeout=20).json()["stats"]
-    return max(one["max_response_time"] for one in found)
+    stats = httpx.get(f"{url}/stats/requests", timeout=20).json()["stats"]
+    return max(entry["max_response_time"] for entry in stats)
 
 
 def test_load_takes_a_new_rate_and_follows_the_leader(make_cluster, tmp_path):
-    """Each change stands in the timeline; a second without an answer has no latency."""
+    """Each change appears in the timeline; a second without a response has no latency."""
     cluster = make_cluster(2, 1, REQUEST_TIMEOUT="1")
     cluster.wait_connected()
     old, new = cluster.leader, cluster.followers[0]

@@ -65,7 +65,7 @@ def test_host_that_is_not_this_machines_is_named(host):
 
 
 def test_sigterm_refuses_the_writes_that_come_after_it(make_cluster):
-    """A write whose body comes while the leader stops is not tried, and its client is told so."""
+    """A write whose body arrives during shutdown is not attempted, and its client is notified."""
     cluster = make_cluster(1, 1)
     cluster.wait_connected()
     address = ("127.0.0.1", int(cluster.leader.environment["PORT"]))
@@ -100,7 +100,7 @@ def error_on(connection):
 
 
 def stop_in_peace(node):
-    """Ends a node by SIGTERM; it must not take what waits for a bug."""
+    """Stop a node with SIGTERM; it must exit before the timeout that guards against bugs."""
     assert node.stop() in {0, -15}
     log = node.log.read_text("utf-8")
     assert "Traceback" not in log
@@ -149,12 +149,12 @@ def test_sigterm_leaves_the_outcome_of_a_promotion_under_way_unknown(make_cluste
 
 
 def epoch_of(cluster, node):
-    """Returns the epoch that a node leads or has promised itself to."""
+    """Return the epoch that a node leads or has promised."""
     return int(cluster.client.get(f"{node.url}/admin/status").json()["epoch"])
 
 
 def is_listening(address):
-    """Tells if somebody takes connections there."""
+    """Whether the port accepts connections."""
     with contextlib.suppress(OSError), socket.create_connection(address, timeout=1):
         return True
     return False

@@ -53,7 +53,7 @@ class CommandLines:
                 try:
                     self._found.add(path.read_bytes())
                 except OSError:
-                    continue  # it has ended
+                    continue  # it has exited
 
     def __exit__(self, *_):
         self._is_over.set()
@@ -86,7 +86,7 @@ def test_password_is_nowhere_to_be_read(url, arguments, tmp_path):
 
 
 def test_nothing_is_written_to_a_deployment_without_a_yes(url, tmp_path):
-    """Nobody can be asked here; what would be changed is told, and how to say yes."""
+    """Without a terminal, the error lists the changes and explains how to confirm them."""
     done = Tool(tmp_path / "home").run(
         "sweep", "--attach", url, "--out", tmp_path / "out", QUORUMETER_PASSWORD=SECRET
     )

@@ -34,12 +34,12 @@ class Writers:
         return answers
 
     def wait_more(self, answers):
-        """Waits until so many further writes were answered."""
+        """Wait for that many more responses."""
         goal = self.answered + answers
         wait_until(lambda: self.answered >= goal, f"{answers} further writes are answered")
 
     def finish(self):
-        """Stops them, and returns every answer that they got."""
+        """Stop the clients, and return all their responses."""
         self._stop.set()
         with self._pool:
             return [answer for future in self._futures for answer in future.result()]
@@ -93,9 +93,11 @@ def test_follower_behind_the_log_gets_the_whole_state(make_cluster, writers_of):
 
 
 def test_leader_restarted_empty_wipes_nobody_and_says_what_it_lacks(make_cluster):
-    """With k=1 all followers have to answer: it tells who does not, and they keep what they have.
+    """With k=1 all followers must respond.
 
-    Only when nobody holds anything any more, it makes a new cluster.
+    The leader names those that do not, and they keep their data.
+
+    It creates a new cluster only if no node has any data.
     """
     cluster = make_cluster(3, 1)
     cluster.wait_connected()
@@ -123,7 +125,7 @@ def test_leader_restarted_empty_wipes_nobody_and_says_what_it_lacks(make_cluster
 
 
 def test_follower_is_not_taken_from_a_living_leader(make_cluster):
-    """A second leader is refused, and the first one goes on."""
+    """A second leader is refused, and the first one continues."""
     cluster = make_cluster(1, 1)
     cluster.wait_connected()
     thief = make_cluster(0, 0)
@@ -143,7 +145,7 @@ def test_follower_is_not_taken_from_a_living_leader(make_cluster):
 
 
 def test_changing_quorum_under_load_loses_and_blocks_no_write(cluster, writers_of):
-    """K may change at any moment: every write is answered, and with the acks that it needed."""
+    """k may change at any time; every write gets a response, with the acknowledgments it required."""
     cluster.admin("delays", min_delay_ms=0, max_delay_ms=20)
     writers = writers_of(cluster)
     for k in [0, 5, 1, 4, 2, 5, 0, 3]:

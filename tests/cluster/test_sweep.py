@@ -56,10 +56,11 @@ def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):
 
 @pytest.mark.alone
 def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
-    """A sweep writes every output that is promised, and says what it found.
+    """A sweep writes every documented output, and reports its results.
 
-    With three trials one stall of the machine leaves a cost of 50 ms resolved; with two it may not.
-    Both quorums wait for links, since at k=0 two cores decide about a fifth of the response time.
+    With three trials, a cost of 50 ms stays significant despite one stall of the machine; with two
+    it may not. Both quorums wait for links, since at k=0 two cores determine about a fifth of the
+    response time.
     """
     arguments = ("sweep", "--k", "1,3", "--followers", "3", "--delay", "0:100", "--trials", "3",
                  "--warmup", "200ms", "--duration", "600ms", "--rate", "200", "--seed", "5",
@@ -109,10 +110,9 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
 
 @pytest.mark.parametrize("model", ["independent", "fifo"])
 def test_sweep_of_a_delay_model_lies_beside_its_own_theory(tool, tmp_path, model):
-    """K=1 of 5 waits 33 ms where entries overtake each other, and 95 ms in order; each its own.
+    """k=1 of 5 waits 33 ms if entries can overtake each other, and 95 ms if they arrive in order.
 
-    The median lies nearer to the theory of its own model than to that of the other one, which
-    holds on a busy machine too.
+    The median is closer to its own model's prediction than to the other's, even on a busy machine.
     """
     out = tmp_path / "out"
     done = tool.run("sweep", "--k", "1", "--delay", "0:200", "--delay-model", model, "--rate", "50",
@@ -137,7 +137,9 @@ def test_sweep_of_a_delay_model_lies_beside_its_own_theory(tool, tmp_path, model
 
 
 def test_sweep_ended_half_way_leaves_a_report_and_no_process(tool, tmp_path):
-    """Stopped in mid-trial, a sweep ends its nodes and load, and reports what it has."""
+    """When interrupted during a trial, a sweep stops its nodes and load, and reports partial
+    results.
+    """
     out = tmp_path / "out"
     arguments = ("sweep", "--k", "0-3", "--followers", "3", *SHORT, "--out", out)
     with tool.started(*arguments) as process:
@@ -182,7 +184,7 @@ def test_sweep_that_was_stopped_is_finished_by_resume(tool, tmp_path):
 
 
 def test_sweep_whose_parent_is_killed_ends_by_itself(tool, tmp_path):
-    """When the shell or nox that runs a sweep is killed, nothing stays behind."""
+    """If the shell or nox that runs a sweep is killed, no process is left behind."""
     out = tmp_path / "out"
     sweep = tool.command("sweep", "--k", "0-2", "--followers", "2", *SHORT, "--out", out)
     parent = Tool(tmp_path, tool.mark)
@@ -197,7 +199,7 @@ def test_sweep_whose_parent_is_killed_ends_by_itself(tool, tmp_path):
 
 
 def test_follower_killed_and_restarted_in_mid_sweep_does_not_end_it(tool, tmp_path, make_cluster):
-    """A sweep on a cluster that loses a follower for a while goes on, and parity holds at last."""
+    """A sweep continues while a follower is temporarily down, and the replicas match in the end."""
     cluster = make_cluster(3, 2)
     cluster.wait_connected()
     out = tmp_path / "out"
@@ -222,7 +224,7 @@ def test_follower_killed_and_restarted_in_mid_sweep_does_not_end_it(tool, tmp_pa
 
 @pytest.mark.alone
 def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
-    """A stall of the store is in the response-time p99, and the cell stays ok."""
+    """A stall of the store shows in the response-time p99, and the status stays ok."""
     arguments = ("sweep", "--k", "1", "--followers", "2", "--delay", "0:20", "--trials", "1",
                  "--warmup", "500ms", "--duration", "5s", "--rate", "600", "--out")  # fmt: skip
 
@@ -247,7 +249,7 @@ def test_leader_frozen_for_a_second_shows_in_response_time(tool, tmp_path):
     assert row["response_ms"]["p99"] > 700
     assert row["response_ms"]["max"] > 950
     assert row["samples"] == row["offered"] == 3_000
-    # What clients who wait for their answers would have told: one slow write each, of some hundred.
+    # Closed-loop clients would each have reported one slow write among several hundred.
     assert row["uncorrected_ms"]["p99"] < 0.5 * row["response_ms"]["p99"]
     assert "uncorrected p99 (ms)" in (run_folder(out) / "report.html").read_text()
 
@@ -333,9 +335,9 @@ def crowded(process):
 @pytest.mark.alone
 @pytest.mark.skipif(sys.platform == "darwin", reason="macOS gives no process a core of its own")
 def test_a_generator_that_gets_no_core_is_stamped(tool, tmp_path):
-    """Requests that left late because the generator had to wait say nothing about the store.
+    """Requests that the load generator sent late say nothing about the store.
 
-    It is tried again, and as that does not help, told.
+    The trial is repeated, and since that does not help, the problem is reported.
     """
     out = tmp_path / "out"
     with tool.started("sweep", "--k", "1", "--trials", "1", "--followers", "1", "--delay", "0:0",

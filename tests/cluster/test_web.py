@@ -1,4 +1,4 @@
-"""The live page over HTTP: who may click, and what clicks do. tests/browser has its looks."""
+"""The live page over HTTP: who may click, and what clicks do. tests/browser tests its layout."""
 
 import json
 import subprocess
@@ -192,7 +192,7 @@ def test_ignored_click_is_reported(tool):
 def test_cluster_that_forms_anew_has_a_leader_again(tool):
     """Nodes without disks forget their epoch."""
     tool.run("up", "--followers", "1")
-    with playing(tool, "--delay", "1,2") as web:  # these links do not fit the kept cluster
+    with playing(tool, "--delay", "1,2") as web:  # these links do not fit the background cluster
         web.click("lead", "follower1")
         web.until(lambda state: state["cards"][1]["leads"])
         names = "leader", "follower1", "follower2"

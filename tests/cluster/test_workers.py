@@ -7,7 +7,7 @@ from tests.cluster.nodes import wait_until
 
 
 def test_a_trial_that_lost_a_worker_names_it_and_ctrl_c_leaves_nothing(tool, tmp_path):
-    """The reason is in the trial's row; what is left of the workers ends with the sweep."""
+    """The trial's row has the reason; the remaining workers exit with the sweep."""
     out = tmp_path / "out"
     arguments = ("--workers", "2", "--k", "0", "--followers", "1", "--delay", "0", "--trials", "1",
                  "--warmup", "0", "--duration", "30s", "--rate", "100", "--out", out)  # fmt: skip

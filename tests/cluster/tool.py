@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).parents[2]
 MARK = "QUORUMETER_TEST_MARK"
-# Stamps of trials that say more of the machine than of the store.
+# Trial statuses that reflect the machine rather than the store.
 BUSY = {"generator-bound", "saturated", "machine-bound"}
 Measured = TypeVar("Measured")
 
@@ -59,7 +59,7 @@ class Tool:
 
     @contextlib.contextmanager
     def started(self, *arguments: str | Path) -> Iterator[subprocess.Popen[str]]:
-        """Starts the command; at the end of the block it is ended if it still runs."""
+        """Start the command, and stop it at the end of the block if it is still running."""
         with subprocess.Popen(
             self.command(*arguments),
             env=self.environment,
@@ -78,7 +78,7 @@ class Tool:
 
     def processes(self, *words: str) -> list[psutil.Process]:
         """All living processes that the command started, with these words in their command."""
-        found = []
+        matching = []
         for process in psutil.process_iter():
             with contextlib.suppress(psutil.Error):
                 if process.status() == psutil.STATUS_ZOMBIE:
@@ -86,8 +86,8 @@ class Tool:
                 if process.environ().get(MARK) != self.mark:
                     continue
                 if all(word in process.cmdline() for word in words):
-                    found.append(process)
-        return found
+                    matching.append(process)
+        return matching
 
     def load(self) -> list[psutil.Process]:
         """The Locust of the trial under way: a fork of the process that has imported it."""
@@ -137,10 +137,10 @@ def rows_of(out: Path) -> list[dict[str, Any]]:
 
 
 def assert_told(exit_code: int | None, out: Path) -> None:
-    """The exit code is that of the verdict, and the run is complete.
+    """The exit code matches the verdict, and the run is complete.
 
-    Whether the figures may be quoted depends on how calm the machine is: that is for the tests that
-    run alone.
+    Whether the results are valid depends on the machine's load, so only tests that run alone check
+    that.
     """
     summary = json.loads((run_folder(out) / "summary.json").read_text())
     assert summary["status"] == "complete"
@@ -148,10 +148,9 @@ def assert_told(exit_code: int | None, out: Path) -> None:
 
 
 def calmly(measure: Callable[[Path], Measured], root: Path) -> tuple[Measured, Path]:
-    """What a sweep returned whose figures may be quoted, and the root of its run.
+    """Return the outcome of a sweep with valid results, and the root of its run.
 
-    One that the tool itself does not quote, because the machine was in use, is measured again; the
-    third is the last, whatever it says.
+    A sweep that was invalid because the machine was busy is repeated. The third attempt is final.
     """
     for number in range(1, 4):
         out = root / f"out{number}"

@@ -1,4 +1,4 @@
-"""A cluster of six nodes that tell where they stand, inside of their network and from outside."""
+"""A mock cluster of six nodes that report their status, inside their network and from outside."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def published(*numbers: int) -> list[str]:
 
 
 def refuse(_: httpx.Request) -> httpx.Response:
-    """What a node answers that is not to be promoted."""
+    """The response of a node that refuses a promotion."""
     return httpx.Response(409, json={"error": {"message": "Not you."}})
 
 

@@ -23,14 +23,14 @@ def banned_in(folder):
 
 @pytest.mark.parametrize("folder", ["orchestration/load", "locustfiles"])
 def test_load_side_may_import_nothing_else_of_the_orchestrator(folder):
-    """What runs inside Locust's process sees only orchestration.load and the text formats."""
+    """Code inside Locust's process imports only orchestration.load and the text formats."""
     allowed = {f"orchestration.{name}" for name in ("load", "json_lines", "text", "compat")}
     assert modules_of("orchestration") - allowed <= banned_in(folder)
     assert "kv_app" in banned_in(folder)
 
 
 def test_orchestrator_may_import_only_the_contract_of_the_load_side():
-    """What both processes agree on is plain Python; everything else brings gevent along."""
+    """The contract between the two processes is plain Python; everything else imports gevent."""
     others = modules_of("orchestration/load") - {"orchestration.load.contract"}
     assert others <= banned_in("orchestration")
     assert {"locust", "gevent", "locustfiles", "kv_app"} <= banned_in("orchestration")

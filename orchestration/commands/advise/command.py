@@ -32,7 +32,7 @@ from orchestration.findings import wording
 from orchestration.runner.output import OutputOptions, report_page
 from orchestration.runs import folder
 from orchestration.runs.records import UnreadableRunError, read_run
-from orchestration.system.terminal import print_note, tell
+from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ def run(
         print_note(f"Memo for a pull request: {root / FOLDER / 'summary.md'}")
     code = _exit_code(advice)
     if code is not ExitCode.OK:
-        tell(report.sentence(advice))
+        print_problem(report.sentence(advice))
     return code
 
 

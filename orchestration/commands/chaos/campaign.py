@@ -37,7 +37,7 @@ from orchestration.histories.sessions import SessionFindings, first_loss
 from orchestration.load.contract.clients import ONCE, ClientsPlan
 from orchestration.runner.clusters import password_of
 from orchestration.system import processes
-from orchestration.system.terminal import tell
+from orchestration.system.terminal import print_problem
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -118,7 +118,7 @@ class Campaign:
             may_fail=True,
             key_tag=self._tag,
             held=cluster_run.guard.held,
-            say=tell,
+            say=print_problem,
         )
         self._secret = secret
         self._stack = ExitStack()

@@ -40,7 +40,7 @@ from orchestration.runner.progress import Progress, announcement, make_progress
 from orchestration.runs.folder import CHAOS, RunFolder, to_json
 from orchestration.system import processes
 from orchestration.system.interrupt import Interrupted, SignalGuard
-from orchestration.system.terminal import make_console, print_json, tell
+from orchestration.system.terminal import make_console, print_json, print_problem
 from orchestration.text import count, exact, series
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
     """Return the plan of a request. An existing cluster is asked for its properties."""
     check_place(request)
     if request.rate_per_s is not None and request.rate_per_s < LEAST_RATE_PER_S:
-        tell(
+        print_problem(
             f"At --rate {exact(request.rate_per_s)}, most faults occur while no write is in "
             "flight, and such faults are not counted. Use a rate of at least "
             f"{exact(LEAST_RATE_PER_S)}."
@@ -73,7 +73,9 @@ def plan_of(request: ChaosRequest, *, fresh_seed: int) -> ChaosPlan:
 
 
 def _inspected(spec: ClusterSpec) -> AbstractContextManager[Cluster]:
-    return inspect_cluster(spec, ClusterContext(secret=password_of(spec), may_fail=True, say=tell))
+    return inspect_cluster(
+        spec, ClusterContext(secret=password_of(spec), may_fail=True, say=print_problem)
+    )
 
 
 def _membership(cluster: Cluster) -> Membership:
@@ -116,12 +118,12 @@ def _print_leader(plan: ChaosPlan) -> None:
                 [node.url for node in cluster.nodes] if location.follower_urls else [location.url]
             )
     except ClusterError as problem:
-        tell(f"Could not determine the cluster's current leader. {problem}")
+        print_problem(f"Could not determine the cluster's current leader. {problem}")
         return
     if leader != original.leader:
         nodes = [word for url in urls for word in ("--node", url)]
         command = shlex.join(["quorumeter", "failover", *nodes, "--to", original.leader])
-        tell(
+        print_problem(
             f"The node {leader} is now the leader. To switch back to the node {original.leader}, "
             f"run: {command}"
         )

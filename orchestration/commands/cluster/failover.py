@@ -26,7 +26,7 @@ from orchestration.engines.background import lookup
 from orchestration.engines.context import ClusterContext
 from orchestration.errors import ClusterError, ExitCode, OutcomeUnknownError
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import make_console, tell
+from orchestration.system.terminal import make_console, print_problem
 
 WATCH_POLL_S = 0.5
 
@@ -66,7 +66,7 @@ def failover(
     if is_json:
         print_document({**plan.document, "promotion": result and result.document})
     if problem:
-        tell(problem)
+        print_problem(problem)
     return ExitCode.UNKNOWN if problem else ExitCode.OK
 
 

@@ -20,7 +20,13 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.replica_check import Parity
 from orchestration.errors import OF_PARITY, ClusterError, ExitCode, UsageError
 from orchestration.runner.clusters import identify_cluster, password_of
-from orchestration.system.terminal import make_console, one_line, print_note, print_whole, tell
+from orchestration.system.terminal import (
+    make_console,
+    one_line,
+    print_note,
+    print_problem,
+    print_whole,
+)
 
 
 def status(
@@ -45,7 +51,7 @@ def status(
         for note in report.notes:
             print_line(note)
     for problem in report.problems:
-        tell(problem)
+        print_problem(problem)
     return ExitCode.UNKNOWN if report.problems else ExitCode.OK
 
 
@@ -66,8 +72,8 @@ def parity(
     code = OF_PARITY[result.status]
     if code != ExitCode.OK:
         urls = [replica.url for replica in result.replicas if replica.status == result.status]
-        what = "differ from the leader" if code is ExitCode.VIOLATED else "could not be compared"
-        tell(f"These replicas {what}: {', '.join(urls)}.")
+        verdict = "differ from the leader" if code is ExitCode.VIOLATED else "could not be compared"
+        print_problem(f"These replicas {verdict}: {', '.join(urls)}.")
     return code
 
 

@@ -14,7 +14,7 @@ from orchestration.engines.engine import Engine
 from orchestration.engines.spec import ClusterSpec, Local
 from orchestration.errors import ClusterError, ExitCode, UsageError
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import print_note, tell
+from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import plural
 
 DEFAULT_QUORUM = 1
@@ -101,7 +101,9 @@ def _initial_quorum(request: ClusterRequest, spec: ClusterSpec, quorum: int | No
     candidates = request.select_quorums(spec)
     chosen = min(candidates, key=lambda k: abs(k - DEFAULT_QUORUM))
     if request.quorums is not None and len(candidates) > 1:
-        tell(f"The scenario lists several write quorums. Using k={chosen}; pass --k for another.")
+        print_problem(
+            f"The scenario lists several write quorums. Using k={chosen}; pass --k for another."
+        )
     return chosen
 
 

@@ -27,7 +27,7 @@ from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
 from orchestration.system.files import replace_file
-from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -57,9 +57,9 @@ def compare(
         print_document(make_console(), document(comparison, base, new))
     status = exit_code(comparison) if fails_on_regression else ExitCode.OK
     if status is ExitCode.BREACHED:
-        tell(f"{new_dir} has a regression compared with {base_dir}. {comparison.sentence}")
+        print_problem(f"{new_dir} has a regression compared with {base_dir}. {comparison.sentence}")
     elif status is ExitCode.UNKNOWN:
-        tell(
+        print_problem(
             f"Cannot rule out a regression, because some results of {base_dir} could not be "
             f"compared with {new_dir}. See the notes of the comparison for the reasons."
         )

@@ -1,1 +1,1 @@
-"""What each k would cost on a PostgreSQL cluster that runs, found out by reading alone."""
+"""Estimates the latency of each k on an existing PostgreSQL cluster, with read-only queries."""

@@ -142,8 +142,8 @@ def _watch(
             f"The estimate is invalid, because {which} connected or disconnected during the "
             "observation. Run the command again."
         )
-    looks = np.stack([rows[rows[:, 0] == pid, 1:] for pid in names])
-    observed = waits(looks)
+    polls = np.stack([rows[rows[:, 0] == pid, 1:] for pid in names])
+    observed = waits(polls)
     flushes = len(observed.at_s)
     if not flushes or not transactions:
         raise ClusterError(
@@ -152,7 +152,7 @@ def _watch(
     if flushes < SAMPLES_NEEDED["p50"]:
         raise ClusterError(_longer_run(invocation, flushes, observed.measured_s, "p50"))
     activity = Activity(
-        commits_per_s=transactions / float(looks[0, -1, 0] - looks[0, 0, 0]),
+        commits_per_s=transactions / float(polls[0, -1, 0] - polls[0, 0, 0]),
         lock_waits=sessions.lock_waits,
         sessions=sessions.most,
     )
@@ -161,28 +161,33 @@ def _watch(
 
 
 def document(estimate: Prices, state: ReplicationState) -> Document:
-    ks, standbys, in_force = estimate.quorums, estimate.standbys, state.quorum_in_force
-    decimals = latency_decimals(price.wait_ms["p50"] for price in ks)
-    of_ks = [
-        Column("k", [f"{price.k}{' (current)' * (price.k == in_force)}" for price in ks]),
-        *_waits(ks, decimals),
-        Column("usually waits for", [f"{price.last} ({price.last_share:.0%})" for price in ks]),
-        Column("max commits/s per row", [f"{price.commits_per_s_per_client:,.0f}" for price in ks]),
+    quorums, standbys, current_k = estimate.quorums, estimate.standbys, state.quorum_in_force
+    decimals = latency_decimals(quorum.wait_ms["p50"] for quorum in quorums)
+    quorum_columns = [
+        Column("k", [f"{quorum.k}{' (current)' * (quorum.k == current_k)}" for quorum in quorums]),
+        *_waits(quorums, decimals),
+        Column(
+            "usually waits for", [f"{quorum.last} ({quorum.last_share:.0%})" for quorum in quorums]
+        ),
+        Column(
+            "max commits/s per row",
+            [f"{quorum.commits_per_s_per_client:,.0f}" for quorum in quorums],
+        ),
     ]
-    of_standbys = [
+    standby_columns = [
         Column("standby", [standby.name for standby in standbys]),
         *_waits(standbys, decimals),
         Column("mean lag (commits)", [fixed(standby.waiting_mean, 1) for standby in standbys]),
         Column("max lag (commits)", [f"{standby.waiting_most:,}" for standby in standbys]),
     ]
-    meaning = (
+    quorum_caption = (
         "The table shows how long a commit would wait for standbys with "
         f"{state.settings_for(estimate.ack)}. It is based on "
         f"{count(estimate.commits, 'commit')} ({estimate.commits / estimate.measured_s:,.0f} per "
         "second). A commit holds its row locks while it waits, which limits the commit rate "
         "for any single row or client."
     )
-    behind = (
+    standby_caption = (
         "The table shows how long a commit would wait for each standby. With k=0, promoting a "
         "standby loses the commits by which it lags."
     )
@@ -191,8 +196,8 @@ def document(estimate: Prices, state: ReplicationState) -> Document:
         sentence=estimate.sentence,
         notes=[*state.notes(), *estimate.warnings],
         blocks=[
-            Table(columns=of_ks, caption=lambda _: meaning),
-            Table(columns=of_standbys, caption=lambda _: behind),
+            Table(columns=quorum_columns, caption=lambda _: quorum_caption),
+            Table(columns=standby_columns, caption=lambda _: standby_caption),
         ],
     )
 

@@ -1,11 +1,11 @@
-"""What each k would cost, from looks at the replication of a primary; pure.
+"""Estimates the latency that each k would add, from polls of a primary's replication state; pure.
 
-A look shows how far the logs of the primary and of its standbys are. Where the primary's position
-has moved, there was a flush of one or more commits, and the first look at which a standby has that
-position shows when its answer came.
+A poll returns the WAL positions of the primary and its standbys. If the primary's position has
+advanced, it has flushed one or more commits. The first poll in which a standby has reached that
+position shows when its acknowledgment arrived.
 
-PostgreSQL's own figure, such as ``flush_lag``, is more exact than looks, but
-misleads alone: one answer after a stall covers many commits, and the figure is that of the newest.
+PostgreSQL's own lag value, such as ``flush_lag``, is more precise than polling, but misleading on
+its own. After a stall, one acknowledgment covers many commits, and the value is that of the newest.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ if TYPE_CHECKING:
 
     from numpy.typing import NDArray
 
-# Standbys have this long to answer the last commit that counts.
+# Standbys have this long to acknowledge the last commit that is counted.
 GRACE_S = 1.0
-# PostgreSQL's figures begin when the process that sends the log wakes up. That is part of the price
-# unless commits are rarer than this: there waking it slows them at k=0 as well.
+# PostgreSQL's lag values start when the WAL sender wakes up. The wake-up is part of the added
+# latency, except below this commit rate, where it also slows commits at k=0.
 BUSY_PER_S = 20
-# A standby that has not answered a commit for this long is not slow: it does not answer.
+# A standby that has not acknowledged a commit for this long counts as unresponsive, not as slow.
 HANGING_S = 5.0
 # A transaction also holds its locks for its own work, so a queue forms well below the limit that
 # the wait alone sets: 150 commits/s to one row collapsed at a limit of 164.
 SAFE_SHARE_OF_ROW_LIMIT = 0.5
-# Looks tell flushes apart up to about this rate.
+# Polling can distinguish flushes up to about this rate.
 RESOLVED_FLUSHES_PER_S = 100
 
 
 class Activity(NamedTuple):
-    """What the clients did meanwhile.
+    """The activity of the clients during the observation.
 
     Attributes:
         commits_per_s: Write transactions, including subtransactions and those rolled back.
@@ -54,13 +54,14 @@ class Activity(NamedTuple):
 
 
 class Waits(NamedTuple):
-    """The commits of a time, and how long each standby took to have them.
+    """The observed commits, and how long each standby took to acknowledge them.
 
     Attributes:
         measured_s: How long commits were counted.
-        at_s: When the primary had each of them on its disk, ascending.
-        wait_s: By standby and commit; without an answer, the time until the end.
-        is_hanging: For each standby, whether it did not answer any more at the end.
+        at_s: When the primary flushed each commit, in ascending order.
+        wait_s: Indexed by standby and commit. For an unacknowledged commit, the time until the
+            observation ended.
+        is_hanging: For each standby, whether it was unresponsive at the end.
     """
 
     measured_s: float
@@ -69,61 +70,64 @@ class Waits(NamedTuple):
     is_hanging: list[bool]
 
 
-def waits(looks: NDArray[np.float64]) -> Waits:
+def waits(polls: NDArray[np.float64]) -> Waits:
     """Return the waits of all commits but those of the last second.
 
     Args:
-        looks: For each standby, all looks with five numbers each: the time in s; the primary's
-            position; how far the standby was one step before its acknowledgment (written, if
-            flushed counts); the position that it had acknowledged; PostgreSQL's own figure for its
-            lag in s, or NaN.
+        polls: For each standby, all polls. A poll has five numbers: the time in s; the primary's
+            position; the standby's position one stage before acknowledgment (written, if it
+            acknowledges on flush); its acknowledged position; PostgreSQL's lag value in s, or NaN.
     """
-    at_s, primary = looks[0, :, 0], looks[0, :, 1]
-    shown = np.flatnonzero(np.diff(primary) > 0) + 1  # the first look after each commit
-    shown = shown[at_s[shown] <= at_s[-1] - GRACE_S]
-    found = [_wait_for(standby, shown) for standby in looks]
+    at_s, primary = polls[0, :, 0], polls[0, :, 1]
+    flush_polls = np.flatnonzero(np.diff(primary) > 0) + 1  # the first poll after each commit
+    flush_polls = flush_polls[at_s[flush_polls] <= at_s[-1] - GRACE_S]
+    standby_waits = [_wait_for(standby, flush_polls) for standby in polls]
     return Waits(
         measured_s=float(at_s[-1] - at_s[0]) - GRACE_S,
-        at_s=at_s[shown],
-        wait_s=np.array([wait_s for wait_s, _ in found]),
-        is_hanging=[is_hanging for _, is_hanging in found],
+        at_s=at_s[flush_polls],
+        wait_s=np.array([wait_s for wait_s, _ in standby_waits]),
+        is_hanging=[is_hanging for _, is_hanging in standby_waits],
     )
 
 
 def _wait_for(
-    standby: NDArray[np.float64], shown: NDArray[np.intp]
+    standby: NDArray[np.float64], flush_polls: NDArray[np.intp]
 ) -> tuple[NDArray[np.float64], bool]:
     at_s, primary, before, acknowledged, lag_s = standby.T
-    position = primary[shown]
-    answered = np.searchsorted(acknowledged, position)
-    is_open = answered == len(at_s)
-    answered = np.clip(answered, 1, len(at_s) - 1)
-    # Commit and answer came between two looks each, and no answer takes no time.
-    least_s = np.maximum(at_s[answered - 1] - at_s[shown], 1e-6)
-    most_s = at_s[answered] - at_s[shown - 1]
-    middle_s = (at_s[answered - 1] + at_s[answered] - at_s[shown - 1] - at_s[shown]) / 2
-    # With more on its way, PostgreSQL's figure is about another position.
-    is_exact = (before[answered] == position) & (acknowledged[answered] == position)
-    is_exact &= ~np.isnan(lag_s[answered]) & ~is_open
-    exact_s = lag_s[answered]
-    if len(shown) >= BUSY_PER_S * (at_s[-1] - at_s[0]) and is_exact.any():
+    position = primary[flush_polls]
+    ack_polls = np.searchsorted(acknowledged, position)
+    is_pending = ack_polls == len(at_s)
+    ack_polls = np.clip(ack_polls, 1, len(at_s) - 1)
+    # The commit and its acknowledgment each fall between two polls. A wait is never zero.
+    lower_s = np.maximum(at_s[ack_polls - 1] - at_s[flush_polls], 1e-6)
+    upper_s = at_s[ack_polls] - at_s[flush_polls - 1]
+    middle_s = (
+        at_s[ack_polls - 1] + at_s[ack_polls] - at_s[flush_polls - 1] - at_s[flush_polls]
+    ) / 2
+    # If more WAL is in transit, PostgreSQL's lag value refers to another position.
+    is_exact = (before[ack_polls] == position) & (acknowledged[ack_polls] == position)
+    is_exact &= ~np.isnan(lag_s[ack_polls]) & ~is_pending
+    exact_s = lag_s[ack_polls]
+    if len(flush_polls) >= BUSY_PER_S * (at_s[-1] - at_s[0]) and is_exact.any():
         exact_s = exact_s + max(float(np.median((middle_s - exact_s)[is_exact])), 0.0)
-    wait_s = np.clip(np.where(is_exact, exact_s, middle_s), least_s, most_s)
-    open_s = at_s[-1] - at_s[shown]
-    # A short watch cannot last `HANGING_S`; then a standby hangs if it answered nothing at all.
-    is_hanging = open_s[is_open].max(initial=0.0) >= HANGING_S or (is_open.size and is_open.all())
-    return np.where(is_open, open_s, wait_s), bool(is_hanging)
+    wait_s = np.clip(np.where(is_exact, exact_s, middle_s), lower_s, upper_s)
+    pending_s = at_s[-1] - at_s[flush_polls]
+    # In an observation shorter than `HANGING_S`, a standby hangs if it acknowledged nothing.
+    is_hanging = pending_s[is_pending].max(initial=0.0) >= HANGING_S or (
+        is_pending.size and is_pending.all()
+    )
+    return np.where(is_pending, pending_s, wait_s), bool(is_hanging)
 
 
 class Wait(msgspec.Struct, frozen=True, kw_only=True):
     """How long commits wait, for one standby or for k of them.
 
     Attributes:
-        hangs: Whether that has no end, for want of answers.
-        wait_ms: Mean, p50, p95, p99 and maximum; None if it hangs, or for want of commits.
-        waiting_mean: How many commits wait at the same time. Those that wait for a standby are lost
-            if it takes over from the primary at k=0; those that wait for k=1 are lost anyway.
-        waiting_most: The same at the worst moment of the watch; it is not a bound for other times.
+        hangs: Whether commits would block indefinitely, because acknowledgments are missing.
+        wait_ms: Mean, p50, p95, p99 and maximum; None if commits block, or if there were too few.
+        waiting_mean: The mean number of commits that wait at the same time. At k=0, promoting a
+            standby loses those that wait for it, and any failover loses those that wait for k=1.
+        waiting_most: The largest such number during the observation; not a bound for other times.
     """
 
     hangs: bool
@@ -137,12 +141,12 @@ class Standby(Wait, frozen=True, kw_only=True):
 
 
 class Price(Wait, frozen=True, kw_only=True):
-    """What a write quorum would cost.
+    """The latency that a write quorum would add.
 
     Attributes:
-        last: The standby that is the k-th to answer in most commits.
-        last_share: In how many.
-        commits_per_s_per_client: The most that one client can reach, and all clients of one row.
+        last: The standby that is most often the k-th to acknowledge.
+        last_share: The fraction of commits for which it is.
+        commits_per_s_per_client: The maximum commit rate of a single client, or of a single row.
     """
 
     k: int
@@ -152,11 +156,11 @@ class Price(Wait, frozen=True, kw_only=True):
 
 
 class Prices(msgspec.Struct, frozen=True, kw_only=True):
-    """What every write quorum would cost.
+    """The latency that each write quorum would add.
 
     Attributes:
-        ack: What a standby does before it answers.
-        commits: The write transactions that ended while the primary was watched.
+        ack: The acknowledgment level: what a standby does before it acknowledges a commit.
+        commits: The write transactions that ended during the observation.
         flushes: The WAL flushes whose waits were timed; those within a millisecond count once.
         lock_wait_share: The fraction of samples with a session waiting for a row lock; None without
             samples.
@@ -179,43 +183,46 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     standbys: list[Standby]
 
 
-def prices(found: Waits, names: Sequence[str], ack: str, activity: Activity) -> Prices:
-    """Return the price of every k from 1 on; there has to be a flush."""
-    flushes = len(found.at_s)
-    commits = round(activity.commits_per_s * found.measured_s)
+def prices(observed: Waits, names: Sequence[str], ack: str, activity: Activity) -> Prices:
+    """Return the added latency of every k from 1 up. Requires at least one flush."""
+    flushes = len(observed.at_s)
+    commits = round(activity.commits_per_s * observed.measured_s)
     per_flush = max(commits / flushes, 1.0)
     standbys = [
-        Standby(name=name, **_described(found, wait_s, per_flush, hangs=hangs))
-        for name, wait_s, hangs in zip(names, found.wait_s, found.is_hanging, strict=True)
+        Standby(name=name, **_wait_fields(observed, wait_s, per_flush, hangs=hangs))
+        for name, wait_s, hangs in zip(names, observed.wait_s, observed.is_hanging, strict=True)
     ]
     quorums = []
-    # Commit by commit, since standbys are slow together where they share a link or the primary.
-    for k, kth in enumerate(np.argsort(found.wait_s, axis=0, kind="stable"), 1):
+    # Rank per commit, because a shared link or the primary makes standbys slow at the same time.
+    for k, kth in enumerate(np.argsort(observed.wait_s, axis=0, kind="stable"), 1):
         ((last, times),) = Counter(kth.tolist()).most_common(1)
-        wait_s, hangs = found.wait_s[kth, np.arange(flushes)], k > found.is_hanging.count(False)
+        wait_s, hangs = (
+            observed.wait_s[kth, np.arange(flushes)],
+            k > observed.is_hanging.count(False),
+        )
         quorums.append(
             Price(
                 k=k,
                 last=names[last],
                 last_share=times / flushes,
                 commits_per_s_per_client=0.0 if hangs else float(1 / wait_s.mean()),
-                **_described(found, wait_s, per_flush, hangs=hangs),
+                **_wait_fields(observed, wait_s, per_flush, hangs=hangs),
             )
         )
     samples = activity.lock_waits
     lock_wait_share = sum(map(bool, samples)) / len(samples) if samples else None
     warnings = _contention(quorums, activity.commits_per_s, lock_wait_share)
     # A session that waits for its flush has at most one commit in each.
-    if 0 < activity.sessions < per_flush and flushes < RESOLVED_FLUSHES_PER_S * found.measured_s:
+    if 0 < activity.sessions < per_flush and flushes < RESOLVED_FLUSHES_PER_S * observed.measured_s:
         warnings.append(
             f"There were {per_flush:,.0f} commits per WAL flush, from at most "
             f"{count(activity.sessions, 'session')}. Clients probably set synchronous_commit "
             "= off, and no value of k protects such commits."
         )
     return Prices(
-        sentence=_sentence(quorums, found.measured_s),
+        sentence=_sentence(quorums, observed.measured_s),
         ack=ack,
-        measured_s=found.measured_s,
+        measured_s=observed.measured_s,
         commits=commits,
         flushes=flushes,
         lock_wait_share=lock_wait_share,
@@ -230,16 +237,16 @@ def _contention(
 ) -> list[str]:
     """Return a warning if the commit rate would be too high for one row at some k."""
     at_risk = (
-        price
-        for price in quorums
-        if 0 < SAFE_SHARE_OF_ROW_LIMIT * price.commits_per_s_per_client < commits_per_s
+        quorum
+        for quorum in quorums
+        if 0 < SAFE_SHARE_OF_ROW_LIMIT * quorum.commits_per_s_per_client < commits_per_s
     )
-    price = next(at_risk, None)
-    if price is None:
+    quorum = next(at_risk, None)
+    if quorum is None:
         return []
     limit = (
-        f"With k={price.k}, a single row can take at most "
-        f"{price.commits_per_s_per_client:,.0f} commits per second. The application currently "
+        f"With k={quorum.k}, a single row can take at most "
+        f"{quorum.commits_per_s_per_client:,.0f} commits per second. The application currently "
         f"makes {commits_per_s:,.0f} commits per second in total."
     )
     if lock_wait_share:
@@ -257,10 +264,9 @@ def _contention(
     ]
 
 
-def _described(
-    found: Waits, wait_s: NDArray[np.float64], per_flush: float, *, hangs: bool
+def _wait_fields(
+    observed: Waits, wait_s: NDArray[np.float64], per_flush: float, *, hangs: bool
 ) -> dict[str, Any]:
-    """Return the fields of `Wait`."""
     histogram = new_histogram()
     for wait_ns in (1e9 * wait_s).astype(int).tolist():
         histogram.record_value(wait_ns)
@@ -268,21 +274,21 @@ def _described(
     for name in FIGURES:
         if hangs or len(wait_s) < SAMPLES_NEEDED.get(name, 1):
             wait_ms[name] = None
-    ended = np.searchsorted(np.sort(found.at_s + wait_s), found.at_s, side="right")
+    ended = np.searchsorted(np.sort(observed.at_s + wait_s), observed.at_s, side="right")
     return {
         "hangs": hangs,
         "wait_ms": wait_ms,
-        "waiting_mean": per_flush * float(wait_s.sum()) / found.measured_s,
+        "waiting_mean": per_flush * float(wait_s.sum()) / observed.measured_s,
         "waiting_most": round(per_flush * int(np.max(np.arange(1, len(wait_s) + 1) - ended))),
     }
 
 
 def _sentence(quorums: Sequence[Price], measured_s: float) -> str:
-    medians = {price.k: p50 for price in quorums if (p50 := price.wait_ms["p50"])}
+    medians = {quorum.k: p50 for quorum in quorums if (p50 := quorum.wait_ms["p50"])}
     decimals = latency_decimals(medians.values())
     costs = [f"{fixed(p50, decimals)} ms with k={k}" for k, p50 in medians.items()]
     sentences = [f"At the median, a commit would wait {series(costs)}."] * bool(costs)
-    if hanging := [price for price in quorums if price.hangs]:
+    if hanging := [quorum for quorum in quorums if quorum.hangs]:
         first = hanging[0]
         sentences.append(f"With k={first.k} or more, commits would block waiting for {first.last}.")
     behind = count(quorums[0].waiting_most, "commit")

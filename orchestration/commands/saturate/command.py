@@ -23,7 +23,7 @@ from orchestration.runner.progress import announcement
 from orchestration.runs.folder import SATURATE
 from orchestration.runs.records import TrialRow
 from orchestration.system.interrupt import SignalGuard
-from orchestration.system.terminal import tell
+from orchestration.system.terminal import print_problem
 from orchestration.text import count, exact, ms
 
 if TYPE_CHECKING:
@@ -65,11 +65,11 @@ def plan_run(request: SaturateRequest, *, fresh_seed: int) -> tuple[Scenario, Go
         precision=request.precision,
         confirm=request.confirm,
         start_per_s=request.sweep.rate_per_s,
-        say=tell,
+        say=print_problem,
     )
     scenario = replace(scenario, rate_per_s=goal.search.first_rate_per_s)
     for sentence in foreseen(replace(scenario, thresholds=(goal.objective,))):
-        tell(sentence)
+        print_problem(sentence)
     return scenario, goal
 
 

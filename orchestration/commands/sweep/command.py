@@ -46,7 +46,7 @@ from orchestration.runs.folder import SCHEMA
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
-from orchestration.system.terminal import make_console, print_json, print_note, tell
+from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 from orchestration.text import count, exact
 
 if TYPE_CHECKING:
@@ -71,9 +71,9 @@ def sweep(request: SweepRequest, output: OutputOptions, *, fresh_seed: int) -> i
 def start(request: SweepRequest, *, fresh_seed: int) -> Benchmark:
     scenario = resolve(request, fresh_seed=fresh_seed)
     for sentence in foreseen(scenario):
-        tell(sentence)
+        print_problem(sentence)
     if (expected_s := expected_duration_s(scenario)) > LONG_S:
-        tell(
+        print_problem(
             f"This sweep is long: it will take about {format_duration(expected_s)}. If you did not "
             "intend that, check --duration and --warmup. A time without a unit is in seconds."
         )

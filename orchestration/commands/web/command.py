@@ -17,7 +17,7 @@ import httpx
 import msgspec
 
 from orchestration.commands.web.controller import Controller
-from orchestration.commands.web.page import GENTLE_RATE, Board
+from orchestration.commands.web.page import GENTLE_RATE, PageModel
 from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
 from orchestration.commands.web.target import Target, open_target
 from orchestration.commands.web.view import View
@@ -57,7 +57,7 @@ def serve(
     quorum: int | None = None,
     may_borrow: bool = True,
 ) -> int:
-    """Serve until Ctrl-C, then stop everything; always ends with an exception.
+    """Serve until Ctrl-C, then stop everything; always raises an exception.
 
     Args:
         may_borrow: whether to use the background cluster if it fits the request.
@@ -86,10 +86,12 @@ def serve(
         ack = target.spec.ack or cluster.info().ack
         options = sweep_options(target.spec, ack, request.password_file)
         delay_option = as_typed("--delay", sys.argv[1:])
-        board = Board(engine, Sweep(options, delay_option, view.delays, engine.delay_models[0]))
-        playground = Playground(controller, board, engine, stack.enter_context(client), folder)
+        model = PageModel(engine, Sweep(options, delay_option, view.delays, engine.delay_models[0]))
+        coordinator = PageCoordinator(
+            controller, model, engine, stack.enter_context(client), folder
+        )
         # A cluster of --attach gets no load until the user clicks.
-        playground.may_begin = request.attach_url is None
+        coordinator.may_start_load = request.attach_url is None
         command = [
             *(sys.executable, "-m", "locust", "-f", str(locustfile_path("writes"))),
             *("--host", cluster.leader_url, "--web-host", host, "--web-port", str(port)),
@@ -103,25 +105,25 @@ def serve(
                 command, locust_environment(folder) | variables, log_path, has_pipes=True
             )
             stack.callback(_stop_process, processes.mark(locust.pid), guard)
-            stack.callback(playground.is_over.set)
+            stack.callback(coordinator.is_stopping.set)
         wait_until(
-            lambda: locust.poll() is not None or _answers(client),
+            lambda: locust.poll() is not None or _is_reachable(client),
             f"Locust is still unreachable at {url}",
             UI_TIMEOUT_S,
         )
         if locust.poll() is None:
             tasks = [
-                threads.submit(playground.watch),
-                threads.submit(playground.listen, Channel.to_child(locust, live.Message)),
+                threads.submit(coordinator.watch),
+                threads.submit(coordinator.listen, Channel.to_child(locust, live.Message)),
             ]
             if quorum is not None:
-                playground.clicks.put(Click("k", str(quorum)))
-                playground.carry_out_next()
+                coordinator.clicks.put(Click("k", str(quorum)))
+                coordinator.carry_out_next()
             _announce(url, secret, target, engine, is_everywhere=host == EVERYWHERE)
             if sys.stdout.isatty():  # a program that reads the address starts its own load
-                playground.clicks.put(OPENED)
+                coordinator.clicks.put(OPENED)
             while not (ended := [task for task in tasks if task.done()]):
-                playground.carry_out_next()
+                coordinator.carry_out_next()
             ended[0].result()
         raise ClusterError(
             "Locust exited unexpectedly. The last lines of its log are:\n"
@@ -156,7 +158,7 @@ def _free_port(host: str, port: int | None) -> int:
         raise ClusterError(f"Cannot serve the web UI at {where}{reason}") from problem
 
 
-def _answers(client: httpx.Client) -> bool:
+def _is_reachable(client: httpx.Client) -> bool:
     with suppress(httpx.HTTPError):
         return client.get(live.PAGE_PATH).is_success
     return False
@@ -193,7 +195,7 @@ def _stop_process(mark: processes.ProcessMark, guard: SignalGuard) -> None:
 # Between the page and the cluster.
 
 
-class Playground:
+class PageCoordinator:
     """Keeps the page's state up to date, and carries out its clicks.
 
     `watch` and `listen` have a thread each, so that the charts move while a click takes seconds.
@@ -203,35 +205,35 @@ class Playground:
     def __init__(
         self,
         controller: Controller,
-        board: Board,
+        model: PageModel,
         engine: Engine,
         locust: httpx.Client,
         folder: Path,
     ) -> None:
-        self._controller, self._board, self._engine = controller, board, engine
+        self._controller, self._model, self._engine = controller, model, engine
         self._locust, self._folder = locust, folder
         self.clicks: Queue[Click] = Queue(MOST_WAITING_CLICKS)
-        self.is_over = threading.Event()
-        self.may_begin = False
+        self.is_stopping = threading.Event()
+        self.may_start_load = False
         self._polling, self._writing = threading.Lock(), threading.Lock()
         self._start_s = time.monotonic()
         self._problem = self._ignored = ""
-        self._doing: Click | None = None
+        self._current_click: Click | None = None
         page = render_template(
             "cluster", **template_values(engine, promotes_by_name=controller.promotes_by_name)
         )
         replace_file(folder / live.PAGE_FILE, page.encode())
         self._poll()
-        self._target = board.view.leader_url
+        self._target = model.view.leader_url
 
     def watch(self) -> None:
-        while not self.is_over.wait(POLL_S):
+        while not self.is_stopping.wait(POLL_S):
             self._poll()
 
     def listen(self, channel: Channel[live.Message]) -> None:
-        """Take Locust's messages until it ends."""
+        """Handle Locust's messages until it exits."""
         for message in channel.valid_messages():
-            with self._changing() as at_s:
+            with self._updating_state() as at_s:
                 if isinstance(message, Click):
                     try:
                         self.clicks.put_nowait(message)
@@ -240,24 +242,24 @@ class Playground:
                     else:
                         self._ignored = ""
                 elif isinstance(message, Second):
-                    self.may_begin = False
-                    if self._doing:
-                        self._board.unsettle(at_s)
-                    self._board.add(message, at_s)
+                    self.may_start_load = False
+                    if self._current_click:
+                        self._model.mark_changing(at_s)
+                    self._model.add(message, at_s)
                 else:
-                    self._board.see(self._board.view, message, at_s)
+                    self._model.observe(self._model.view, message, at_s)
 
     def carry_out_next(self) -> None:
         """Carry out a click if one comes soon, and keep the load on the leader."""
         try:
-            if self._board.view.leader_url not in {"", self._target}:
+            if self._model.view.leader_url not in {"", self._target}:
                 self._steer()
             click = self.clicks.get(timeout=POLL_S)
             if click != OPENED:
-                with self._changing():
-                    self._problem, self._doing = "", click
+                with self._updating_state():
+                    self._problem, self._current_click = "", click
                 self._carry_out(click)
-            elif self.may_begin:
+            elif self.may_start_load:
                 self._steer(float(GENTLE_RATE))
         except Empty:
             return
@@ -266,13 +268,13 @@ class Playground:
         except httpx.HTTPError as problem:
             self._problem = f"Cannot change the load, because the call to Locust failed: {problem}"
         self._poll()
-        with self._changing():
-            self._doing = None
+        with self._updating_state():
+            self._current_click = None
 
     def _carry_out(self, click: Click) -> None:
-        view = self._board.view
+        view = self._model.view
         named = [card.name for card in view.cards if click.action in card.actions]
-        if click.value not in self._board.choices.get(click.action, named):
+        if click.value not in self._model.choices.get(click.action, named):
             raise ClusterError("That action is not available in the cluster's current state.")
         if not named and not view.leader and click != Click("load", "0"):
             raise ClusterError(
@@ -283,33 +285,33 @@ class Playground:
             self._steer(float(click.value))
             return
         if failover := self._controller.act(click):
-            with self._changing() as at_s:
-                self._board.add_failover(failover, at_s)
+            with self._updating_state() as at_s:
+                self._model.add_failover(failover, at_s)
         if click.action == "k" and self._engine.quorum_is_of == "client":
             self._steer(k=int(click.value))
 
     def _steer(self, rate_per_s: float | None = None, k: int | None = None) -> None:
-        self._target = self._board.view.leader_url or self._target
+        self._target = self._model.view.leader_url or self._target
         if k is None and self._engine.quorum_is_of == "client":
-            k = self._board.view.k
-        self.may_begin &= rate_per_s is None
+            k = self._model.view.k
+        self.may_start_load &= rate_per_s is None
         steering = msgspec.json.encode(Steering(self._target, rate_per_s, k))
         self._locust.post(live.STEER_PATH, content=steering).raise_for_status()
 
     def _poll(self) -> None:
         with self._polling:
             view = self._controller.poll()
-            with self._changing() as at_s:
-                self._board.see(view, self._board.offered, at_s)
+            with self._updating_state() as at_s:
+                self._model.observe(view, self._model.offered, at_s)
 
     @contextmanager
-    def _changing(self) -> Iterator[float]:
-        """Yield the time; afterwards, write the page's state again."""
+    def _updating_state(self) -> Iterator[float]:
+        """Yield the time; afterward, write the page's state again."""
         with self._writing:
             yield (at_s := time.monotonic() - self._start_s)
             with self.clicks.mutex:
-                pending = [self._doing, *self.clicks.queue]
-            state = self._board.state(at_s) | {
+                pending = [self._current_click, *self.clicks.queue]
+            state = self._model.state(at_s) | {
                 "problem": self._problem or self._ignored,
                 "pending": [click for click in pending if click and click != OPENED],
             }

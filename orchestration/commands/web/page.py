@@ -111,7 +111,7 @@ def _delays_text(delays: str) -> str:
     return "link delay " + delays.replace(":", "\N{EN DASH}") + " ms"
 
 
-class Board:
+class PageModel:
     """Collects everything that the page shows. Times are in seconds since the start."""
 
     def __init__(self, engine: Engine, sweep: Sweep) -> None:
@@ -157,7 +157,7 @@ class Board:
     def _is_promoted(self, card: Card) -> bool:
         return card.name == self._leader_name != "leader"
 
-    def see(self, view: View, offered: Offered, at_s: float) -> None:
+    def observe(self, view: View, offered: Offered, at_s: float) -> None:
         """Record a poll, and mark what a click, a command or a failure has changed."""
         if self._engine.quorum_is_of == "client" and offered.write_quorum is not None:
             view.k = offered.write_quorum
@@ -188,7 +188,7 @@ class Board:
         card = next((card for card in self.view.cards if card.name == subject), None)
         return f"{self._title(card)} {text}" if card else text
 
-    def unsettle(self, at_s: float) -> None:
+    def mark_changing(self, at_s: float) -> None:
         """Note that a click is being carried out, so that the configuration is uncertain."""
         self._changed_s = at_s
 

@@ -18,7 +18,7 @@ from orchestration.engines.kv import failover, promotion
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.description import Target, describe_target, recorded_target, target_at
 from orchestration.engines.kv.digests import check_parity
-from orchestration.engines.kv.state_file import KeptCluster
+from orchestration.engines.kv.state_file import ClusterRecord
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
@@ -37,7 +37,7 @@ class KvAdministration(Administration):
     """Administers the cluster of the nodes at ``urls``; ``kept`` is its state file, if any."""
 
     def __init__(
-        self, control: NodeClient, urls: Sequence[str], kept: KeptCluster | None = None
+        self, control: NodeClient, urls: Sequence[str], kept: ClusterRecord | None = None
     ) -> None:
         self._control, self._urls, self._kept = control, tuple(urls), kept
 

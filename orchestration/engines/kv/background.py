@@ -22,7 +22,7 @@ from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import Health, NodeClient, newest_leader
 from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.local import HEALTH_TIMEOUT_S, LocalKvCluster, spawn_node
-from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
 from orchestration.engines.lifecycle import running_cluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
@@ -100,7 +100,7 @@ class KvBackground(Background):
             forget_if_stopped(self._file, control)
 
 
-def _read(state: KvStateFile) -> KeptCluster:
+def _read(state: KvStateFile) -> ClusterRecord:
     if (recorded := state.read()) is None:
         raise ClusterError("The background cluster has been stopped.")
     return recorded
@@ -170,7 +170,7 @@ class RecordedCluster(AttachedKvCluster):
             )
 
 
-def _answers(control: NodeClient, node: KeptNode) -> bool:
+def _answers(control: NodeClient, node: NodeRecord) -> bool:
     health = control.health(node.url, timeout_s=HEALTH_TIMEOUT_S)
     # The node of another cluster may answer there, and have the same name.
     return (health.node_id, health.start_id) == (node.node_id, node.variables["START_ID"])
@@ -190,9 +190,10 @@ def _start_local(
     def record() -> None:
         # Called before the nodes are ready: if this process is killed then, `down` can stop them.
         nodes = (
-            KeptNode(node.node_id, node.url, node.process, node.variables) for node in cluster.nodes
+            NodeRecord(node.node_id, node.url, node.process, node.variables)
+            for node in cluster.nodes
         )
-        recorded = KeptCluster(
+        recorded = ClusterRecord(
             engine="local",
             nodes=tuple(nodes),
             known_urls=tuple(cluster.follower_urls),
@@ -219,9 +220,9 @@ def _start_compose(
     assert isinstance(spec.location, Compose)  # noqa: S101 - see `KvBackground.start`
     cluster = ComposeCluster(spec, context, control)
     nodes = zip(NODE_IDS, NODE_URLS, strict=True)
-    recorded = KeptCluster(
+    recorded = ClusterRecord(
         engine="compose",
-        nodes=tuple(KeptNode(node_id, url, None) for node_id, url in nodes),
+        nodes=tuple(NodeRecord(node_id, url, None) for node_id, url in nodes),
         known_urls=NODE_URLS[1:],  # until the leader runs and reports the URLs that it uses
         project=spec.location.project,
         owner=owner,
@@ -288,7 +289,7 @@ def forget_if_stopped(state: KvStateFile, control: NodeClient) -> None:
 
 
 def _find_running(
-    recorded: KeptCluster, control: NodeClient
+    recorded: ClusterRecord, control: NodeClient
 ) -> tuple[dict[str, processes.ProcessMark], dict[str, str]]:
     """By name, the processes of running nodes, and the reasons why other nodes may still run."""
     running: dict[str, processes.ProcessMark] = {}
@@ -312,13 +313,13 @@ def _find_running(
     return running, doubts
 
 
-def _is_of(health: Health, node: KeptNode, recorded: KeptCluster) -> bool:
+def _is_of(health: Health, node: NodeRecord, recorded: ClusterRecord) -> bool:
     if recorded.start_id:
         return health.start_id == recorded.start_id
     return health.node_id == node.node_id  # schema 1 has no START_ID, and its processes have ended
 
 
-def _find_process(node: KeptNode, recorded: KeptCluster) -> psutil.Process | None:
+def _find_process(node: NodeRecord, recorded: ClusterRecord) -> psutil.Process | None:
     """The process of a node; None if it has certainly exited.
 
     If no process here has its pid, it may still run on another machine or in another container.

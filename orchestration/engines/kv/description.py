@@ -9,7 +9,7 @@ from orchestration.engines.kv import KV
 from orchestration.engines.kv.attached import AttachedKvCluster
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, Health, Link, NodeClient, newest_leader
 from orchestration.engines.kv.promotion import is_on_cluster_network
-from orchestration.engines.kv.state_file import KeptCluster
+from orchestration.engines.kv.state_file import ClusterRecord
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 
@@ -28,7 +28,7 @@ class Target:
     answers: Mapping[str, Health | ClusterError] = field(default_factory=dict, compare=False)
 
 
-def recorded_target(kept: KeptCluster, control: NodeClient) -> Target:
+def recorded_target(kept: ClusterRecord, control: NodeClient) -> Target:
     """Return a background cluster with its current leader."""
     answers = control.healths([node.url for node in kept.nodes])
     leader_url = newest_leader(answers)

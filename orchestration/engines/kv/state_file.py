@@ -15,7 +15,7 @@ SCHEMA = 2
 
 
 @dataclass(frozen=True, slots=True)
-class KeptNode:
+class NodeRecord:
     """A node of a background cluster.
 
     Attributes:
@@ -30,7 +30,7 @@ class KeptNode:
 
 
 @dataclass(frozen=True, slots=True)
-class KeptCluster:
+class ClusterRecord:
     """The cluster that ``up`` or ``web`` started.
 
     Attributes:
@@ -45,7 +45,7 @@ class KeptCluster:
     """
 
     engine: cluster_spec.Place
-    nodes: tuple[KeptNode, ...]
+    nodes: tuple[NodeRecord, ...]
     known_urls: tuple[str, ...]
     project: str = ""
     start_id: str = ""
@@ -68,11 +68,11 @@ class _Header(msgspec.Struct):
     schema: int
 
 
-def decode_cluster(text: bytes) -> KeptCluster:
+def decode_cluster(text: bytes) -> ClusterRecord:
     """Raises `ValueError` if the text is not a valid state file."""
-    cluster: KeptCluster
+    cluster: ClusterRecord
     if (schema := msgspec.json.decode(text, type=_Header).schema) == SCHEMA:
-        cluster = msgspec.json.decode(text, type=KeptCluster)
+        cluster = msgspec.json.decode(text, type=ClusterRecord)
     elif schema < SCHEMA:
         cluster = import_module("orchestration.compat.state_file").decode_first_schema(text)
     else:
@@ -83,8 +83,8 @@ def decode_cluster(text: bytes) -> KeptCluster:
 
 
 class KvStateFile(StateFile):
-    def read(self) -> KeptCluster | None:
+    def read(self) -> ClusterRecord | None:
         return self.parse(decode_cluster)
 
-    def write(self, cluster: KeptCluster) -> None:
+    def write(self, cluster: ClusterRecord) -> None:
         self.write_json({"schema": SCHEMA, **asdict(cluster)})

@@ -216,7 +216,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
         if not self.quorum().is_fixed:
-            self.tell_quorum(k)
+            self.apply_quorum(k)
 
     def setting(self) -> Mapping[str, str]:
         settings = {} if self.quorum().is_fixed else self._settings_now()

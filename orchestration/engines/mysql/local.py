@@ -80,7 +80,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             "innodb-buffer-pool-size": "64M",
             "max-connections": 300,
             **self._own_options(),
-            # `tell_quorum` turns the leader into a source.
+            # `apply_quorum` turns the leader into a source.
             **semisync.parameters(self.policy(0), is_source=False),
         }
         words = [f"--{name}={value}" for name, value in options.items()]
@@ -125,7 +125,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        self.tell_quorum(k)
+        self.apply_quorum(k)
 
     def _lacks_replica(self) -> bool:
         # A restarted server replicates only after `is_ready` has given it its data.
@@ -164,7 +164,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
                 self._ask(node.url, stop)
                 self._follow(index)
         # The new primary has its own settings: until k is set there, commits wait for no replica.
-        self.tell_quorum(quorum.k, replicas=len(positions) - 1)
+        self.apply_quorum(quorum.k, replicas=len(positions) - 1)
         self._tail = None
         return promoted(chosen, positions, quorum)
 

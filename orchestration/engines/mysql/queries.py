@@ -57,7 +57,7 @@ class SemiSyncQueries(BaseCluster):
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
 
-    def tell_quorum(self, k: int, replicas: int | None = None) -> None:
+    def apply_quorum(self, k: int, replicas: int | None = None) -> None:
         """Set k on the primary, and return once commits wait for k replicas.
 
         Args:

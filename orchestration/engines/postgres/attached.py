@@ -324,7 +324,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         super().set_quorum(k)
         if not self.quorum().is_fixed:
             method = self.spec.settings.get("synchronous_standbys", "ANY")
-            self.tell_quorum(runbook.standby_names(method, k, [*self.counted(), MARK]))
+            self.apply_quorum(runbook.standby_names(method, k, [*self.counted(), MARK]))
 
     def setting(self) -> Mapping[str, str]:
         """``synchronous_standby_names`` as the owner has it, and the file that sets it."""

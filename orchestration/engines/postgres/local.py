@@ -115,7 +115,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        self.tell_quorum(runbook.parameters(self.policy(k))[SETTING])
+        self.apply_quorum(runbook.parameters(self.policy(k))[SETTING])
 
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)
@@ -139,7 +139,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
         self.lead(chosen)
         self._follow(positions.keys() - {chosen}, urlsplit(chosen).port or 0)
         # The new primary has its own settings: until k is set there, commits wait for no standby.
-        self.tell_quorum(runbook.parameters(self.policy(quorum.k))[SETTING], len(positions) - 1)
+        self.apply_quorum(runbook.parameters(self.policy(quorum.k))[SETTING], len(positions) - 1)
         return promoted(chosen, positions, quorum)
 
     def _standby_positions(self, function: str) -> dict[str, int]:

@@ -70,7 +70,7 @@ class PostgresServers(BaseCluster):
         # Closes connections that were opened before `start` or after `stop`.
         weakref.finalize(self, close_all, self._connections)
 
-    def tell_quorum(self, wanted: str, standbys: int = 0) -> None:
+    def apply_quorum(self, wanted: str, standbys: int = 0) -> None:
         """Set `SETTING` on the primary, and return once it is in force for every connected standby.
 
         Args:

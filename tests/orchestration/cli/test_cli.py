@@ -79,7 +79,7 @@ def test_a_bad_option_is_refused_in_one_sentence(arguments, words, capsys):
     ],
 )
 def test_a_url_that_is_none_is_refused_in_one_sentence(arguments, capsys):
-    """A crash would end with 1, the code of a violation."""
+    """A crash would exit with 1, the code of a violation."""
     url = "http://127.0.0.1:80a"
     assert run([*arguments, url]) == 64
     told = capsys.readouterr().err
@@ -95,7 +95,7 @@ def test_a_bad_command_line_ends_with_the_usage_code(arguments):
 
 @pytest.mark.parametrize("command", sorted(cli.commands))
 def test_the_last_value_of_an_option_counts(command, capsys):
-    """A script may have values of its own before those that are typed; it is said all the same."""
+    """A script may put its own values before the user's; the warning is still printed."""
     for option in cli.commands[command].params:
         if not isinstance(option, click.Option) or option.multiple or option.is_flag:
             continue
@@ -130,12 +130,12 @@ def test_every_command_that_starts_nodes_takes_a_delay_model(command, capsys):
 
 
 def test_a_dry_run_as_json_is_the_plan(capsys):
-    """The scenario, its cells in order, and the seconds that it takes."""
+    """The plan has the scenario, its configurations in order, and the expected duration."""
     assert run(["sweep", "--dry-run", "--json", "--k", "1,3", "--trials", "2", "--seed", "4"]) == 0
-    found = json.loads(capsys.readouterr().out)
-    assert found["scenario"]["quorums"] == [1, 3]
-    assert sorted((c["block"], c["k"]) for c in found["trials"]) == [(0, 1), (0, 3), (1, 1), (1, 3)]
-    assert found["expected_duration_s"] > 20
+    plan = json.loads(capsys.readouterr().out)
+    assert plan["scenario"]["quorums"] == [1, 3]
+    assert sorted((c["block"], c["k"]) for c in plan["trials"]) == [(0, 1), (0, 3), (1, 1), (1, 3)]
+    assert plan["expected_duration_s"] > 20
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_what_a_resumed_run_says_itself_cannot_be_chosen(chosen, tmp_path, capsy
 
 @pytest.mark.parametrize("chosen", [["--json"], ["--quiet"], ["--strict"]])
 def test_how_a_resumed_run_speaks_can_be_chosen(chosen, tmp_path, capsys):
-    """These say nothing of what is measured."""
+    """These options do not affect what is measured."""
     assert run(["sweep", "--resume", str(tmp_path), *chosen]) == 64
     assert "cannot be resumed" in capsys.readouterr().err
 
@@ -227,7 +227,7 @@ def test_chaos_tells_that_faults_will_hit_no_write(rate, capsys, *, is_told):
 
 
 def test_old_words_work_and_are_told_once(tmp_path, capsys):
-    """Of options and of a scenario file alike, in one line; new ones are not told."""
+    """Old names in options and in a scenario file are reported in one line; new ones are not."""
     path = tmp_path / "old.toml"
     path.write_text('[load]\nkeys = 70\nkey_choice = "hotset"\ntotal_writes = 9\n')
     assert run(["sweep", "--dry-run", "--json", "--scenario", str(path)]) == 0
@@ -269,7 +269,7 @@ def test_without_a_cluster_a_command_says_how_to_get_one(command, capsys):
 
 
 def test_down_without_a_cluster_has_nothing_to_do(capsys):
-    """It is no error to have nothing running."""
+    """It is not an error if nothing is running."""
     assert run(["down"]) == 0
     assert "nothing to stop" in capsys.readouterr().out
 
@@ -281,7 +281,7 @@ def test_a_report_of_no_run_is_a_usage_error(tmp_path, capsys):
 
 
 def test_a_crash_on_a_file_never_ends_with_the_code_of_a_violation(monkeypatch, capsys):
-    """What the system refuses, wherever it does, is a sentence and exit code 74."""
+    """Any operating system error yields a message and exit code 74."""
 
     def refuse():
         raise PermissionError(errno.EACCES, "Permission denied", "/full/disk")
@@ -292,7 +292,7 @@ def test_a_crash_on_a_file_never_ends_with_the_code_of_a_violation(monkeypatch, 
 
 
 def test_an_installation_without_the_tool_says_so(monkeypatch, capsys):
-    """A node's installation answers in a sentence that says what to install."""
+    """A node-only installation prints a message that says what to install."""
     monkeypatch.setattr(entry, "find_spec", lambda name: None if name == "rich" else object())
     with pytest.raises(SystemExit) as ended:
         entry.main()
@@ -309,7 +309,7 @@ def test_ctrl_c_while_the_tool_is_loaded_is_told_like_any_other(monkeypatch, cap
         def __getattr__(self, name):
             raise KeyboardInterrupt
 
-    monkeypatch.setitem(sys.modules, "orchestration.cli.ending", Interrupted("ending"))
+    monkeypatch.setitem(sys.modules, "orchestration.cli.exit_codes", Interrupted("exit_codes"))
     with pytest.raises(SystemExit) as ended:
         entry.main()
     assert ended.value.code == 130

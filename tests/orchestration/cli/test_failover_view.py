@@ -1,4 +1,4 @@
-"""What ``failover`` and ``watch`` say and do where only some URLs of the nodes work from here."""
+"""How ``failover`` and ``watch`` behave if only some nodes are reachable from this machine."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from orchestration.engines.kv.promotion import WRITE_RETRY_S, WRITE_TIMEOUT_S
 from orchestration.errors import ClusterError, OutcomeUnknownError, UsageError
 from tests.orchestration.members import NAMELESS, outside, published
 
-# What a leader says that no follower is led by.
+# The status of a leader without followers.
 CUT_OFF = {"role": "leader", "is_open": True, "contiguous": 20, "holes": 0}
 
 
 def too_few(answering):
-    """What a node says of its promotion that sees no majority."""
+    """The promotion preview of a node that cannot reach a majority."""
     return {"reason": f"too few voting nodes ({answering} of 5)"}
 
 
-# What a node answers that leads now.
+# The response of a newly promoted node.
 PROMOTED: dict[str, Any] = {
     "epoch": 2,
     "leader": "n5",
@@ -40,18 +40,18 @@ PROMOTED: dict[str, Any] = {
 
 
 def all_told(capsys):
-    """What a command says: where things stand on stdout, why it does nothing on stderr."""
+    """A command's output: the cluster's state on stdout, and the reason for a refusal on stderr."""
     told = capsys.readouterr()
     return told.out + told.err
 
 
-class Stopped(Exception):  # noqa: N818 - no error: it ends a watch
+class Stopped(Exception):  # noqa: N818 - not an error: it stops a watch
     """The test has watched for long enough."""
 
 
 @pytest.fixture
 def calls():
-    """What was asked of the nodes, beside where they stand."""
+    """The requests that the nodes received, other than status requests."""
     return []
 
 
@@ -79,7 +79,7 @@ def take_no_time(monkeypatch):
 
 
 def watch(monkeypatch, control, *urls, after_s=3.0):
-    """Watches for a minute, which takes no time."""
+    """Watch for one simulated minute."""
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)
     with pytest.raises(Stopped):
@@ -87,7 +87,7 @@ def watch(monkeypatch, control, *urls, after_s=3.0):
 
 
 def test_refusal_by_who_sees_one_node_only_does_not_advise_force(monkeypatch, capsys):
-    """Nobody knows from here if the others are gone; it takes URLs that work."""
+    """Whether the other nodes are down cannot be determined from here; that requires working URLs."""
     assert failover(monkeypatch, outside(2, foreseen=too_few(1)), *published(2)) == 2
     told = all_told(capsys)
     assert "Cannot fail over safely: too few voting nodes (1 of 5)." in told
@@ -97,7 +97,7 @@ def test_refusal_by_who_sees_one_node_only_does_not_advise_force(monkeypatch, ca
 
 
 def test_refusal_by_who_sees_all_that_there_are_advises_force(monkeypatch, capsys):
-    """Every published port was asked: who is silent is gone."""
+    """Every published port was tried, so an unreachable node is down."""
     control = outside(1, 2, foreseen=too_few(2))
     assert failover(monkeypatch, control, *published(0, 1, 2, 3, 4, 5)) == 2
     assert "If the data cannot be recovered, pass --force to promote n2" in all_told(capsys)
@@ -131,7 +131,7 @@ def test_leader_that_a_node_is_led_by_is_not_replaced_unasked(monkeypatch, capsy
 
 
 def test_node_that_is_about_to_lead_is_not_said_to_be_silent(monkeypatch, capsys):
-    """It answers, and waits for a majority: who promotes another one now ends that attempt."""
+    """The node is reachable and waits for a majority; promoting another one aborts that attempt."""
     assert failover(monkeypatch, outside(0, 1, 2, is_led=True), *published(0, 1, 2)) == 2
     told = all_told(capsys)
     assert "n0 is becoming the leader, and is waiting for the other nodes" in told
@@ -159,7 +159,7 @@ def test_one_published_port_is_enough_where_no_leader_is_left(monkeypatch, calls
 def test_leader_that_only_the_asked_node_sees_is_not_replaced_unasked(
     monkeypatch, capsys, calls, *, force
 ):
-    """All that do not answer here may follow it, though this one has no channel to it now."""
+    """The nodes that are unreachable from here may follow it, though this one has no channel to it."""
     control = outside(2, calls=calls, inside=(0, 1, 2, 3, 4, 5))
     assert failover(monkeypatch, control, *published(2), force=force) == 2
     assert "(http://n0) is unreachable from this machine, but n2 can reach it" in all_told(capsys)
@@ -181,7 +181,7 @@ def test_watch_waits_while_the_asked_node_sees_a_leader_and_says_so_once(
 
 
 def test_leader_that_most_nodes_here_have_no_channel_to_is_replaced(monkeypatch, calls):
-    """Though it answers one of them: they would know if it were well."""
+    """One of them can still reach it, but they would know if it were healthy."""
     control = outside(1, 2, 3, calls=calls, inside=(0, 1, 2, 3))
     with pytest.raises(ClusterError, match="Not you"):
         failover(monkeypatch, control, *published(1, 2, 3))
@@ -189,7 +189,7 @@ def test_leader_that_most_nodes_here_have_no_channel_to_is_replaced(monkeypatch,
 
 @pytest.mark.parametrize("name", ["n3", "http://n3", "http://n3/", published(3)[0]])
 def test_node_that_is_to_lead_is_named_by_any_of_its_names(monkeypatch, calls, name):
-    """It is asked where it answers."""
+    """It is queried at the URL where it is reachable."""
     control = outside(1, 2, 3, 4, calls=calls, members=NAMELESS)
     with pytest.raises(ClusterError, match="Not you"):
         failover(monkeypatch, control, *published(1, 2, 3, 4), to=name)
@@ -205,7 +205,7 @@ def test_node_that_is_to_lead_and_is_not_heard_is_refused_in_a_sentence(monkeypa
 
 
 def test_refusal_beside_a_leader_does_not_advise_force(monkeypatch, capsys):
-    """It would take the leader's writes away."""
+    """That would discard the leader's writes."""
     urls = published(0, 1, 2, 3, 4, 5)
     control = outside(1, 2, foreseen=too_few(2), is_led=True)
     assert failover(monkeypatch, control, *urls, to=urls[1]) == 2
@@ -225,7 +225,7 @@ def test_leader_that_is_open_is_told_before_any_refusal(monkeypatch, capsys):
 
 
 def test_leader_that_is_cut_off_from_all_is_replaced_and_told_so(monkeypatch, capsys, calls):
-    """It takes itself for the leader, but acknowledges nothing."""
+    """It believes that it is the leader, but acknowledges nothing."""
     control = outside(0, 1, 2, 3, calls=calls, each={0: CUT_OFF})
     with pytest.raises(ClusterError, match="Not you"):
         failover(monkeypatch, control, *published(0, 1, 2, 3))
@@ -247,7 +247,7 @@ def test_who_is_asked_is_told_that_the_leader_is_cut_off(monkeypatch, calls):
 
 @pytest.mark.parametrize("force", [True, False])
 def test_leader_that_is_cut_off_is_promoted_by_force_only(monkeypatch, capsys, calls, *, force):
-    """It would answer that it leads already; by force it begins a new epoch."""
+    """It would reply that it is already the leader; a forced promotion starts a new epoch."""
     control = outside(0, 1, 2, 3, calls=calls, each={0: CUT_OFF})
     urls = published(0, 1, 2, 3)
     if force:
@@ -260,7 +260,7 @@ def test_leader_that_is_cut_off_is_promoted_by_force_only(monkeypatch, capsys, c
 
 
 def test_leader_that_was_isolated_a_moment_ago_is_replaced(monkeypatch, capsys, calls):
-    """Its followers have not noticed yet, and say that it leads them."""
+    """Its followers have not noticed yet, and still report it as their leader."""
     each = {0: {**CUT_OFF, "isolated": True, "is_led": False}}
     control = outside(0, 1, 2, 3, calls=calls, each=each, is_led=True)
     with pytest.raises(ClusterError, match="Not you"):
@@ -291,7 +291,7 @@ def test_watch_replaces_a_leader_that_is_cut_off_for_as_long_as_it_waits(
 
 @pytest.mark.parametrize("is_once", [False, True])
 def test_watch_goes_on_while_the_leader_is_well(monkeypatch, capsys, *, is_once):
-    """To promote once is not to look once: it waits for a leader to be lost."""
+    """--once means one promotion, not one poll: the command waits for a leader failure."""
     leader = {**CUT_OFF, "epoch": 1}
     control = outside(0, 1, 2, 3, each={0: leader, 1: {"is_led": True}})
     take_no_time(monkeypatch)
@@ -330,7 +330,7 @@ def test_k_that_is_asked_for_is_told_before_and_in_the_json(monkeypatch, capsys,
     ids=["ended", "closed", "no", "nothing"],
 )
 def test_who_does_not_agree_changes_nothing(monkeypatch, capsys, calls, stdin, words):
-    """A script, whose stdin has ended, is told what to say; it is no Ctrl-C."""
+    """A script whose stdin is closed is told which option to pass; this is not a Ctrl-C."""
     monkeypatch.setattr(sys, "stdin", stdin)
     control = outside(1, 2, 3, 4, calls=calls)
     urls = published(1, 2, 3, 4)
@@ -342,7 +342,7 @@ def test_who_does_not_agree_changes_nothing(monkeypatch, capsys, calls, stdin, w
 
 
 def test_watch_does_not_promote_while_a_node_is_led_and_says_so_once(monkeypatch, capsys, calls):
-    """A leader that is not seen from here leads all the same."""
+    """A leader that is unreachable from here is still the leader."""
     urls = published(1, 2, 3, 4, 5)
     watch(monkeypatch, outside(1, 2, 3, 4, 5, calls=calls, is_led=True), *urls)
     assert not calls
@@ -367,7 +367,7 @@ def test_watch_that_fails_tries_again_and_says_so_once(monkeypatch, capsys, call
 
 
 def test_watch_says_that_nobody_else_holds_data(monkeypatch, capsys):
-    """The leader that is cut off is not asked; it would answer that it leads."""
+    """The partitioned leader is not asked, because it would reply that it is the leader."""
     others = {"epoch": 2, "base_epoch": 0}
     watch(
         monkeypatch, outside(0, 1, 2, each={0: CUT_OFF, 1: others, 2: others}), *published(0, 1, 2)
@@ -380,7 +380,7 @@ def test_watch_says_that_nobody_else_holds_data(monkeypatch, capsys):
 
 
 def refusal(status):
-    """What a node answers that does not do what it was asked for."""
+    """A node's response to a request that it refuses."""
     error = {"message": "Not this.", "definite": status not in {500, 504}}
     return httpx.Response(status, json={"error": error})
 
@@ -397,16 +397,16 @@ def leading(*answers, last=200):
     def answer(request):
         if request.method == "POST":
             return httpx.Response(200, json=PROMOTED)
-        found = waiting.pop(0) if waiting else None
-        if isinstance(found, Exception):
-            raise found
-        return found or (httpx.Response(200, json={}) if last == 200 else refusal(last))
+        scripted = waiting.pop(0) if waiting else None
+        if isinstance(scripted, Exception):
+            raise scripted
+        return scripted or (httpx.Response(200, json={}) if last == 200 else refusal(last))
 
     return answer
 
 
 def promote_json(monkeypatch, capsys, control):
-    """The exit code of a promotion, what it prints as JSON of it, and what it tells."""
+    """Return a promotion's exit code, its JSON output, and its messages."""
     take_no_time(monkeypatch)
     code = failover(monkeypatch, control, *published(1, 2, 3, 4, 5), is_json=True)
     told = capsys.readouterr()
@@ -426,7 +426,7 @@ def promote_json(monkeypatch, capsys, control):
 def test_promotion_is_told_though_the_write_after_it_fails(
     monkeypatch, capsys, calls, answer, *, is_key_left
 ):
-    """It has happened, and what it lost too; but the exit code promises a write."""
+    """The promotion and its data loss are reported, but exit code 0 requires a successful write."""
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=leading(answer))
     code, promotion, told = promote_json(monkeypatch, capsys, control)
     assert code == 2
@@ -481,7 +481,7 @@ def test_key_that_could_not_be_deleted_is_named_and_the_promotion_is_done(
 def test_watch_that_is_to_promote_once_ends_though_the_write_after_it_fails(
     monkeypatch, capsys, calls
 ):
-    """There is a leader, and nobody is told that there is none."""
+    """There is a leader, and no message claims otherwise."""
     control = outside(1, 2, 3, 4, 5, calls=calls, answer_call=leading(last=504))
     take_no_time(monkeypatch)
     monkeypatch.setattr(NodeClient, "from_environment", lambda: control)

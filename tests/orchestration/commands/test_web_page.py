@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
 from orchestration.commands.web.controller import Controller
-from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, Board, Rank, predicted_ms
+from orchestration.commands.web.page import MOST_ROWS, SHOWN_S, PageModel, Rank, predicted_ms
 from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
 from orchestration.commands.web.view import Card, Failover, View
 from orchestration.commands.web.wording import status_of
@@ -67,7 +67,7 @@ def column(state, name):
 def play(board, *polls):
     """Shows the board one poll per second, from second 1."""
     for at_s, poll in enumerate(polls, 1):
-        board.see(poll, Offered(50), at_s)
+        board.observe(poll, Offered(50), at_s)
 
 
 def forced(kept, epoch=2):
@@ -125,9 +125,9 @@ def test_prediction_is_for_the_reachable_followers():
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 8)), max_size=8))
 def test_row_has_no_write_of_another_setting(turns):
     """Writes at k take k + 0.5 s, and so often end under the next k."""
-    board, ks = Board(KV, Sweep()), [k for k, seconds in turns for _ in range(seconds)]
+    board, ks = PageModel(KV, Sweep()), [k for k, seconds in turns for _ in range(seconds)]
     for at_s, k in enumerate(ks):
-        board.see(view(k), Offered(50), at_s)
+        board.observe(view(k), Offered(50), at_s)
         ended = {
             int((quorum + 0.5) * 1e9): 1_000
             for began, quorum in enumerate(ks)
@@ -146,11 +146,11 @@ def test_row_has_no_write_of_another_setting(turns):
 
 
 def test_outage_is_marked_and_has_no_response_time():
-    board = Board(KV, Sweep(["--followers", "3"]))
-    board.see(view(1), Offered(50), 0)
+    board = PageModel(KV, Sweep(["--followers", "3"]))
+    board.observe(view(1), Offered(50), 0)
     board.add(second(20), 2)
     board.add(second(900), 3)  # the change has happened, and is not seen yet
-    board.see(view(3, "Uuuf"), Offered(50), 3)
+    board.observe(view(3, "Uuuf"), Offered(50), 3)
     board.add(second(5_000, writes=0, unknown=50), 9)
     board.add(second(5_000, writes=0, unknown=50), 10)
     state = board.state(10)
@@ -164,21 +164,21 @@ def test_outage_is_marked_and_has_no_response_time():
 
 
 def test_refusals_while_a_follower_joins_stay_out_of_the_row_without_faults():
-    board = Board(KV, Sweep())
-    board.see(view(3, "Uuuj"), Offered(50), 0)
+    board = PageModel(KV, Sweep())
+    board.observe(view(3, "Uuuj"), Offered(50), 0)
     board.add(second(1, writes=0, unknown=50), 5)
-    board.see(view(3), Offered(50), 5)
+    board.observe(view(3), Offered(50), 5)
     board.add(second(1), 6)
     assert board.state(6)["rows"] == []
 
 
 def test_oldest_rows_are_dropped_but_a_loss_stays_in_the_table_and_the_chart():
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     play(board, view(0, "Cuuu"), view(0, "Cuuu", committed=407))
     board.add_failover(forced(kept=0), 2)
     assert (2, "n1 promoted, 407 lost", Rank.LOSS) in board.state(3)["marks"]
     for rate in range(1, MOST_ROWS + 2):
-        board.see(view(0, epoch=2), Offered(rate), 3 * rate)
+        board.observe(view(0, epoch=2), Offered(rate), 3 * rate)
         board.add(second(1), 3 * rate + 2)
         board.add(second(1), 3 * rate + 3)
     state = board.state(999)
@@ -192,7 +192,7 @@ def test_oldest_rows_are_dropped_but_a_loss_stays_in_the_table_and_the_chart():
 
 def test_loss_belongs_to_the_configuration_that_acknowledged_the_writes():
     """k was raised before the failover, and a poll has already seen the new leader."""
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     play(
         board,
         view(0, "Uccc", committed=100),
@@ -208,7 +208,7 @@ def test_loss_belongs_to_the_configuration_that_acknowledged_the_writes():
 
 
 def test_second_failover_does_not_count_the_first_loss_again():
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     play(
         board,
         view(0, "Cuuu"),
@@ -230,7 +230,7 @@ def test_second_failover_does_not_count_the_first_loss_again():
     ],
 )
 def test_only_a_checked_failover_is_called_safe(failover, tone, lost):
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     play(board, view(1), view(1, committed=9))
     board.add_failover(failover, 3)
     state = board.state(3)
@@ -239,16 +239,16 @@ def test_only_a_checked_failover_is_called_safe(failover, tone, lost):
 
 
 def test_no_row_gets_the_writes_that_end_during_a_slow_click():
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     play(board, view(2, "Uuk"))
     for at_s in range(3, 30):
-        board.unsettle(at_s)
+        board.mark_changing(at_s)
         board.add(second(5), at_s)
     assert board.state(30)["rows"] == []
 
 
 def test_missed_polls_rank_below_clicks():
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     board.add(second(1), 0)
     play(board, view(1), view(1, "Uuus"), view(1, "Uuku"))
     assert {text: rank for at_s, text, rank in board.state(3)["marks"] if at_s > 1} == {
@@ -260,7 +260,7 @@ def test_missed_polls_rank_below_clicks():
 
 @pytest.mark.parametrize(("ms", "is_overloaded"), [(55, False), (166, True)])
 def test_latency_that_the_links_do_not_explain_is_flagged(ms, is_overloaded):
-    board = Board(KV, Sweep())
+    board = PageModel(KV, Sweep())
     play(board, view(2))
     for at_s in range(2, 6):
         board.add(second(ms), at_s)

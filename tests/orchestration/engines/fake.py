@@ -58,11 +58,14 @@ class _FakeCluster(Cluster):
 
 
 def ask(url: str, *request: str) -> Any:
-    """What the engine at a URL answers."""
-    at = urlsplit(url)
+    """Return the response of the engine at a URL."""
+    address = urlsplit(url)
     try:
-        with socket.create_connection((at.hostname, at.port), 2) as one, one.makefile() as answer:
-            one.sendall(json.dumps(request).encode() + b"\n")
+        with (
+            socket.create_connection((address.hostname, address.port), 2) as connection,
+            connection.makefile() as answer,
+        ):
+            connection.sendall(json.dumps(request).encode() + b"\n")
             return json.loads(answer.readline())
     except (OSError, ValueError) as problem:
         raise ClusterError(f"{url} does not answer: {problem}") from problem

@@ -87,7 +87,7 @@ def admit(theirs, rights, secret):
             for right in rights:
                 theirs._ask(url, f"GRANT {right} TO {GUEST}")
         case MongoCluster():
-            roles = [dict(zip(("role", "db"), one.split("@"), strict=True)) for one in rights]
+            roles = [dict(zip(("role", "db"), grant.split("@"), strict=True)) for grant in rights]
             theirs._ask(url, {"createUser": GUEST, "pwd": secret, "roles": roles})
         case EtcdCluster():
             ours = {"key": _encoded("quorumeter/"), "range_end": _encoded("quorumeter0")}
@@ -155,8 +155,8 @@ def seen(theirs):
             )
             return [theirs._ask(url, query) for query in (settings, schemas, "TABLE own")]
         case LocalSemiSync():
-            found = theirs._ask(url, "SHOW GLOBAL VARIABLES")
-            settings = [one for one in found if not one[0].startswith(RESTLESS)]
+            variables = theirs._ask(url, "SHOW GLOBAL VARIABLES")
+            settings = [row for row in variables if not row[0].startswith(RESTLESS)]
             return [
                 settings,
                 *(theirs._ask(url, query) for query in ("SHOW DATABASES", "SELECT * FROM own.own")),
@@ -169,11 +169,11 @@ def seen(theirs):
             everything = {"key": "AA==", "range_end": "AA=="}
             return theirs._ask(url, "/v3/kv/range", everything)["kvs"]
         case _:
-            found = {}
+            dumps = {}
             for database in DATABASES:
                 at = f"{url}/{database}"
-                found |= {(database, key): ask(at, "DUMP", key) for key in keys(at)}
-            return found, ask(url, "CONFIG", "GET", "*")
+                dumps |= {(database, key): ask(at, "DUMP", key) for key in keys(at)}
+            return dumps, ask(url, "CONFIG", "GET", "*")
 
 
 def keys(url):

@@ -1,4 +1,4 @@
-"""Deployments that are somebody's: used, and left as they were found."""
+"""Existing deployments are used, and then restored to their previous state."""
 
 import itertools
 import json
@@ -111,15 +111,15 @@ def attached(theirs, url="", **more):
     return cluster
 
 
-def found(cluster):
-    """What must be the same before and after."""
+def settings_of(cluster):
+    """Return the state that must be the same before and after."""
     return dict(cluster.setting()), cluster.has_place()
 
 
 def test_deployment_is_left_as_it_was_found(theirs):
-    """What was written is gone, and k is what its owner had set."""
+    """The written data is removed, and k is what the owner had set."""
     cluster = attached(theirs)
-    before = found(cluster)
+    before = settings_of(cluster)
     assert cluster.quorum().followers == FOLLOWERS
     assert cluster.ack() == theirs.spec.ack
     assert (
@@ -130,10 +130,10 @@ def test_deployment_is_left_as_it_was_found(theirs):
     cluster.start()
     try:
         cluster.set_quorum(cluster.quorum().k if cluster.quorum().is_fixed else 1)
-        assert [one.status for one in cluster.compare().replicas] == ["match"] * FOLLOWERS
+        assert [replica.status for replica in cluster.compare().replicas] == ["match"] * FOLLOWERS
     finally:
         cluster.stop()
-    assert found(attached(theirs)) == before
+    assert settings_of(attached(theirs)) == before
     assert not before[1]
 
 
@@ -198,20 +198,20 @@ def as_guest(theirs):
 
 
 def use_as_guest(theirs, rights, further=""):
-    """What a sweep does to a deployment, by a user with these rights; the quorum that it finds."""
+    """Act like a sweep as a user with these privileges, and return the quorum that it finds."""
     admit(theirs, rights, SECRET)
     try:
         if further:
             theirs._ask(theirs.leader_url, further)
         cluster = as_guest(theirs)
-        found = cluster.quorum()
+        quorum = cluster.quorum()
         assert cluster.warning()
         try:
             cluster.start()
-            cluster.set_quorum(found.k)
+            cluster.set_quorum(quorum.k)
         finally:
             cluster.stop()
-        return found
+        return quorum
     finally:
         dismiss(theirs, SECRET)
 
@@ -224,8 +224,8 @@ def test_without_a_right_nothing_of_the_owners_changes(theirs):
     assert seen(theirs) == before
     for missing, is_measured in rights.items():
         if is_measured:
-            found = use_as_guest(theirs, rights.keys() - {missing})
-            assert found == usual._replace(is_fixed=True), missing
+            quorum = use_as_guest(theirs, rights.keys() - {missing})
+            assert quorum == usual._replace(is_fixed=True), missing
         else:
             with pytest.raises(ClusterError) as refused:
                 use_as_guest(theirs, rights.keys() - {missing})
@@ -235,11 +235,11 @@ def test_without_a_right_nothing_of_the_owners_changes(theirs):
 
 
 def test_a_follower_is_refused_before_anything_is_written(theirs):
-    """What a writable one takes stops its replication for good."""
+    """A write to a writable follower would break its replication permanently."""
 
     def is_idle():
         leader, followers = theirs.positions()
-        return {one.position for one in followers} == {leader}
+        return {standby.position for standby in followers} == {leader}
 
     if theirs.engine.name in {"mariadb", "mysql"}:
         wait_until(is_idle, "they have what earlier tests wrote")
@@ -248,11 +248,11 @@ def test_a_follower_is_refused_before_anything_is_written(theirs):
         with pytest.raises(ClusterError, match=r"Use the URL of (its|the) (primary|source|leader)"):
             attached(theirs, url).start()
     assert seen(theirs) == before
-    if theirs.engine.name in {"mariadb", "mysql"}:  # others go on by themselves
+    if theirs.engine.name in {"mariadb", "mysql"}:  # other engines resume writes on their own
         assert theirs.positions() == positions
 
 
-@pytest.mark.engines("valkey", "redis", "etcd")  # others do not tell how much they hold
+@pytest.mark.engines("valkey", "redis", "etcd")  # other engines do not report how much they hold
 def test_load_that_does_not_fit_is_refused(theirs):
     """Else it would cost the owner's keys, or all writes of the cluster."""
     if theirs.engine.name != "etcd":
@@ -317,21 +317,21 @@ def test_readers_of_the_log_are_no_standbys(theirs, tmp_path, program):
 
 @pytest.mark.engines("postgres")
 def test_owners_change_after_a_kill_stays(theirs):
-    """What is noted is older."""
+    """The journal entry is older than the owner's change."""
     before, cluster = seen(theirs), attached(theirs)
     kill(cluster)
     theirs._set("SET synchronous_standby_names = 'FIRST 1 (follower2)'")
     cluster.start()
     cluster.stop()
-    (found,) = theirs._ask(theirs.leader_url, "SHOW synchronous_standby_names")[0]
-    assert found == "FIRST 1 (follower2)"
+    (standby_names,) = theirs._ask(theirs.leader_url, "SHOW synchronous_standby_names")[0]
+    assert standby_names == "FIRST 1 (follower2)"
     theirs.set_quorum(1)
     assert seen(theirs) == before
 
 
 @pytest.mark.engines("postgres")
 def test_replica_that_lags_is_no_difference(theirs, monkeypatch):
-    """It will have what it lacks."""
+    """It will catch up."""
     monkeypatch.setattr("orchestration.engines.replica_check.SETTLE_TIMEOUT_S", 0.1)
     cluster = attached(theirs)
     cluster.start()
@@ -340,7 +340,10 @@ def test_replica_that_lags_is_no_difference(theirs, monkeypatch):
         assert cluster.compare().status == "match"
         theirs._ask(late, "SELECT pg_wal_replay_pause()")
         theirs._ask(theirs.leader_url, "INSERT INTO quorumeter.kv VALUES ('key', 'value')")
-        assert sorted(one.status for one in cluster.compare().replicas) == ["error", "match"]
+        assert sorted(replica.status for replica in cluster.compare().replicas) == [
+            "error",
+            "match",
+        ]
     finally:
         theirs._ask(late, "SELECT pg_wal_replay_resume()")
         cluster.stop()
@@ -348,7 +351,7 @@ def test_replica_that_lags_is_no_difference(theirs, monkeypatch):
 
 @pytest.mark.engines("postgres")
 def test_commits_that_wait_for_nobody_are_k_0(theirs):
-    """Whatever the setting of the server says."""
+    """This holds regardless of the server's setting."""
     theirs._ask(theirs.leader_url, "ALTER ROLE quorumeter SET synchronous_commit = local")
     try:
         cluster = attached(theirs)
@@ -360,7 +363,7 @@ def test_commits_that_wait_for_nobody_are_k_0(theirs):
 
 @pytest.mark.parametrize(("domain", "number"), [(0, 42), (1, 7), (2, 0)])
 def test_transactions_are_counted_in_the_domain_that_is_written_to(domain, number):
-    """Others go on by themselves."""
+    """Other engines resume writes on their own."""
     assert number_of("0-1-42,1-1-7", domain) == number
 
 
@@ -403,7 +406,7 @@ def test_majority_in_the_url_is_one_k(theirs):
 
 @pytest.mark.engines("mariadb")
 def test_replica_that_does_not_acknowledge_is_no_follower(theirs):
-    """One for reports, say; nobody waits for it, neither at the start nor at the end."""
+    """A reporting replica, for example; it is not waited for at the start or at the end."""
     before, url = seen(theirs), next(iter(theirs.follower_urls))
 
     def acknowledge(is_on):
@@ -471,13 +474,13 @@ def test_member_that_another_one_answers_for_is_not_compared(theirs, monkeypatch
     """As where all advertise the address of a load balancer."""
     cluster = attached(theirs, follower_urls=())
     assert cluster.compare().status == "match"
-    members = [one | {"clientURLs": [theirs.leader_url]} for one in cluster._members()]
+    members = [member | {"clientURLs": [theirs.leader_url]} for member in cluster._members()]
     monkeypatch.setattr(cluster, "_members", lambda: members)
-    assert [one.status for one in cluster.compare().replicas] == ["error"] * FOLLOWERS
+    assert [replica.status for replica in cluster.compare().replicas] == ["error"] * FOLLOWERS
 
 
 def test_compared_with_nobody_is_no_match(theirs):
-    """MariaDB and MySQL do not tell how far their replicas are."""
+    """MariaDB and MySQL do not report their replicas' positions."""
     status = attached(theirs, follower_urls=()).compare().status
     assert status == ("none" if theirs.engine.name in {"mariadb", "mysql"} else "match")
 
@@ -490,9 +493,9 @@ def test_leader_that_is_gone_is_an_error_of_the_comparison(theirs, monkeypatch):
         raise ClusterError("it does not answer")
 
     monkeypatch.setattr(cluster, "positions", gone)
-    found = cluster.compare()
-    assert found.status == "error"
-    assert "it does not answer" in found.replicas[0].detail
+    comparison = cluster.compare()
+    assert comparison.status == "error"
+    assert "it does not answer" in comparison.replicas[0].detail
 
 
 # --- what else uses the server --------------------------------------------------------------------
@@ -620,7 +623,7 @@ def test_standby_name_stays_text(theirs, name):
     url = f"{theirs.leader_url}?options=-c%20standard_conforming_strings%3Doff"
     try:
         with standby_named(theirs, name):
-            theirs.tell_quorum(owners)
+            theirs.apply_quorum(owners)
             before, cluster = seen(theirs), attached(theirs, url)
             try:
                 cluster.start()
@@ -867,7 +870,7 @@ def sweeping(theirs, tool, *options):
 
 
 def has_written(theirs):
-    """Whether there is anything of ours but an empty place."""
+    """Whether any of our data remains, apart from an empty container."""
     with suppress(ClusterError):
         cluster = attached(theirs)
         return bool(cluster.contents(cluster.leader_url))
@@ -909,7 +912,7 @@ def test_interrupted_sweep_leaves_all_that_is_the_owners(theirs, tmp_path):
 def test_interrupted_sweep_of_a_frozen_server_ends_and_the_next_cleans_up(
     theirs, tmp_path, monkeypatch
 ):
-    """What cannot be undone is noted, and told."""
+    """Changes that cannot be undone are recorded and reported."""
     before, leader = seen(theirs), theirs.nodes[0]
     with sweeping(theirs, Tool(tmp_path), *LONG) as process:
         wait_until(lambda: has_written(theirs), "it writes", 30)

@@ -22,7 +22,7 @@ FULL = {"a": "1", "b": "2"}
 
 
 def test_replicas_of_a_stream_are_compared_by_all_their_subjects(monkeypatch):
-    """A server names 100,000 at most in an answer; here it is three."""
+    """A server returns at most 100,000 keys per response; here the limit is three."""
     keys = [f"key {number}" for number in range(7)]
     names = [*map(subject_of, keys)]
 
@@ -50,10 +50,10 @@ def compared(follower, *positions, leader=FULL, say=lambda _: None):
     held = {"leader": leader, "follower": follower}
 
     def contents(url):
-        found = held[url]
-        if found is None:
+        snapshot = held[url]
+        if snapshot is None:
             raise ClusterError(f"{url} is gone")
-        return found
+        return snapshot
 
     def where():
         if not left:
@@ -70,40 +70,44 @@ def compared(follower, *positions, leader=FULL, say=lambda _: None):
         positions=where,
         contents=contents,
     )
-    found = compare_contents(cluster, say, clock=lambda: now_s[0], sleep=sleep)
-    return found, now_s[0]
+    comparison = compare_contents(cluster, say, clock=lambda: now_s[0], sleep=sleep)
+    return comparison, now_s[0]
 
 
 def test_follower_is_waited_for_and_then_compared():
     """It had everything a moment later; an engine without positions is compared at once."""
-    found, waited_s = compared(FULL, 3, 4, 5)
-    assert (found.status, waited_s > 0) == ("match", True)
-    assert compared(FULL) == (found, 0.0)
+    comparison, waited_s = compared(FULL, 3, 4, 5)
+    assert (comparison.status, waited_s > 0) == ("match", True)
+    assert compared(FULL) == (comparison, 0.0)
 
 
 def test_follower_that_stays_behind_lacks_what_it_lacks():
-    """After a while it is compared all the same, and whoever waits is told for whom."""
-    said: list[str] = []
-    found, waited_s = compared({"a": "1"}, 3, say=said.append)
-    assert found.replicas[0].mismatch_keys == ("b",)
+    """After a timeout it is compared anyway, and a message names the follower being waited for."""
+    messages: list[str] = []
+    comparison, waited_s = compared({"a": "1"}, 3, say=messages.append)
+    assert comparison.replicas[0].mismatch_keys == ("b",)
     assert waited_s >= SETTLE_TIMEOUT_S
-    assert said == ["Waiting for these followers to catch up: f."]
+    assert messages == ["Waiting for these followers to catch up: f."]
 
 
 def test_follower_that_catches_up_is_waited_for_however_long_it_takes():
     """An entry in every nine seconds is progress, and the comparison is of all of them."""
     polls = round((SETTLE_TIMEOUT_S - 1) / POLL_S)
-    found, waited_s = compared(FULL, *[at for at in range(5) for _ in range(polls)], 5)
-    assert found.status == "match"
+    comparison, waited_s = compared(FULL, *[at for at in range(5) for _ in range(polls)], 5)
+    assert comparison.status == "match"
     assert waited_s > 4 * SETTLE_TIMEOUT_S
 
 
 def test_node_without_an_answer_is_an_error_and_no_exception():
-    """Of a follower that is gone, which is not waited for, and of the leader."""
-    found, waited_s = compared(None, None)
-    assert (found.status, found.replicas[0].detail, waited_s) == ("error", "follower is gone", 0.0)
-    found, _ = compared(FULL, leader=None)
-    assert found.replicas[0].detail == "the leader's data could not be read: leader is gone"
+    """This applies to an unreachable follower, which is not waited for, and to the leader."""
+    comparison, waited_s = compared(None, None)
+    assert (comparison.status, comparison.replicas[0].detail, waited_s) == (
+        "error",
+        "follower is gone",
+        0.0,
+    )
+    comparison, _ = compared(FULL, leader=None)
+    assert comparison.replicas[0].detail == "the leader's data could not be read: leader is gone"
 
 
 def test_keys_of_a_run_are_compared_while_others_write():
@@ -123,11 +127,11 @@ def test_keys_of_a_run_are_compared_while_others_write():
         positions=where,
         contents=lambda url: held[url],
     )
-    found = compare_contents(cluster, tag="7f-", sleep=lambda _: None)
-    assert found.status == "match"
+    comparison = compare_contents(cluster, tag="7f-", sleep=lambda _: None)
+    assert comparison.status == "match"
     held["follower"]["7f-a"] = "2"
-    found = compare_contents(cluster, tag="7f-", sleep=lambda _: None)
-    assert found.status == "mismatch"
+    comparison = compare_contents(cluster, tag="7f-", sleep=lambda _: None)
+    assert comparison.status == "mismatch"
 
 
 def test_comparison_with_nobody_is_no_match():

@@ -1,4 +1,4 @@
-"""Faults of real servers' leaders: another one leads, writes are kept, and the old one is back."""
+"""Leader faults on real servers: another node is promoted, writes survive, the old leader rejoins."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.orchestration.clusters import cluster_of, described
 from tests.orchestration.engines.test_servers import SECRET, client_of
 
 LIMIT_S = 60.0
-# Where an election or a new copy takes seconds, only the faults that this engine adds something to.
+# Where an election or a new copy takes seconds, only faults with engine-specific behavior.
 FEW = {
     "nats": ["isolate"],
     "mysql": ["pause"],
@@ -51,7 +51,7 @@ def wait_whole(cluster):
 def shared_memory_of(node):
     """The files in /dev/shm that a node's server uses."""
     maps = psutil.Process(node.server.pid).memory_maps()
-    return [Path(one.path) for one in maps if "shm/PostgreSQL." in one.path]
+    return [Path(mapping.path) for mapping in maps if "shm/PostgreSQL." in mapping.path]
 
 
 @pytest.mark.parametrize("engine", PROMOTING, ids=lambda engine: engine.name)
@@ -71,9 +71,13 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
     try:
         cluster.start()
         cluster.set_quorum(1)
-        found = FEW.get(engine.name) or faults.injectable(engine, options["ack"], has_relays=True)
-        found = [fault for fault in found if fault not in {"long-isolate", "silent-follower"}]
-        for number, fault in enumerate(found):
+        fault_names = FEW.get(engine.name) or faults.injectable(
+            engine, options["ack"], has_relays=True
+        )
+        fault_names = [
+            fault for fault in fault_names if fault not in {"long-isolate", "silent-follower"}
+        ]
+        for number, fault in enumerate(fault_names):
             with client_of(engine, cluster.leader_url) as client:
                 assert "committed" in client.ask("write", f"key {number}", fault)
             old = next(node for node in cluster.nodes if node.url == cluster.leader_url)
@@ -97,14 +101,14 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
 
 
 def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
-    """Nor by the end of its own isolation; only who leads next is reached again."""
+    """Not even when its own partition ends; only the new leader becomes reachable again."""
     cluster = ValkeyCluster(VALKEY, *described(followers=2))
     urls = [f"valkey://127.0.0.1:{port}" for port in (7001, 7002, 7003)]
     cluster._nodes = [Node(url[-1], url, None) for url in urls]
     ports: dict[int, int] = {}
 
     class Links:
-        """Notes where each link leads."""
+        """Records the target of each link."""
 
         def port_for(self, number, port):
             ports[number] = port
@@ -126,7 +130,9 @@ def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
 
 
 def test_leader_that_changes_by_itself_is_found(tmp_path):
-    """A former leader of our store leads again if the new one does not answer it in time."""
+    """A former leader of the built-in store takes over again if the new one does not respond in
+    time.
+    """
     options = {"followers": 2, "log_dir": tmp_path, "delay_ms": (0.0, 0.0)}
     cluster = cluster_of(KV.name, **options)
     try:
@@ -148,7 +154,7 @@ def test_leader_that_changes_by_itself_is_found(tmp_path):
 def test_replicas_follow_one_that_was_promoted_while_writes_went_on(
     engine, rule, tmp_path, require_server
 ):
-    """What they received after the furthest was chosen would be too much for its history."""
+    """WAL received after the most advanced standby was chosen would diverge from its history."""
     require_server(engine.name)
     options = {
         "followers": 3,

@@ -48,7 +48,7 @@ def test_all_clusters_of_a_group_start_and_stop_together():
 
 
 def test_a_cluster_that_cannot_be_stopped_keeps_no_other_running():
-    """All are stopped, and then it is told what is left of each."""
+    """All are stopped, and then the leftovers of each are reported."""
 
     class Stuck(Fake):
         def stop(self):

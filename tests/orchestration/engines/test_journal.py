@@ -26,7 +26,7 @@ def _notes(tmp_path, monkeypatch):
 
 
 def test_a_note_is_of_one_cluster_until_it_is_removed():
-    """What one cluster was like is never put back on another."""
+    """One cluster's settings are never restored on another."""
     record_settings("one", SETTINGS)
     record_settings("other", {})
     assert recorded_settings("one") == SETTINGS
@@ -73,9 +73,9 @@ def test_a_note_of_a_process_that_is_gone_is_to_be_put_back(monkeypatch):
 def test_a_node_that_may_be_cut_off_is_not_forgotten_while_it_does_not_answer(
     tmp_path, monkeypatch
 ):
-    """Each command tries again, and says how that ends if the node is gone for good."""
+    """Each command retries, and says how to stop that if the node is permanently lost."""
     journal.record_nodes("kv", [Node("f1", "http://127.0.0.1:9", None)])
-    assert journal.recover() == []  # the run goes on
+    assert journal.recover() == []  # the run continues
     monkeypatch.setattr(processes, "find", lambda _: None)
     for _ in range(2):
         silent, ending = journal.recover()

@@ -19,20 +19,20 @@ LEADER, KNOWN, REACHED = "http://leader", "http://inside", "http://outside"
 
 @given(leader=CONTENTS, follower=CONTENTS)
 def test_compare_names_exactly_the_keys_that_differ(leader, follower):
-    """Against an obvious model that looks at every key of either."""
+    """Compared with a naive model that checks every key of both replicas."""
     missing_or_other = {k for k in leader if k not in follower or follower[k] != leader[k]}
     extra = {k for k in follower if k not in leader}
-    found = compare("u", leader, follower)
-    assert found.status == ("match" if leader == follower else "mismatch")
-    assert set(found.mismatch_keys or ()) == missing_or_other
-    assert set(found.extra_keys or ()) == extra
+    replica = compare("u", leader, follower)
+    assert replica.status == ("match" if leader == follower else "mismatch")
+    assert set(replica.mismatch_keys or ()) == missing_or_other
+    assert set(replica.extra_keys or ()) == extra
 
 
 def test_compare_of_very_different_replicas_names_a_bounded_number_of_keys():
     """A report stays readable, and still tells how many there are."""
-    found = compare("u", {f"k{i}": "v" for i in range(1_000)}, {})
-    assert len(found.mismatch_keys) == MAX_NAMED_KEYS
-    assert "1,000 missing or different keys" in found.detail
+    replica = compare("u", {f"k{i}": "v" for i in range(1_000)}, {})
+    assert len(replica.mismatch_keys) == MAX_NAMED_KEYS
+    assert "1,000 missing or different keys" in replica.detail
 
 
 Version = tuple[str, int, int]
@@ -44,7 +44,7 @@ def bucket_of(key):
 
 
 def digest_of(versions, bucket):
-    """What a node of the store that holds these versions answers to ``/digest``."""
+    """The response to ``/digest`` of a node that holds these versions."""
     parts = [sorted((k, v) for k, v in versions.items() if bucket_of(k) == n) for n in range(4)]
     body: dict[str, object] = {
         "node_id": "n",
@@ -71,7 +71,7 @@ class FakeStore:
         self.asked: list[str] = []
 
     def answer(self, request):
-        """What the node at the request's URL says."""
+        """Respond as the node at the request's URL."""
         node, path = f"http://{request.url.host}", request.url.path
         self.asked.append(f"{node}{path}")
         if node == REACHED and not self.is_reachable:
@@ -93,8 +93,8 @@ class FakeStore:
 
     def check(self):
         with NodeClient(transport=httpx.MockTransport(self.answer)) as control:
-            [found] = check_parity(control, LEADER, {KNOWN: REACHED}).replicas
-        return found
+            [replica] = check_parity(control, LEADER, {KNOWN: REACHED}).replicas
+        return replica
 
     @property
     def has_moved_values(self):
@@ -118,7 +118,7 @@ class FakeCluster:
         return NodeClient(transport=httpx.MockTransport(self.answer))
 
     def answer(self, request):
-        """What the node at the request's URL says."""
+        """Respond as the node at the request's URL."""
         url = str(request.url)
         if url == f"{LEADER}/admin/links":
             remaining = self.positions
@@ -158,16 +158,16 @@ def at(contiguous, *, last=9, stable=9, connected=True):
 def check(cluster):
     """The JSON form of a check of ``cluster``."""
     with cluster.control() as control:
-        found = check_parity(
+        comparison = check_parity(
             control, LEADER, {KNOWN: REACHED}, clock=cluster.clock, sleep=cluster.sleep
         )
-    return dict(msgspec.json.decode(msgspec.json.encode(found)))
+    return dict(msgspec.json.decode(msgspec.json.encode(comparison)))
 
 
 def test_replicas_that_hold_the_same_match():
     """Equal contents at a common position match, under the URL that was asked."""
-    found = check(FakeCluster([at(9)], {"a": "1"}, {"a": "1"}))
-    assert found == {"status": "match", "replicas": [{"url": REACHED, "status": "match"}]}
+    comparison = check(FakeCluster([at(9)], {"a": "1"}, {"a": "1"}))
+    assert comparison == {"status": "match", "replicas": [{"url": REACHED, "status": "match"}]}
 
 
 def test_a_follower_that_lags_is_waited_for():
@@ -178,7 +178,7 @@ def test_a_follower_that_lags_is_waited_for():
 
 
 def test_followers_that_catch_up_are_waited_for_however_long_it_takes():
-    """An overload may leave a minute's work; that is no reason to call the trial invalid."""
+    """An overload may leave a minute's backlog, which does not make the trial invalid."""
     polls = round((SETTLE_TIMEOUT_S - 1) / POLL_S)
     slow = [at(seq, stable=seq) for seq in range(3, 9) for _ in range(polls)]
     cluster = FakeCluster([*slow, at(9)], {"a": "1"}, {"a": "1"})
@@ -228,8 +228,8 @@ def test_a_difference_is_a_mismatch_that_names_its_keys():
 )
 def test_a_follower_out_of_reach_is_asked_through_its_leader(relayed, status):
     """Containers have names that only the leader can look up; also a key may be named "error"."""
-    found = check(FakeCluster([at(9)], {"error": "1"}, None, relayed))
-    assert found["replicas"][0]["status"] == status
+    comparison = check(FakeCluster([at(9)], {"error": "1"}, None, relayed))
+    assert comparison["replicas"][0]["status"] == status
 
 
 @pytest.mark.parametrize(
@@ -242,7 +242,7 @@ def test_a_follower_out_of_reach_is_asked_through_its_leader(relayed, status):
     ],
 )
 def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
-    """Behind for good, cut off, dead, or not final: each says which, within a bounded time."""
+    """Permanently lagging, partitioned, down, or not final: each is reported within a bounded time."""
     cluster = make()
     [replica] = check(cluster)["replicas"]
     assert replica["status"] == "error"
@@ -251,14 +251,14 @@ def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
 
 
 def test_a_leader_that_is_gone_is_an_error_of_every_replica():
-    """A dead leader ends in a result, not in an exception."""
+    """A dead leader yields a result, not an exception."""
 
     def refuse(request):
         raise httpx.ConnectError("refused", request=request)
 
     with NodeClient(transport=httpx.MockTransport(refuse)) as control:
-        found = check_parity(control, LEADER, {KNOWN: REACHED, "http://x": "http://y"})
-    assert [replica.status for replica in found.replicas] == ["error", "error"]
+        comparison = check_parity(control, LEADER, {KNOWN: REACHED, "http://x": "http://y"})
+    assert [replica.status for replica in comparison.replicas] == ["error", "error"]
 
 
 VERSIONS = st.dictionaries(
@@ -278,15 +278,15 @@ def test_replicas_with_digests_are_compared_by_keys_values_and_versions(
     # What else it holds says that a follower is at the leader's position.
     leader, follower = leader | {"last": ("", 2, 9)}, follower | {"last": ("", 2, 9)}
     store = FakeStore(leader, follower, is_reachable=is_reachable)
-    found = store.check()
-    assert found.status == ("match" if leader == follower else "mismatch")
+    replica = store.check()
+    assert replica.status == ("match" if leader == follower else "mismatch")
     differing = {k for k in leader if follower.get(k) != leader[k]}
-    assert set(found.extra_keys or ()) == follower.keys() - leader.keys()
+    assert set(replica.extra_keys or ()) == follower.keys() - leader.keys()
     if any(k in follower and follower[k][1:] == leader[k][1:] for k in differing):
         # Two values at one version may stay unnamed beside a key of their bucket that lags.
-        assert set(found.mismatch_keys or ()) <= differing
+        assert set(replica.mismatch_keys or ()) <= differing
     else:
-        assert set(found.mismatch_keys or ()) == differing
+        assert set(replica.mismatch_keys or ()) == differing
     if leader == follower:
         assert not store.has_moved_values
 
@@ -296,8 +296,8 @@ def test_values_stay_where_they_are_if_the_versions_tell_the_difference(*, is_re
     """A lost write is named by the versions of its bucket; a node out of reach is tried once."""
     leader = {"a": ("1", 1, 9), "b": ("2", 1, 8), "c": ("3", 1, 2)}
     store = FakeStore(leader, leader | {"b": ("2", 1, 7)}, is_reachable=is_reachable)
-    found = store.check()
-    assert (found.status, found.mismatch_keys, found.extra_keys) == ("mismatch", ("b",), ())
+    replica = store.check()
+    assert (replica.status, replica.mismatch_keys, replica.extra_keys) == ("mismatch", ("b",), ())
     assert not store.has_moved_values
     assert is_reachable or store.asked.count(f"{REACHED}/digest") == 1
 
@@ -307,7 +307,7 @@ def test_values_stay_where_they_are_if_the_versions_tell_the_difference(*, is_re
     [{}, {"max_seq": "x"}, {"max_seq": 1, "buckets": 5}, {"buckets": ["0"], "max_seq": None}],
 )
 def test_store_whose_digest_is_something_else_is_compared_by_its_contents(body):
-    """Another store may take the path for something of its own."""
+    """Another store may use the path for something else."""
     cluster = FakeCluster([at(9)], {"a": "1"}, {"a": "2"})
 
     def answer(request):
@@ -316,8 +316,8 @@ def test_store_whose_digest_is_something_else_is_compared_by_its_contents(body):
         return cluster.answer(request)
 
     with NodeClient(transport=httpx.MockTransport(answer)) as control:
-        [found] = check_parity(control, LEADER, {KNOWN: REACHED}).replicas
-    assert (found.status, found.mismatch_keys) == ("mismatch", ("a",))
+        [replica] = check_parity(control, LEADER, {KNOWN: REACHED}).replicas
+    assert (replica.status, replica.mismatch_keys) == ("mismatch", ("a",))
 
 
 def test_another_value_at_the_same_version_is_found():
@@ -329,8 +329,8 @@ def test_another_value_at_the_same_version_is_found():
 
 
 def test_digests_of_two_positions_are_not_compared():
-    """Somebody writes: that is no difference between replicas, and no proof that they are equal."""
-    found = FakeStore({"a": ("1", 1, 9)}, {"a": ("2", 1, 10)}).check()
-    assert found.status == "error"
-    assert "10" in found.detail
-    assert "Stop all writes" in found.detail
+    """Concurrent writes prove neither that the replicas differ nor that they are equal."""
+    replica = FakeStore({"a": ("1", 1, 9)}, {"a": ("2", 1, 10)}).check()
+    assert replica.status == "error"
+    assert "10" in replica.detail
+    assert "Stop all writes" in replica.detail

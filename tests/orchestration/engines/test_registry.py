@@ -1,4 +1,4 @@
-"""What each engine has to have."""
+"""The requirements that every engine must meet."""
 
 from importlib import import_module
 

@@ -74,7 +74,7 @@ def running(request, tmp_path_factory, require_server):
         yield Running(engine, cluster)
     finally:
         cluster.stop()
-    assert not [one for one in marks if processes.find(one)]
+    assert not [process_mark for process_mark in marks if processes.find(process_mark)]
     assert {path.suffix for path in folder.rglob("*") if path.is_file()} == {".log"}
 
 
@@ -110,7 +110,7 @@ class Client:
         )
 
     def ask(self, *words):
-        """What became of an operation."""
+        """Return the outcome of an operation."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(json.dumps(words) + "\n")
@@ -124,15 +124,15 @@ class Client:
 
 
 def written_since(cluster, before, least):
-    """How many writes the leader has counted, once they are so many; some count a moment later."""
+    """Return the leader's write count once it reaches ``least``; some engines count with a delay."""
     deadline_s = time.monotonic() + ANSWER_TIMEOUT_S
     while True:
         after = cluster.written()
         assert before is not None
         assert after is not None
-        found = after.since(before)
-        if found is None or found >= least or time.monotonic() > deadline_s:
-            return found
+        written = after.since(before)
+        if written is None or written >= least or time.monotonic() > deadline_s:
+            return written
         time.sleep(0.02)
 
 
@@ -180,16 +180,16 @@ def test_write_whose_answer_is_lost_is_unknown_and_tried_once(engine, cluster):
     before = cluster.written()
     with client_of(engine, url) as client:
         assert "committed" in client.ask("write", "key", "first")
-        found = client.ask("write", "key", "lost")
+        reply = client.ask("write", "key", "lost")
     proxy.close()
-    assert found.get("definite") is False, found
+    assert reply.get("definite") is False, reply
     assert "lost" in cluster.contents(cluster.leader_url).values()
     assert written_since(cluster, before, 2) == 2
 
 
 @contextmanager
 def frozen(cluster, count):
-    """So many followers do not answer for as long as the block lasts."""
+    """That many followers are unresponsive during the block."""
     followers = [node for node in cluster.nodes if node.url != cluster.leader_url][:count]
     try:
         for node in followers:
@@ -232,31 +232,31 @@ def write_beside_frozen(engine, cluster, k, count):
     with client_of(engine, cluster.leader_url, k) as client:
         assert "committed" in client.ask("write", "key", "1")
         with frozen(cluster, count):
-            found = client.ask("write", "key", "2")
-    return found, (unconfirmed_writes(cluster) or 0) - before
+            reply = client.ask("write", "key", "2")
+    return reply, (unconfirmed_writes(cluster) or 0) - before
 
 
 def test_write_without_enough_followers_is_no_success(engine, cluster):
-    """It is under-acknowledged where the engine tells, else unknown; never committed or undone."""
-    found, unconfirmed = write_beside_frozen(engine, cluster, 1, FOLLOWERS)
+    """It is under-acknowledged if the engine reports that, else unknown; never committed or undone."""
+    reply, unconfirmed = write_beside_frozen(engine, cluster, 1, FOLLOWERS)
     if engine.name in {"mariadb", "mysql"}:  # they fall back in silence, and only count
-        assert ("committed" in found, unconfirmed) == (True, 1)
+        assert ("committed" in reply, unconfirmed) == (True, 1)
         return
     assert unconfirmed_writes(cluster) is None
-    assert found.get("definite") is False, found
+    assert reply.get("definite") is False, reply
     if engine.axis == "k":
-        assert found["error"] == "under_acknowledged"
+        assert reply["error"] == "under_acknowledged"
 
 
 @pytest.mark.engines("mysql", "mongodb")
 @pytest.mark.parametrize("k", range(FOLLOWERS + 1))
 def test_one_frozen_follower_holds_up_only_the_largest_k(engine, cluster, k):
     cluster.set_quorum(k)
-    found, unconfirmed = write_beside_frozen(engine, cluster, k, 1)
+    reply, unconfirmed = write_beside_frozen(engine, cluster, k, 1)
     if engine.name == "mysql":
-        assert ("committed" in found, unconfirmed) == (True, k == FOLLOWERS)
+        assert ("committed" in reply, unconfirmed) == (True, k == FOLLOWERS)
     else:
-        assert found.get("error") == ("under_acknowledged" if k == FOLLOWERS else None)
+        assert reply.get("error") == ("under_acknowledged" if k == FOLLOWERS else None)
         assert cluster.contents(cluster.leader_url)["key"] == "2"
 
 
@@ -323,7 +323,7 @@ def test_attached_to_patroni_k_stays_as_patroni_has_set_it(cluster):
 
 
 class CuttingProxy:
-    """Passes bytes on, but loses the answer to a request with "lost", and its connection."""
+    """Forwards bytes, but drops the response and the connection of a request containing "lost"."""
 
     def __init__(self, port):
         self._doomed = set()
@@ -354,5 +354,5 @@ class CuttingProxy:
         source.close()
 
     def close(self):
-        """Take no further connections."""
+        """Stop accepting connections."""
         self._server.close()

@@ -1,4 +1,4 @@
-"""What is remembered between `up` and `down`."""
+"""The state that is stored between `up` and `down`."""
 
 import json
 import os
@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
 from orchestration.engines.state import state_folder
 from orchestration.errors import ClusterError
 from orchestration.system.processes import Place, ProcessMark
 
-KEPT = KeptCluster(
+KEPT = ClusterRecord(
     engine="local",
     nodes=(
-        KeptNode("leader", "http://127.0.0.1:1", ProcessMark(11, 150)),
-        KeptNode("follower1", "http://127.0.0.1:2", ProcessMark(12, 175)),
+        NodeRecord("leader", "http://127.0.0.1:1", ProcessMark(11, 150)),
+        NodeRecord("follower1", "http://127.0.0.1:2", ProcessMark(12, 175)),
     ),
     known_urls=("http://inside:2",),
     start_id="0f",
@@ -31,7 +31,7 @@ def test_a_cluster_survives_being_written_and_read(tmp_path):
 
 
 def test_containers_have_no_process_here(tmp_path):
-    """A kept compose cluster has a project instead of processes."""
+    """A background Compose cluster has a project instead of processes."""
     nodes = tuple(replace(node, process=None) for node in KEPT.nodes)
     kept = replace(KEPT, engine="compose", nodes=nodes, project="p")
     state = KvStateFile(tmp_path)
@@ -63,7 +63,7 @@ def test_without_a_file_no_cluster_is_kept(tmp_path):
     ],
 )
 def test_a_damaged_file_is_told_by_its_name(tmp_path, content):
-    """Never a traceback, and never processes ended on a guess."""
+    """There is never a traceback, and no process is stopped on a guess."""
     state = KvStateFile(tmp_path)
     state.path.write_bytes(content)
     with pytest.raises(ClusterError, match=r"cluster\.json is damaged"):
@@ -83,7 +83,7 @@ def test_a_damaged_file_is_told_by_its_name(tmp_path, content):
     ],
 )
 def test_a_file_with_values_of_wrong_kinds_is_damaged(tmp_path, name, value):
-    """No pid of a whole group of processes, and no URL that is a number, gets through."""
+    """A PID that addresses a process group, or a URL that is a number, is rejected."""
     state = KvStateFile(tmp_path)
     state.write(KEPT)
     body = json.loads(state.path.read_text())
@@ -107,14 +107,14 @@ def test_writing_follows_no_link(tmp_path):
 
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no such modes")
 def test_the_folder_is_its_owners_only(tmp_path):
-    """What `down` ends stands there, so nobody else may write it."""
+    """It lists the processes that `down` stops, so no other user may write it."""
     state = KvStateFile(tmp_path / "new")
     state.write(KEPT)
     assert state.path.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_one_command_at_a_time_changes_the_kept_cluster(tmp_path):
-    """The second of two `up` is told at once, and may go on when the first has ended."""
+    """A second concurrent `up` is refused at once, and may proceed after the first has exited."""
     first, second = KvStateFile(tmp_path), KvStateFile(tmp_path)
     with (
         first.locked(),
@@ -137,7 +137,7 @@ def test_a_file_with_too_few_urls_is_damaged(tmp_path):
 
 
 def test_followers_are_reached_at_their_own_urls():
-    """From the leader's name for a follower to the address that answers from here."""
+    """It maps the leader's name for a follower to the address that is reachable from here."""
     assert KEPT.leader_url == "http://127.0.0.1:1"
     assert KEPT.follower_urls == {"http://inside:2": "http://127.0.0.1:2"}
 

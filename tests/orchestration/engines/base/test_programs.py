@@ -43,7 +43,7 @@ def test_a_number_in_the_path_is_no_version(tmp_path):
 
 
 def test_the_path_comes_first(tmp_path, monkeypatch):
-    """A user says with it which server to measure."""
+    """That is how a user selects the server to measure."""
     chosen = make_program(tmp_path / "chosen" / "serve-it")
     make_program(tmp_path / "usual" / "serve-it")
     monkeypatch.setenv("PATH", f"{chosen.parent}{os.pathsep}{os.environ['PATH']}")
@@ -108,9 +108,9 @@ def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
         assert not home.is_relative_to(closed)
         assert stat.S_IMODE(home.stat().st_mode) == 0o700
         assert (home.stat().st_uid, home.stat().st_gid) == account
-        found = programs.reachable(program, account, home)
-        assert found.is_relative_to(home)
-        assert programs.version_of(found) == "1.2.3"
+        accessible = programs.reachable(program, account, home)
+        assert accessible.is_relative_to(home)
+        assert programs.version_of(accessible) == "1.2.3"
     finally:
         shutil.rmtree(home)
     assert not home.exists()

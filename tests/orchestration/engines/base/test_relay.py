@@ -1,4 +1,4 @@
-"""Links with delays: bytes arrive late enough, in order, and at another leader when told to."""
+"""Links with delays: bytes arrive delayed, in order, and at a new leader after a redirect."""
 # ruff: noqa: FBT003 - commands are lists of JSON values
 
 import socket
@@ -64,13 +64,13 @@ def test_what_the_leader_sends_is_late_and_in_order(tmp_path):
                 times_ms.append(1_000 * (time.perf_counter() - began_s))
         assert got == bytes(range(10))
         assert min(times_ms) >= DELAY_MS[0]
-        # One way, and not both: an answer can take less than twice the least delay.
+        # The delay applies in one direction, so a response can take less than twice the minimum.
         assert min(times_ms) < 2 * DELAY_MS[0]
         assert relay.chunks() == [0, 10]
 
 
 def test_a_follower_finds_another_leader_at_the_same_port(tmp_path):
-    """Its old connection ends, as when a leader has gone."""
+    """Its old connection is closed, as after a leader failure."""
     with links(tmp_path) as relay, leader(b"1") as first, leader(b"2") as second:
         at = relay.port_for(0, first)
         with socket.create_connection(("127.0.0.1", at)) as follower:
@@ -83,7 +83,7 @@ def test_a_follower_finds_another_leader_at_the_same_port(tmp_path):
 
 
 def test_a_relay_that_has_ended_is_named(tmp_path):
-    """All calls say so, and its end is no error."""
+    """All calls report that, and stopping it is not an error."""
     with links(tmp_path) as relay:
         assert 0.0 <= relay.own_ms() < DELAY_MS[0]
         processes.stop([processes.mark(relay.process.pid)])
@@ -108,7 +108,7 @@ for line in sys.stdin:
 
 @contextmanager
 def members(folder):
-    """Three members behind a relay, of which 0 leads, and a function that has one call another."""
+    """Three members behind a relay with 0 as leader, and a function that makes one call another."""
     with ExitStack() as stack:
         relay, port = stack.enter_context(links(folder)), stack.enter_context(leader(b""))
         ports = {member: relay.request("address", member, port)[0] for member in (0, 1, 2, None)}

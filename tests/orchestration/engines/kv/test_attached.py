@@ -1,4 +1,4 @@
-"""Clusters that stand already: found, used, left as they were."""
+"""Existing clusters: discovered, used, and restored afterward."""
 
 import json
 import os
@@ -21,7 +21,7 @@ LEADER = "http://leader"
 
 @pytest.fixture(autouse=True)
 def _notes(tmp_path, monkeypatch):
-    """What one test leaves behind is not put back by another."""
+    """Keep one test from restoring what another left behind."""
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
 
 
@@ -40,7 +40,7 @@ class FakeNodes:
         self.authorizations: set[str | None] = set()
 
     def answer(self, request):
-        """What the node at the request's URL says."""
+        """Respond as the node at the request's URL."""
         self.authorizations.add(request.headers.get("authorization"))
         name, path = request.url.host, request.url.path
         sent: dict[str, Any] = json.loads(request.content) if request.content else {}
@@ -82,7 +82,7 @@ class FakeNodes:
 
 
 class FailingNodes(FakeNodes):
-    """Those that hold data, and can be cut off from each other."""
+    """Nodes that hold data, and can be partitioned from each other."""
 
     def __init__(self):
         super().__init__()
@@ -90,7 +90,7 @@ class FailingNodes(FakeNodes):
         self.contents = {"theirs": "1"}
 
     def answer(self, request):
-        """What the node at the request's URL says."""
+        """Respond as the node at the request's URL."""
         name, path = request.url.host, request.url.path
         if path == "/admin/isolation":
             is_on = json.loads(request.content)["isolated"]
@@ -123,7 +123,7 @@ def test_followers_are_those_that_the_leader_knows():
 def test_leader_that_is_not_ready_yet_is_waited_for(
     unready_answers, monkeypatch, *, is_ready_in_time
 ):
-    """A cluster that starts is given some seconds; one that stays unready says why it is."""
+    """A starting cluster gets a few seconds; if it stays unready, the error says why."""
     slept_s: list[float] = []
     monkeypatch.setattr(time, "monotonic", lambda: sum(slept_s))
     monkeypatch.setattr(time, "sleep", slept_s.append)
@@ -235,7 +235,7 @@ def test_nodes_that_may_fail_are_all_known_whoever_leads():
 
 
 def test_node_that_may_fail_has_to_be_reached():
-    """Else nobody could end what it suffers; the message says what helps."""
+    """Otherwise its faults could not be undone; the message gives the remedy."""
     nodes = FakeNodes()
     nodes.refused = {"inner-f2"}
     cluster = attached(LEADER, nodes.control(), may_fail=True)
@@ -266,7 +266,7 @@ def test_a_password_that_a_node_names_is_not_taken():
 
 
 def test_what_cannot_be_restored_is_told_with_its_command():
-    """Nothing is left changed in silence: k is in the log, and outlives a leader that is gone."""
+    """Every remaining change is reported: k is in the log, and outlives a failed leader."""
     nodes = FakeNodes()
     cluster = attached(LEADER, nodes.control(), delay_ms=(0.0, 100.0))
     cluster.start()
@@ -315,7 +315,7 @@ def test_the_write_quorum_is_restored_on_who_leads_at_the_end():
 
 
 def test_delays_of_a_node_that_was_restarted_are_its_own_again():
-    """They are not kept on a disk, so there is nothing to put back."""
+    """They are not stored on disk, so there is nothing to restore."""
     nodes = FakeNodes()
     cluster = attached(LEADER, nodes.control(), delay_ms=(0.0, 100.0))
     cluster.start()
@@ -347,7 +347,7 @@ def test_what_a_killed_run_has_left_is_put_back_by_the_next(monkeypatch):
 
 
 def test_a_node_that_is_gone_for_good_does_not_keep_its_cluster_from_use():
-    """Delays went with it; who attaches next is told, and goes on."""
+    """Its delays were lost with it; the next run reports that, and continues."""
     nodes, told = FakeNodes(), list[str]()
     control = nodes.control()
     attached(LEADER, control, delay_ms=(0.0, 100.0)).start()
@@ -363,7 +363,7 @@ def test_a_node_that_is_gone_for_good_does_not_keep_its_cluster_from_use():
 
 
 def test_a_cluster_can_be_used_where_nothing_can_be_noted(tmp_path, monkeypatch):
-    """A home that cannot be written to is no reason to refuse; what that costs is told."""
+    """A read-only home folder is no reason to refuse; the consequence is reported."""
     nodes, told = FakeNodes(), list[str]()
     (tmp_path / "file").touch()
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "file"))
@@ -393,7 +393,7 @@ def test_the_token_goes_with_every_call():
     ],
 )
 def test_a_stranger_at_the_url_is_told_in_a_sentence(response, words):
-    """What answers there is no node of the store, and the message says so."""
+    """The server there is not a node of the store, and the message says so."""
     control = NodeClient(transport=httpx.MockTransport(lambda _: response))
     with pytest.raises(ClusterError, match=words):
         control.health(LEADER)

@@ -12,7 +12,7 @@ import yaml
 from orchestration.engines.background import lookup
 from orchestration.engines.kv import compose
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
 from orchestration.engines.spec import Compose
 from orchestration.errors import ClusterError
 from tests.orchestration.clusters import described
@@ -30,7 +30,7 @@ def compose_cluster(control=None, **settings):
 
 @pytest.fixture
 def docker(monkeypatch):
-    """The commands that answer here; none does at first."""
+    """The commands that succeed here; initially none."""
     answering: set[str] = set()
 
     def which(name):
@@ -91,7 +91,7 @@ def test_the_compose_that_answers_is_taken(docker, answering, expected):
     ],
 )
 def test_what_is_missing_is_told_with_a_way_out(docker, answering, words):
-    """Docker, its engine or Compose: the sentence says which, and what works instead."""
+    """The message says whether Docker, its engine or Compose is missing, and what to use instead."""
     docker.update(answering)
     with pytest.raises(ClusterError, match=words) as refused:
         compose.find_compose()
@@ -150,7 +150,7 @@ def test_an_installation_without_the_compose_file_says_so(monkeypatch, tmp_path)
 
 @pytest.mark.parametrize("code", [1, 124])
 def test_containers_that_docker_did_not_remove_are_not_called_removed(monkeypatch, tmp_path, code):
-    """The sentence says that they may run, and by which command they go; the note of them stays."""
+    """The message says that they may be running and how to stop them; their state file is kept."""
     asked: list[str] = []
 
     def run(command, timeout_s, environment):
@@ -162,11 +162,11 @@ def test_containers_that_docker_did_not_remove_are_not_called_removed(monkeypatc
     monkeypatch.setattr(compose, "_run", run)
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path))
     nodes = tuple(
-        KeptNode(node_id, url, None)
+        NodeRecord(node_id, url, None)
         for node_id, url in zip(compose.NODE_IDS, compose.NODE_URLS, strict=True)
     )
     state = KvStateFile(tmp_path)
-    state.write(KeptCluster("compose", nodes, known_urls=compose.NODE_URLS[1:], project="p"))
+    state.write(ClusterRecord("compose", nodes, known_urls=compose.NODE_URLS[1:], project="p"))
     with pytest.raises(ClusterError, match="may still be running") as told:
         lookup.stop()
     assert "no answer from the engine" in str(told.value)
@@ -192,7 +192,7 @@ def test_containers_are_removed_though_their_logs_cannot_be_kept(monkeypatch, tm
 
 
 def test_containers_are_waited_for_until_each_answers_by_its_name_and_is_ready(monkeypatch):
-    """A healthy leader that takes no writes yet, or another node at the port, is none."""
+    """A healthy leader that accepts no writes yet, or another node at the port, does not count."""
     polls = 0
 
     def answer(request):

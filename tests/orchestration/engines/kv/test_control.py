@@ -10,13 +10,13 @@ from orchestration.errors import ClusterError, NotNowError, OutcomeUnknownError,
 
 
 def refusal(status, *, is_definite):
-    """What a node of the store answers if it does not do what it was asked for."""
+    """A node's response to a request that it refuses."""
     error = {"code": "some", "message": "Not this.", "definite": is_definite}
     return httpx.Response(status, json={"error": error})
 
 
 def of_a_put(answer):
-    """The error of a write that is answered so."""
+    """Return the error of a write that gets this response."""
     control = NodeClient(transport=httpx.MockTransport(lambda _: answer()))
     with pytest.raises(ClusterError) as told:
         control.put("http://n", "a", "1", timeout_s=1)
@@ -87,7 +87,7 @@ def test_what_cannot_be_asked_is_told_in_a_sentence(url):
 
 @pytest.mark.parametrize("status", [500, 503])
 def test_read_has_no_outcome_that_could_be_unknown(status):
-    """A node that answers a question with an error has answered."""
+    """A node that responds with an error is reachable."""
     answer = refusal(status, is_definite=False)
     control = NodeClient(transport=httpx.MockTransport(lambda _: answer))
     with pytest.raises(RefusedError):
@@ -95,7 +95,7 @@ def test_read_has_no_outcome_that_could_be_unknown(status):
 
 
 def test_many_nodes_are_asked_at_the_same_time():
-    """One that is frozen delays no other; each is answered for, and waited for shortly."""
+    """A frozen node delays no other; each node gets a result, with a short timeout."""
     urls = [f"http://n{number}" for number in range(4)]
     together = threading.Barrier(len(urls), timeout=10)
 
@@ -106,15 +106,19 @@ def test_many_nodes_are_asked_at_the_same_time():
             raise httpx.ReadTimeout("late", request=request)
         return httpx.Response(200, json={"node_id": request.url.host})
 
-    found = NodeClient(transport=httpx.MockTransport(answer)).healths(urls)
-    assert list(found) == urls
-    assert isinstance(found.pop(urls[3]), ClusterError)
-    assert [one.node_id for one in found.values() if isinstance(one, Health)] == ["n0", "n1", "n2"]
+    healths = NodeClient(transport=httpx.MockTransport(answer)).healths(urls)
+    assert list(healths) == urls
+    assert isinstance(healths.pop(urls[3]), ClusterError)
+    assert [health.node_id for health in healths.values() if isinstance(health, Health)] == [
+        "n0",
+        "n1",
+        "n2",
+    ]
     assert NodeClient().healths([]) == {}
 
 
 def test_names_and_messages_of_a_node_are_one_line_without_orders():
-    """What a foreign node says cannot pass for a line of ours, or steer the terminal."""
+    """Text from a foreign node cannot imitate our output or control the terminal."""
     body = {"node_id": "n\n2026 CRITICAL \x1b[2J", "role": "leader\t"}
     control = NodeClient(transport=httpx.MockTransport(lambda _: httpx.Response(200, json=body)))
     health = control.health("http://n")
@@ -124,7 +128,7 @@ def test_names_and_messages_of_a_node_are_one_line_without_orders():
 
 
 def why_not(call):
-    """What is told of a node that answers oddly; empty if its answer can be read all the same."""
+    """Return the error for an unusual response; empty if the response can still be parsed."""
     try:
         call("http://n")
     except ClusterError as problem:

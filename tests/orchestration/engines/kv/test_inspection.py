@@ -1,4 +1,4 @@
-"""Where the nodes stand, who leads them, and who could, as it looks from outside."""
+"""The nodes' state, their leader, and the candidates for promotion, as seen from outside."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_candidate_is_the_voter_of_the_newest_base_that_holds_most():
 
 
 def test_leader_is_the_open_one_of_the_newest_epoch():
-    """A superseded one that does not know it may still say that it leads."""
+    """A superseded leader that does not know it may still claim to be the leader."""
     nodes = answering(1, 2, 3)
     nodes["http://n0"] = status(0, role="leader", is_open=True, epoch=1)
     nodes["http://n1"] = status(1, role="leader", is_open=True, epoch=2, base_epoch=2)
@@ -59,13 +59,15 @@ def test_nodes_count_as_led_in_the_newest_epoch_only():
 
 
 def test_leader_that_most_have_left_is_none():
-    """It does not know yet, and may say that it leads for as long as nobody reaches it."""
+    """It does not know yet, and may claim to be the leader until another node reaches it."""
     nodes = answering(1, 2, 3)
     nodes["http://n0"] = status(0, role="leader", is_open=True)
     nodes["http://n1"] = status(1, epoch=2)
     nodes["http://n2"] = status(2, epoch=2)
     nodes["http://n3"] = status(3, is_led=True)
-    assert view_of(nodes, {}).leader is nodes["http://n0"]  # half have: it may go on with the rest
+    assert (
+        view_of(nodes, {}).leader is nodes["http://n0"]
+    )  # half have: it may continue with the rest
     nodes["http://n4"] = status(4, epoch=2)
     view = view_of(nodes, {})
     assert view.leader is None
@@ -73,7 +75,7 @@ def test_leader_that_most_have_left_is_none():
 
 
 def open_leader(**changes):
-    """The first leader, which takes itself for one, with the newest data."""
+    """The original leader, which has the newest data and believes that it is still the leader."""
     return status(0, role="leader", is_open=True, contiguous=30, **changes)
 
 
@@ -87,7 +89,7 @@ def test_leader_that_needs_followers_and_has_a_channel_to_none_is_none():
 
 
 def test_leader_that_has_a_channel_to_one_that_answers_is_one():
-    """It may have more to those that do not answer here."""
+    """It may have more channels to nodes that are unreachable from here."""
     nodes = {"http://n0": open_leader(), **answering(1, 2, 3)}
     nodes["http://n2"] = status(2, is_led=True)
     view = view_of(nodes, {})
@@ -104,7 +106,7 @@ def test_leader_that_has_a_channel_to_one_that_answers_is_one():
     ids=["k is 0", "nobody else answers", "a learner answers"],
 )
 def test_leader_of_which_no_channel_can_be_expected_here_is_one(nodes):
-    """With k=0 it needs nobody; and followers that do not answer here may answer it."""
+    """With k=0 it needs no follower, and it may reach followers that are unreachable from here."""
     view = view_of(nodes, {})
     assert (view.leader, view.cut_off) == (nodes["http://n0"], None)
 
@@ -130,7 +132,7 @@ def test_leader_that_is_cut_off_from_most_is_none():
 
 
 def test_look_finds_the_others_by_what_one_says():
-    """One address is enough; those that do not answer are named."""
+    """One address is enough; unreachable nodes are named."""
     asked: list[str] = []
 
     def answer(request):
@@ -173,13 +175,13 @@ def test_dead_node_is_silent_once():
 
 
 def test_silent_node_whose_other_address_nobody_gave_is_named_by_the_others():
-    """It cannot be told which of the two that are not heard the silent port is."""
+    """The unreachable port could belong to either of the two missing nodes."""
     view = inspect(outside(1, 2, 3, 5, members=NAMELESS), published(1, 2, 3, 4, 5))
     assert set(view.silent) == {*published(4), "http://n0", "http://n4"}
 
 
 def test_node_that_is_reached_in_two_ways_counts_once():
-    """By a name and by a number, say: it holds no more for that."""
+    """A node that is known by both host name and IP address counts once."""
 
     def answer(request):
         host = request.url.host
@@ -196,7 +198,7 @@ def test_node_that_is_reached_in_two_ways_counts_once():
 
 
 def test_nodes_that_want_the_token_are_not_told_to_be_silent():
-    """They run, and the way in is named, though another one does not answer."""
+    """They are running, and a working address is named, although another one is unreachable."""
 
     def refuse(request):
         if request.url.host == "n0":
@@ -221,15 +223,15 @@ def test_nobody_answers():
 
 
 def test_leader_that_is_cut_off_and_holds_all_data_alone_has_no_successor():
-    """Whoever else answers, though it has promised newer, could begin with nothing."""
+    """Any other reachable node could start without data, even if it has promised a newer epoch."""
     alone = status(0, is_open=True, write_quorum=0, members=MEMBERS[:1])
     others = [status(number, epoch=2, base_epoch=0, members=()) for number in (1, 2)]
-    found = view_of({node.url: node for node in (alone, *others)}, {})
-    assert (found.cut_off, found.candidate) == (alone, None)
+    view = view_of({node.url: node for node in (alone, *others)}, {})
+    assert (view.cut_off, view.candidate) == (alone, None)
 
 
 def test_a_cluster_is_looked_at_in_the_time_of_one_node():
-    """Those that do not answer are waited for together, not in turn."""
+    """Unreachable nodes time out concurrently, not one after another."""
     urls = [f"http://n{number}" for number in range(4)]
     together = threading.Barrier(len(urls), timeout=10)
 

@@ -1,4 +1,4 @@
-"""Local clusters: how nodes are set, started, told apart from strangers, and ended."""
+"""Local clusters: how nodes are configured, started, identified and stopped."""
 
 import os
 import socket
@@ -25,7 +25,7 @@ def control():
 
 
 def test_a_cluster_runs_when_start_returns_and_is_gone_after_stop(tmp_path, control):
-    """Its nodes are where it says, each with a log of its own, and none is left behind."""
+    """Its nodes are at the reported URLs, each has its own log, and none is left running."""
     noted: list[int] = []
     foreign = {**os.environ, "ROLE": "follower", "WRITE_QUORUM": "7", "LOG_LEVEL": "nonsense"}
     cluster = LocalKvCluster(
@@ -77,7 +77,7 @@ def test_a_port_that_was_asked_for_and_is_taken_is_told(tmp_path, control):
 
 
 def test_a_port_that_was_taken_meanwhile_is_replaced(tmp_path, control, monkeypatch):
-    """Free ports are free for a moment only: that is no reason to give up."""
+    """A free port can be taken before it is bound, which is no reason to give up."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         offered = iter([[port], free_ports(1)])
@@ -185,7 +185,7 @@ def test_nodes_with_a_disk_have_a_folder_each(tmp_path):
 
 
 def test_nodes_of_other_code_are_not_forked_from_the_same_server():
-    """A copy of the store, as campaigns break it, has its own, and the first one goes on."""
+    """A mutated copy of the store, as campaigns use, has its own, and the first one keeps running."""
     first, other, again = (
         fork_server_for({**os.environ, "PYTHONPATH": code}) for code in ("/one", "/other", "/one")
     )

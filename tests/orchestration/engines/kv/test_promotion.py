@@ -1,4 +1,4 @@
-"""What a node is asked before its promotion, and what its answer is taken for."""
+"""The preview that is requested before a promotion, and how it is interpreted."""
 
 from __future__ import annotations
 
@@ -16,22 +16,24 @@ NODES = {f"http://n{number}": status(number) for number in (1, 2, 3)}
 
 
 def ask(answer):
-    """What n3 says of its promotion, if it answers so."""
+    """Return the preview of n3's promotion, given this response."""
     control = NodeClient(transport=httpx.MockTransport(answer))
     return preview(control, view_of(NODES, {}), NODES["http://n3"], None, force=False)
 
 
 def test_counts_are_those_of_the_node_and_members_have_their_names():
-    """Nothing is judged anew here."""
+    """Nothing is recomputed here."""
     answer = outlook(3, 1, 2, 3, required=4, reason="4 of 5 followers ...", write_quorum=1)
-    found = ask(lambda _: httpx.Response(200, json=answer))
-    assert (found.reason, found.required, found.next_quorum) == ("4 of 5 followers ...", 4, 1)
-    assert (found.answering, found.electors, found.majority) == (3, 5, 3)
-    assert (found.missing, found.others) == (("n0", "n4", "n5"), 2)
+    preview = ask(lambda _: httpx.Response(200, json=answer))
+    assert (preview.reason, preview.required, preview.next_quorum) == ("4 of 5 followers ...", 4, 1)
+    assert (preview.answering, preview.electors, preview.majority) == (3, 5, 3)
+    assert (preview.missing, preview.others) == (("n0", "n4", "n5"), 2)
 
 
 def test_node_that_knows_no_dry_run_is_asked_once():
-    """A second request without the member would promote it: what it would do is told for it."""
+    """A second request without that field would promote the node, so the preview is derived
+    instead.
+    """
     asked: list[dict[str, object]] = []
 
     def refuse(request):
@@ -39,8 +41,8 @@ def test_node_that_knows_no_dry_run_is_asked_once():
         message = "body.dry_run: Extra inputs are not permitted."
         return httpx.Response(400, json={"error": {"message": message, "definite": True}})
 
-    found = ask(refuse)
-    assert (found.followers, found.electors, found.majority) == (5, 5, 3)
+    preview = ask(refuse)
+    assert (preview.followers, preview.electors, preview.majority) == (5, 5, 3)
     assert [body["dry_run"] for body in asked] == [True]
 
 

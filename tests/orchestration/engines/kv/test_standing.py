@@ -1,4 +1,4 @@
-"""The cluster that `up` keeps: found, told of, forgotten."""
+"""The background cluster of `up`: how it is found, described and forgotten."""
 
 import json
 import os
@@ -13,7 +13,7 @@ import pytest
 from orchestration.commands.cluster import status as status_command
 from orchestration.engines.kv import background, description
 from orchestration.engines.kv.client import LOOK_TIMEOUT_S, NodeClient
-from orchestration.engines.kv.state_file import KeptCluster, KeptNode, KvStateFile
+from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
 from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
@@ -24,7 +24,7 @@ LEADER, FOLLOWER, DEAD = "http://leader", "http://reached", "http://dead"
 NOBODY = ProcessMark(pid=2**30, started=1)
 START_ID = "of this test"
 HERE = processes.here()
-# What a follower says of itself.
+# A follower's own status.
 FOLLOWERS_STATUS: dict[str, object] = {
     "url": "http://known", "node_id": "f1", "incarnation": "i", "role": "follower",
     "epoch": 1, "base_epoch": 1, "base_leader": "leader", "founders": {}, "leader_url": LEADER,
@@ -43,9 +43,9 @@ def state(tmp_path, monkeypatch):
 
 def keep(state, process, *, place=HERE, engine="local"):
     """Note a cluster whose nodes have this process, started at a place."""
-    nodes = tuple(KeptNode(n, u, process) for n, u in (("leader", LEADER), ("f1", FOLLOWER)))
+    nodes = tuple(NodeRecord(n, u, process) for n, u in (("leader", LEADER), ("f1", FOLLOWER)))
     state.write(
-        KeptCluster(
+        ClusterRecord(
             engine=engine,
             nodes=nodes,
             known_urls=("http://known",),
@@ -69,7 +69,7 @@ def node(tmp_path):
 
 
 def answer(request):
-    """A leader with one follower that answers elsewhere and one that is dead."""
+    """A leader with one follower that is reachable at another URL, and one that is down."""
     if request.url.host == "dead":
         raise httpx.ConnectError("refused", request=request)
     link = {"epoch": 0, "contiguous": 4, "holes": 1, "learner": False}
@@ -98,18 +98,18 @@ def control():
 def test_the_kept_cluster_is_found_with_its_own_urls(state):
     """Commands address it by the URLs that `up` noted."""
     keep(state, NOBODY)
-    found = description.recorded_target(state.read(), control())
-    assert found == description.Target(LEADER, {"http://known": FOLLOWER})
+    target = description.recorded_target(state.read(), control())
+    assert target == description.Target(LEADER, {"http://known": FOLLOWER})
 
 
 def test_a_description_tells_of_every_node_also_of_a_dead_one():
     """Write quorum, delays, positions; a node that is silent has an error and its name."""
-    found = description.describe_target(
+    document = description.describe_target(
         description.Target(LEADER, {"http://known": FOLLOWER}), control()
     )
-    assert (found["write_quorum"], found["followers"], found["last_seq"]) == (1, 2, 5)
-    assert (found["delay_ms"], found["delay_model"]) == ([0.0, 9.0], "fifo")
-    leader, alive, dead = found["nodes"]
+    assert (document["write_quorum"], document["followers"], document["last_seq"]) == (1, 2, 5)
+    assert (document["delay_ms"], document["delay_model"]) == ([0.0, 9.0], "fifo")
+    leader, alive, dead = document["nodes"]
     assert (leader["url"], leader["position"], leader["connected"]) == (LEADER, 5, True)
     assert (alive["url"], alive["position"], alive["holes"]) == (FOLLOWER, 4, 1)
     assert (dead["node_id"], dead["connected"]) == ("f2", False)
@@ -182,7 +182,7 @@ def test_status_shows_names_and_urls_as_they_are(monkeypatch, capsys, name):
 
 
 def test_status_with_every_link_down_is_unknown(monkeypatch, capsys):
-    """All nodes answer, but no write can be acknowledged: the leader knows why, and it is told."""
+    """All nodes are reachable, but no write can be acknowledged; the leader's reason is reported."""
 
     def apart(request):
         request.url = request.url.copy_with(host="leader")
@@ -202,7 +202,7 @@ def test_status_with_every_link_down_is_unknown(monkeypatch, capsys):
 
 
 def test_a_frozen_node_is_waited_for_once_and_shortly(monkeypatch, state, capsys):
-    """Status and parity ask all nodes at once, and none again that did not answer."""
+    """`status` and `parity` query all nodes concurrently, and do not retry unreachable ones."""
     waited_s: list[float] = []
 
     def frozen(request):
@@ -269,7 +269,7 @@ def test_status_at_a_published_port_tells_what_the_leader_knows(
 
 
 def test_a_second_up_says_that_one_runs(state, node):
-    """A kept cluster whose processes live is not replaced."""
+    """A background cluster whose processes are alive is not replaced."""
     keep(state, node)
     with pytest.raises(ClusterError, match="quorumeter down"):
         background.forget_if_stopped(state, control())
@@ -284,7 +284,7 @@ def test_what_is_left_of_a_dead_cluster_is_forgotten(state):
 
 @pytest.mark.parametrize("place", [HERE, replace(HERE, boot="an earlier one", pids="pid:[0]")])
 def test_down_tolerates_nodes_that_ended_before(state, place):
-    """By themselves, or with the machine: it says so, and forgets the cluster."""
+    """They exited on their own or in a reboot; the command reports that, and forgets the cluster."""
     keep(state, NOBODY, place=place)
     with control() as client:
         assert background.stop_nodes(state, client) == "Ended 0 of 2 nodes; 2 had ended before."
@@ -306,7 +306,7 @@ def test_down_ends_the_processes_that_up_started(state, node):
     ],
 )
 def test_nodes_that_may_run_elsewhere_are_not_forgotten(state, place, words):
-    """A process that cannot be found here has not ended for that: a folder may be shared."""
+    """A process that is not visible here may still be running, because the folder may be shared."""
     keep(state, NOBODY, place=place)
     for act in (
         lambda: background.stop_nodes(state, control()),
@@ -319,7 +319,7 @@ def test_nodes_that_may_run_elsewhere_are_not_forgotten(state, place, words):
 
 
 def test_a_node_that_still_answers_is_not_forgotten(state):
-    """Whatever the note says of its process: who answers with the id of the start is alive."""
+    """A node that responds with the recorded start ID is alive, whatever the state file says."""
     keep(state, NOBODY)
 
     def alive(_):
@@ -360,7 +360,7 @@ def test_nodes_of_another_user_are_not_forgotten(state, node, monkeypatch):
 
 
 def test_kept_cluster_is_found_at_its_new_leader_after_a_failover(state):
-    """The first node may be gone, or believe that it still leads an older epoch."""
+    """The first node may be down, or believe that it is still the leader of an older epoch."""
     keep(state, None)
 
     def after(request):
@@ -374,8 +374,8 @@ def test_kept_cluster_is_found_at_its_new_leader_after_a_failover(state):
         body = {"epoch": 2, "last_seq": 1, "stable_seq": 1, "links": links}
         return httpx.Response(200, json=body)
 
-    found = description.recorded_target(
+    target = description.recorded_target(
         state.read(), NodeClient(transport=httpx.MockTransport(after))
     )
-    assert found.leader_url == FOLLOWER
-    assert found.follower_urls == {"http://inside:1": LEADER}
+    assert target.leader_url == FOLLOWER
+    assert target.follower_urls == {"http://inside:1": LEADER}

@@ -28,7 +28,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
         servers.crash(index)
         servers.boot(index)
     first = primary()
-    one, other = {0, 1, 2} - {first}
+    secondary, other_secondary = {0, 1, 2} - {first}
     with pymongo.MongoClient(f"{url}&{options}") as client:
         ((instruction, call),) = memo.pastes("Verification")
         status = client.admin.command(
@@ -38,15 +38,15 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
         assert [member["stateStr"] for member in status["members"]].count("SECONDARY") == 2
 
         keys = client.shop.keys
-        servers.crash(one)
+        servers.crash(secondary)
         keys.insert_one({"_id": "one down"})
         assert f"an error after at most {WAIT_TIMEOUT_MS // 1_000} s" in memo["Downtime (RTO)"]
-        servers.crash(other)
+        servers.crash(other_secondary)
         with pytest.raises((WriteConcernError, NotPrimaryError)):
             keys.insert_one({"_id": "two down"})
         wait_until(lambda: not servers.leads(servers.url(first)), "the primary stays")
-        servers.boot(one)
-        servers.boot(other)
+        servers.boot(secondary)
+        servers.boot(other_secondary)
         second = primary()
 
     with pymongo.MongoClient(f"{url}&{options}") as client:

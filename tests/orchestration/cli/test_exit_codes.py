@@ -1,4 +1,4 @@
-"""How the command line ends, whatever happens: a sentence on stderr, and a code that is true."""
+"""Every failure of a command yields a message on stderr and the correct exit code."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from pathlib import Path
 import click
 import pytest
 
-from orchestration.cli import ending
-from orchestration.cli.ending import end
+from orchestration.cli import exit_codes
+from orchestration.cli.exit_codes import run_to_exit_code
 from orchestration.cli.main import run
 from orchestration.commands.cluster import up as up_command
 from orchestration.errors import ClusterError, ExitCode, UsageError
@@ -56,7 +56,7 @@ def run_dir(tmp_path):
 
 
 def test_memory_is_free_again_when_its_shortage_is_told(monkeypatch):
-    """Else the sentence would fail as well, and Python end with 1: that a promise is broken."""
+    """Otherwise printing would fail too, and Python would exit with 1, the code for a violation."""
     held: list[weakref.ref[set[int]]] = []
 
     def command():
@@ -67,8 +67,8 @@ def test_memory_is_free_again_when_its_shortage_is_told(monkeypatch):
         except ValueError:
             raise MemoryError  # noqa: B904 - as it comes
 
-    monkeypatch.setattr(ending, "tell", lambda _text: held.append(held[0]()))
-    assert (end(command), held[1]) == (2, None)
+    monkeypatch.setattr(exit_codes, "print_problem", lambda _text: held.append(held[0]()))
+    assert (run_to_exit_code(command), held[1]) == (2, None)
 
 
 @pytest.mark.parametrize(
@@ -88,13 +88,13 @@ def test_memory_is_free_again_when_its_shortage_is_told(monkeypatch):
         ),
         (OSError(errno.EDQUOT, "Disk quota exceeded"), 74, "Disk quota exceeded."),
         (PermissionError(errno.EACCES, "Permission denied", "/f"), 74, "/f: Permission denied."),
-        # A file of that name is no stream whose reader has gone, whatever the error is called.
+        # An error with a file name is not a closed pipe, whatever its error number.
         (BrokenPipeError(errno.EPIPE, "Broken pipe", "/fifo"), 74, "/fifo: Broken pipe."),
     ],
 )
 def test_what_is_foreseen_ends_with_its_sentence_and_code(problem, code, told, capsys):
     """One line on stderr, and no traceback."""
-    assert end(raising(problem)) == code
+    assert run_to_exit_code(raising(problem)) == code
     assert capsys.readouterr().err == f"quorumeter: {told}\n"
 
 
@@ -106,7 +106,7 @@ def test_what_is_unforeseen_never_ends_with_the_code_of_a_violation(
 ):
     """Code 70, a sentence with the error as it is, and the traceback in the file that it names."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    assert end(raising(problem)) == 70
+    assert run_to_exit_code(raising(problem)) == 70
     told = capsys.readouterr().err
     assert told.count("\n") == 1
     assert str(problem) in told
@@ -126,14 +126,14 @@ def test_debug_shows_the_traceback(monkeypatch, capsys):
 
 
 def test_no_code_but_that_of_a_violation_is_pythons_own_for_a_crash():
-    """1 is what Python ends with by itself: it is taken, and nothing else may share it."""
+    """Python exits with 1 on a crash, but that code is reserved for violations."""
     assert [code.name for code in ExitCode if code == 1] == ["VIOLATED"]
 
 
 @needs_full
 @pytest.mark.parametrize("arguments", [["--help"], ["sweep", "--dry-run", "--json"], ["down"]])
 def test_a_full_disk_behind_stdout_is_told(arguments, monkeypatch, capsys):
-    """A cut text must not pass for a whole one: code 74 and a sentence."""
+    """Truncated output must not pass for complete: exit code 74 and a message."""
     with writing_to(FULL.open("w", encoding="utf-8")) as full:
         monkeypatch.setattr(sys, "stdout", full)
         assert run(arguments) == 74
@@ -153,7 +153,7 @@ def test_a_report_on_a_full_disk_is_told(run_dir, monkeypatch, capsys):
 
 @needs_full
 def test_progress_on_a_full_disk_breaks_nothing_off(monkeypatch, capsys):
-    """What is said beside the data may be lost: a sweep of an hour does not end for it."""
+    """Messages on stderr may be lost; that must not stop an hour-long sweep."""
     with writing_to(FULL.open("w", encoding="utf-8")) as full:
         monkeypatch.setattr(sys, "stderr", full)
         assert run(["sweep", "--dry-run", "--k", "9"]) == 64
@@ -161,7 +161,7 @@ def test_progress_on_a_full_disk_breaks_nothing_off(monkeypatch, capsys):
 
 
 def test_a_reader_that_has_read_enough_is_no_failure(monkeypatch):
-    """``quorumeter sweep --dry-run | head -1`` ends with 0."""
+    """``quorumeter sweep --dry-run | head -1`` exits with code 0."""
     for arguments in (["--help"], ["sweep", "--dry-run"]):
         reading, writing = os.pipe()
         os.close(reading)
@@ -172,7 +172,7 @@ def test_a_reader_that_has_read_enough_is_no_failure(monkeypatch):
 
 @pytest.mark.parametrize("closed", [["stdout"], ["stderr"], ["stdin", "stdout", "stderr"]])
 def test_streams_that_are_closed_change_no_exit_code(closed, monkeypatch):
-    """Who does not want the text does not get it; what was found is told by the code."""
+    """The output is discarded, but the exit code still reports the result."""
     for arguments, code in ((["sweep", "--dry-run"], 0), (["sweep", "--dry-run", "--k", "9"], 64)):
         for name in closed:
             monkeypatch.setattr(sys, name, None)
@@ -192,7 +192,7 @@ def test_no_file_takes_the_place_of_a_closed_stream():
 
 @pytest.mark.parametrize("encoding", ["ascii", "cp1252", "utf-16", "latin-1"])
 def test_a_text_is_told_in_any_encoding(encoding, run_dir, monkeypatch):
-    """A question mark stands for what the encoding does not have; JSON is escaped, and whole."""
+    """A question mark replaces characters that the encoding lacks; JSON is escaped, and complete."""
     for arguments in (["report", str(run_dir)], ["report", str(run_dir), "--json"]):
         stream = io.TextIOWrapper(io.BytesIO(), encoding=encoding)
         monkeypatch.setattr(sys, "stdout", stream)

@@ -15,70 +15,72 @@ import click
 
 from orchestration.errors import ExitCode, QuorumeterError, of_signal
 from orchestration.system.interrupt import Interrupted
-from orchestration.system.terminal import is_reader_gone, prepare_streams, tell
+from orchestration.system.terminal import is_reader_gone, prepare_streams, print_problem
 
 
-def end(command: Callable[[], object], *, is_debug: Callable[[], bool] = lambda: False) -> int:
+def run_to_exit_code(
+    command: Callable[[], object], *, is_debug: Callable[[], bool] = lambda: False
+) -> int:
     """Run a command and return its exit code, whatever it raises.
 
     ``is_debug`` says whether to print a traceback; it is called after the command.
     """
     prepare_streams()
     try:
-        found = command()
-        code = found if isinstance(found, int) else ExitCode.OK
-    except BaseException as problem:  # noqa: BLE001 - each has its code, and none is lost
-        code = _code_of(problem, is_debug=is_debug())
+        returned = command()
+        code = returned if isinstance(returned, int) else ExitCode.OK
+    except BaseException as problem:  # noqa: BLE001 - every exception maps to an exit code
+        code = _report_error(problem, is_debug=is_debug())
     return _close_stdout(code)
 
 
-def _code_of(problem: BaseException, *, is_debug: bool) -> int:
+def _report_error(problem: BaseException, *, is_debug: bool) -> int:
     """Print an exception as a sentence, and return its exit code."""
     if is_debug:
         traceback.print_exception(problem)
     if isinstance(problem, MemoryError):
-        _free(problem)
+        _clear_frames(problem)
         problem = QuorumeterError("Out of memory. Close other programs, or use a smaller input.")
     if isinstance(problem, click.ClickException):
         context = problem.ctx if isinstance(problem, click.UsageError) else None
         hint = f" Run `{context.command_path} --help` for usage." if context else ""
-        tell(f"{problem.format_message()}{hint}")
+        print_problem(f"{problem.format_message()}{hint}")
         return ExitCode.USAGE
     if isinstance(problem, (QuorumeterError, Interrupted)):
-        tell(str(problem))
+        print_problem(str(problem))
         return problem.exit_code
     if isinstance(problem, (KeyboardInterrupt, click.Abort)):  # click raises Abort on Ctrl-C
-        tell("stopped by SIGINT")
+        print_problem("stopped by SIGINT")
         return of_signal(signal.SIGINT)
-    if isinstance(problem, SystemExit):  # click raises it if the reader of a pipe has gone
+    if isinstance(problem, SystemExit):  # click raises it if an output pipe was closed
         return ExitCode.OK
     if isinstance(problem, OSError):
-        return _code_of_os_error(problem)
-    where = "" if is_debug else f" {_keep_traceback(problem)}"
-    what = "".join(traceback.format_exception_only(problem)).strip()
-    tell(f"Internal error: {what}. This is a bug in Quorumeter.{where}")
+        return _report_os_error(problem)
+    traceback_note = "" if is_debug else f" {_save_traceback(problem)}"
+    description = "".join(traceback.format_exception_only(problem)).strip()
+    print_problem(f"Internal error: {description}. This is a bug in Quorumeter.{traceback_note}")
     return ExitCode.INTERNAL
 
 
-def _free(problem: BaseException) -> None:
+def _clear_frames(problem: BaseException) -> None:
     """Free the data in the command's stack frames, so that there is memory for the sentence."""
-    at: BaseException | None = problem
-    while at is not None:
-        traceback.clear_frames(at.__traceback__)
-        at = at.__context__
+    chained: BaseException | None = problem
+    while chained is not None:
+        traceback.clear_frames(chained.__traceback__)
+        chained = chained.__context__
 
 
-def _code_of_os_error(problem: OSError) -> int:
-    """Print the error of a full disk or a missing file; a closed pipe is no error."""
+def _report_os_error(problem: OSError) -> int:
+    """Print the error of a full disk or a missing file; a closed pipe is not an error."""
     # Windows has one error number for a closed pipe and for a bad file name; a pipe has no name.
     if problem.filename is None and is_reader_gone(problem):
         return ExitCode.OK
-    where = "" if problem.filename is None else f"{problem.filename}: "
-    tell(f"{where}{problem.strerror or problem}.")
+    prefix = "" if problem.filename is None else f"{problem.filename}: "
+    print_problem(f"{prefix}{problem.strerror or problem}.")
     return ExitCode.IO
 
 
-def _keep_traceback(problem: BaseException) -> str:
+def _save_traceback(problem: BaseException) -> str:
     """Write the traceback to a temporary file, and return a sentence with its path.
 
     If no file can be written, print the traceback.
@@ -97,11 +99,11 @@ def _keep_traceback(problem: BaseException) -> str:
 def _close_stdout(code: int) -> int:
     """Flush stdout, and return the exit code.
 
-    Python would flush it at exit, and print a traceback if the reader is gone.
+    Python would flush it at exit, and print a traceback if the pipe was closed.
     """
     try:
         sys.stdout.flush()
     except OSError as problem:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return code or _code_of_os_error(problem)
+        return code or _report_os_error(problem)
     return code
