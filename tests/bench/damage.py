@@ -113,7 +113,7 @@ def _count_outcomes(case: Case, original: Path, damage: Damage) -> Counter[str]:
 
 
 def _open_apart(open_store: Callable[[Path], Store], folder: Path) -> str:
-    """Open the folder in a separate process, since a damaged memory map can kill it with a signal."""
+    """Open the folder in a separate process, since a damaged memory map can raise a signal."""
     context = multiprocessing.get_context("fork")
     ours, theirs = context.Pipe(duplex=False)
     reader = context.Process(target=_judge, args=(open_store, folder, theirs))

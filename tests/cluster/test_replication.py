@@ -145,7 +145,7 @@ def test_follower_is_not_taken_from_a_living_leader(make_cluster):
 
 
 def test_changing_quorum_under_load_loses_and_blocks_no_write(cluster, writers_of):
-    """k may change at any time; every write gets a response, with the acknowledgments it required."""
+    """k may change at any time; every write gets a response, with the acks that it required."""
     cluster.admin("delays", min_delay_ms=0, max_delay_ms=20)
     writers = writers_of(cluster)
     for k in [0, 5, 1, 4, 2, 5, 0, 3]:

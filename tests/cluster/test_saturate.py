@@ -6,7 +6,7 @@ from tests.cluster.tool import rows_of, run_folder
 
 
 def test_search_for_what_no_store_can_do_ends_at_the_lowest_rate(tool, tmp_path):
-    """No response takes under a microsecond: two rates with two trials each, a report, exit code 0."""
+    """No response takes under a microsecond: two rates, two trials each, a report, exit code 0."""
     out = tmp_path / "out"
     done = tool.run("saturate", "--slo", "p50 < 1us", "--k", "1", "--followers", "1",
                     "--delay", "0:1", "--start", "80", "--warmup", "100ms",

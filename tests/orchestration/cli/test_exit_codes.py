@@ -192,7 +192,7 @@ def test_no_file_takes_the_place_of_a_closed_stream():
 
 @pytest.mark.parametrize("encoding", ["ascii", "cp1252", "utf-16", "latin-1"])
 def test_a_text_is_told_in_any_encoding(encoding, run_dir, monkeypatch):
-    """A question mark replaces characters that the encoding lacks; JSON is escaped, and complete."""
+    """A question mark replaces characters that the encoding lacks; JSON is escaped in full."""
     for arguments in (["report", str(run_dir)], ["report", str(run_dir), "--json"]):
         stream = io.TextIOWrapper(io.BytesIO(), encoding=encoding)
         monkeypatch.setattr(sys, "stdout", stream)

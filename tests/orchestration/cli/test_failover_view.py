@@ -87,7 +87,7 @@ def watch(monkeypatch, control, *urls, after_s=3.0):
 
 
 def test_refusal_by_who_sees_one_node_only_does_not_advise_force(monkeypatch, capsys):
-    """Whether the other nodes are down cannot be determined from here; that requires working URLs."""
+    """Whether the other nodes are down is unknown from here; finding out requires working URLs."""
     assert failover(monkeypatch, outside(2, foreseen=too_few(1)), *published(2)) == 2
     told = all_told(capsys)
     assert "Cannot fail over safely: too few voting nodes (1 of 5)." in told
@@ -159,7 +159,7 @@ def test_one_published_port_is_enough_where_no_leader_is_left(monkeypatch, calls
 def test_leader_that_only_the_asked_node_sees_is_not_replaced_unasked(
     monkeypatch, capsys, calls, *, force
 ):
-    """The nodes that are unreachable from here may follow it, though this one has no channel to it."""
+    """Nodes unreachable from here may follow it, though this one has no channel to it."""
     control = outside(2, calls=calls, inside=(0, 1, 2, 3, 4, 5))
     assert failover(monkeypatch, control, *published(2), force=force) == 2
     assert "(http://n0) is unreachable from this machine, but n2 can reach it" in all_told(capsys)

@@ -1,4 +1,4 @@
-"""Leader faults on real servers: another node is promoted, writes survive, the old leader rejoins."""
+"""Leader faults on real servers: a node is promoted, writes survive, the old leader rejoins."""
 
 from __future__ import annotations
 

@@ -242,7 +242,7 @@ def test_a_follower_out_of_reach_is_asked_through_its_leader(relayed, status):
     ],
 )
 def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
-    """Permanently lagging, partitioned, down, or not final: each is reported within a bounded time."""
+    """Permanently lagging, partitioned, down, or not final: each is reported in bounded time."""
     cluster = make()
     [replica] = check(cluster)["replicas"]
     assert replica["status"] == "error"

@@ -124,7 +124,7 @@ class Client:
 
 
 def written_since(cluster, before, least):
-    """Return the leader's write count once it reaches ``least``; some engines count with a delay."""
+    """Return the leader's write count once it reaches ``least``; some engines count late."""
     deadline_s = time.monotonic() + ANSWER_TIMEOUT_S
     while True:
         after = cluster.written()
@@ -237,7 +237,7 @@ def write_beside_frozen(engine, cluster, k, count):
 
 
 def test_write_without_enough_followers_is_no_success(engine, cluster):
-    """It is under-acknowledged if the engine reports that, else unknown; never committed or undone."""
+    """It is under-acknowledged if the engine says so, else unknown; never committed or undone."""
     reply, unconfirmed = write_beside_frozen(engine, cluster, 1, FOLLOWERS)
     if engine.name in {"mariadb", "mysql"}:  # they fall back in silence, and only count
         assert ("committed" in reply, unconfirmed) == (True, 1)

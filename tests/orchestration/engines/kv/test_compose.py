@@ -91,7 +91,7 @@ def test_the_compose_that_answers_is_taken(docker, answering, expected):
     ],
 )
 def test_what_is_missing_is_told_with_a_way_out(docker, answering, words):
-    """The message says whether Docker, its engine or Compose is missing, and what to use instead."""
+    """The message says whether Docker, its engine or Compose is missing, and an alternative."""
     docker.update(answering)
     with pytest.raises(ClusterError, match=words) as refused:
         compose.find_compose()

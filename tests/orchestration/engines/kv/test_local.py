@@ -185,7 +185,7 @@ def test_nodes_with_a_disk_have_a_folder_each(tmp_path):
 
 
 def test_nodes_of_other_code_are_not_forked_from_the_same_server():
-    """A mutated copy of the store, as campaigns use, has its own, and the first one keeps running."""
+    """A mutated copy of the store, as campaigns use, has its own, and the first keeps running."""
     first, other, again = (
         fork_server_for({**os.environ, "PYTHONPATH": code}) for code in ("/one", "/other", "/one")
     )

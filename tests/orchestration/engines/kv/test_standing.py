@@ -182,7 +182,7 @@ def test_status_shows_names_and_urls_as_they_are(monkeypatch, capsys, name):
 
 
 def test_status_with_every_link_down_is_unknown(monkeypatch, capsys):
-    """All nodes are reachable, but no write can be acknowledged; the leader's reason is reported."""
+    """All nodes are reachable, but no write can be acknowledged; the leader's reason is shown."""
 
     def apart(request):
         request.url = request.url.copy_with(host="leader")
@@ -284,7 +284,7 @@ def test_what_is_left_of_a_dead_cluster_is_forgotten(state):
 
 @pytest.mark.parametrize("place", [HERE, replace(HERE, boot="an earlier one", pids="pid:[0]")])
 def test_down_tolerates_nodes_that_ended_before(state, place):
-    """They exited on their own or in a reboot; the command reports that, and forgets the cluster."""
+    """They exited on their own or in a reboot; the command says so, and forgets the cluster."""
     keep(state, NOBODY, place=place)
     with control() as client:
         assert background.stop_nodes(state, client) == "Ended 0 of 2 nodes; 2 had ended before."
