@@ -30,7 +30,7 @@ def test_intervals_of_a_table_hold_all_at_once():
     assert wrong / tables < 0.09
 
 
-def test_interval_of_one_figure_is_students():
+def test_interval_of_one_metric_is_students():
     """Ratios of 1 and of e, twice each: log mean 0.5, t(0.975, 3) = 3.1824, sd 0.57735."""
     ratio = paired_ratio([1.0] * 4, [1.0, math.e, 1.0, math.e])
     assert ratio is not None
@@ -67,7 +67,7 @@ def test_verdict_is_the_intervals(
     assert verdict(ratio, is_more_better=is_more_better) == expected
 
 
-def test_figure_that_a_turn_lacks_is_left_out():
+def test_metric_that_a_turn_lacks_is_left_out():
     """An old revision may report fewer metrics than a new one."""
     turns = [{"a": 1.0, "b": 2.0}, {"a": 3.0}]
     assert by_figure(turns) == {"a": [1.0, 3.0]}

@@ -8,7 +8,7 @@ from kv_app.replica.state import bucket_of
 pytestmark = pytest.mark.smoke
 
 
-def test_committed_write_tells_its_position_and_its_followers(cluster):
+def test_committed_write_reports_its_position_and_its_followers(cluster):
     first, second = cluster.put("api-put", "one"), cluster.put("api-put", "two")
     assert first.status_code == second.status_code == 200
     body = second.json()
@@ -22,7 +22,7 @@ def test_committed_write_tells_its_position_and_its_followers(cluster):
     }
 
 
-def test_each_answer_tells_how_long_an_idle_connection_lasts(cluster):
+def test_each_response_reports_how_long_an_idle_connection_lasts(cluster):
     """Pools of clients end theirs earlier, and send no write on one that is just being closed."""
     for answer in (
         cluster.put("api-idle", "x"),

@@ -55,7 +55,7 @@ def test_short_run_fails_over_without_data_loss(tool, tmp_path):
     assert (outcome["acknowledged"] > 0, outcome["history"]) == (True, "valid")
 
 
-def test_leaders_that_crash_or_are_cut_off_cost_no_acknowledged_write(tool, tmp_path):
+def test_leaders_that_crash_or_are_partitioned_lose_no_acknowledged_write(tool, tmp_path):
     """At k=1. The history confirms it, and can be checked again on its own."""
     done = tool.run("chaos", "--k", "1", *SHORT, "--label", "my note", "--out", tmp_path)
     assert done.returncode == 0, done.stderr
@@ -223,7 +223,7 @@ def test_data_of_nodes_that_lost_what_they_had_promised_are_kept(tool, tmp_path)
     assert "was saved in violated_data/k1-0" in (run / "report.html").read_text()
 
 
-def test_what_a_killed_run_leaves_is_ended_by_the_next_command(tool, tmp_path):
+def test_what_a_killed_run_leaves_is_cleaned_up_by_the_next_command(tool, tmp_path):
     """A frozen node does not end with the process that has started it."""
     with tool.started("chaos", *ENDLESS, "--faults", "pause", "--out", tmp_path) as run:
         histories = tmp_path / "chaos"
@@ -328,7 +328,7 @@ def test_running_cluster_keeps_its_data_and_its_quorum(tool, kept, tmp_path):
     assert kept.client.get(f"{kept.urls[0]}/admin/quorum").json()["write_quorum"] == 2
 
 
-def test_isolation_that_a_killed_run_leaves_is_ended_by_the_next_command(tool, kept, tmp_path):
+def test_isolation_that_a_killed_run_leaves_is_cleaned_up_by_the_next_command(tool, kept, tmp_path):
     """Nothing else would end the partition, because the nodes keep running."""
     options = ("--attach", kept.urls[0], "--allow-faults", NAMES, "--lagging", "1", "--yes")
     with tool.started("chaos", *options, "--kills", "100", "--out", tmp_path) as run:

@@ -187,7 +187,7 @@ def test_leader_whose_disk_fails_ends_with_a_sentence_and_comes_back_with_all_it
 
 
 @pytest.mark.usefixtures("strace")
-def test_follower_whose_disk_fails_ends_and_the_others_go_on_without_it(make_durable):
+def test_follower_whose_disk_fails_exits_and_the_others_continue_without_it(make_durable):
     """Its acknowledgments were true; when it is back, it holds them, and catches up."""
     cluster = make_durable(2, 1)
     cluster.wait_connected()
@@ -237,7 +237,7 @@ def test_sigterm_under_load_answers_what_is_in_flight_and_loses_nothing(make_dur
 # --- two nodes on one disk --------------------------------------------------------------------
 
 
-def test_second_node_on_one_disk_ends_with_a_sentence_and_the_first_goes_on(make_durable):
+def test_second_node_on_one_disk_exits_with_a_message_and_the_first_continues(make_durable):
     """The second one touches nothing."""
     cluster = make_durable(0, 0)
     assert cluster.put("k", "before").status_code == 200

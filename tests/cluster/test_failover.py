@@ -51,7 +51,7 @@ def put_on_disks(cluster, folder):
 
 
 @pytest.mark.smoke
-def test_cluster_goes_on_under_another_leader_and_the_old_one_follows(make_cluster, tmp_path):
+def test_cluster_continues_under_another_leader_and_the_old_one_follows(make_cluster, tmp_path):
     """Promote, write, start the old one again: it follows by itself, and all are equal."""
     cluster = make_cluster(3, 2)
     put_on_disks(cluster, tmp_path)
@@ -130,7 +130,7 @@ def test_frozen_leader_that_wakes_after_it_was_replaced(make_cluster, tmp_path):
     assert {key for _, key, _ in tail[1:]} <= {"c"}
 
 
-def test_promoted_follower_that_lost_its_memory_leads_again(make_cluster):
+def test_promoted_follower_that_lost_its_memory_is_leader_again(make_cluster):
     """It knows neither that it led nor the URL of another node: the others call it."""
     cluster = make_cluster(2, 1)
     cluster.wait_connected()

@@ -138,7 +138,7 @@ def put_raw(key, body, *headers):
         "half a body",
     ],
 )
-def test_hostile_request_is_refused_with_a_reason_and_its_connection_ended(
+def test_hostile_request_is_refused_with_a_reason_and_its_connection_closed(
     cluster, data, status, code
 ):
     """The sender gets the standard error format, even while still sending; nothing is written."""
@@ -238,7 +238,7 @@ def test_connections_above_the_limit_are_refused_and_channels_are_not(cluster):
 
 
 @pytest.mark.skipif(not psutil.LINUX, reason="needs prlimit")
-def test_node_without_descriptors_does_not_spin_and_goes_on(cluster):
+def test_node_without_descriptors_does_not_spin_and_continues(cluster):
     """Where the system gives it no more, connections are lost, the node is not."""
     process = psutil.Process(cluster.followers[0].pid)
     limits = process.rlimit(psutil.RLIMIT_NOFILE)

@@ -61,7 +61,7 @@ def test_of_two_up_at_once_one_keeps_a_cluster(tool):
     tool.assert_nothing_left()
 
 
-def test_nodes_of_an_up_that_was_killed_are_ended_by_down(tool):
+def test_nodes_of_an_up_that_was_killed_are_stopped_by_down(tool):
     """They are noted before they are ready."""
     with tool.started("up", "--followers", "5") as up:
         wait_until((tool.home / "state" / "cluster.json").exists, "the nodes are noted")
@@ -170,7 +170,7 @@ def test_web_uses_the_cluster_that_up_keeps_and_leaves_it(tool):
     assert tool.run("status").returncode == 0
 
 
-def test_what_a_killed_web_has_left_is_ended_by_down(tool):
+def test_what_a_killed_web_has_left_is_stopped_by_down(tool):
     """Also a node that was started by hand, and so does not end with it."""
     with tool.started("web", "--followers", "1") as process:
         served(process)

@@ -109,7 +109,7 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
 
 
 @pytest.mark.parametrize("model", ["independent", "fifo"])
-def test_sweep_of_a_delay_model_lies_beside_its_own_theory(tool, tmp_path, model):
+def test_sweep_of_a_delay_model_is_close_to_its_own_prediction(tool, tmp_path, model):
     """k=1 of 5 waits 33 ms if entries can overtake each other, and 95 ms if they arrive in order.
 
     The median is closer to its own model's prediction than to the other's, even on a busy machine.
@@ -136,7 +136,7 @@ def test_sweep_of_a_delay_model_lies_beside_its_own_theory(tool, tmp_path, model
     assert ("(FIFO)" in (run_folder(out) / "report.md").read_text()) == (model == "fifo")
 
 
-def test_sweep_ended_half_way_leaves_a_report_and_no_process(tool, tmp_path):
+def test_sweep_interrupted_halfway_leaves_a_report_and_no_process(tool, tmp_path):
     """When interrupted during a trial, a sweep stops its nodes and load, and reports partial
     results.
     """

@@ -189,7 +189,7 @@ def test_ignored_click_is_reported(tool):
         web.until(lambda state: "was ignored" in state["problem"])
 
 
-def test_cluster_that_forms_anew_has_a_leader_again(tool):
+def test_cluster_that_forms_again_has_a_leader_again(tool):
     """Nodes without disks forget their epoch."""
     tool.run("up", "--followers", "1")
     with playing(tool, "--delay", "1,2") as web:  # these links do not fit the background cluster

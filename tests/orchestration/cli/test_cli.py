@@ -20,7 +20,7 @@ def own_state(tmp_path, monkeypatch):
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
 
 
-def test_the_version_is_told(capsys):
+def test_the_version_is_printed(capsys):
     """--version names the program and its version."""
     assert run(["--version"]) == 0
     assert capsys.readouterr().out.startswith("quorumeter, version ")
@@ -88,7 +88,7 @@ def test_a_url_that_is_none_is_refused_in_one_sentence(arguments, capsys):
 
 
 @pytest.mark.parametrize("arguments", [["no-such-command"], ["report"], ["up", "--port", "80"]])
-def test_a_bad_command_line_ends_with_the_usage_code(arguments):
+def test_a_bad_command_line_exits_with_the_usage_code(arguments):
     """Click's own 2 would mean an unknown verdict."""
     assert run(arguments) == 64
 
@@ -213,20 +213,20 @@ def test_a_dry_run_knows_of_loading_and_of_memory(capsys):
 
 
 @pytest.mark.parametrize("command", ["sweep", "saturate", "calibrate", "compare-engines"])
-def test_a_dry_run_tells_what_it_will_not_find_out(command, capsys):
+def test_a_dry_run_reports_what_it_will_not_find_out(command, capsys):
     """Instead of minutes later."""
     assert run([command, "--delay", "9000:9000", "--dry-run"]) == 0
     assert "writes will time out" in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize(("rate", "is_told"), [("1", True), ("10", False)])
-def test_chaos_tells_that_faults_will_hit_no_write(rate, capsys, *, is_told):
+def test_chaos_warns_that_faults_will_hit_no_write(rate, capsys, *, is_told):
     """They would not count, and all would have been lost in vain."""
     assert run(["chaos", "--rate", rate, "--dry-run"]) == 0
     assert ("are not counted" in capsys.readouterr().err) == is_told
 
 
-def test_old_words_work_and_are_told_once(tmp_path, capsys):
+def test_old_words_work_and_are_reported_once(tmp_path, capsys):
     """Old names in options and in a scenario file are reported in one line; new ones are not."""
     path = tmp_path / "old.toml"
     path.write_text('[load]\nkeys = 70\nkey_choice = "hotset"\ntotal_writes = 9\n')
@@ -280,7 +280,7 @@ def test_a_report_of_no_run_is_a_usage_error(tmp_path, capsys):
     assert "manifest.json" in capsys.readouterr().err
 
 
-def test_a_crash_on_a_file_never_ends_with_the_code_of_a_violation(monkeypatch, capsys):
+def test_a_crash_on_a_file_never_exits_with_the_code_of_a_violation(monkeypatch, capsys):
     """Any operating system error yields a message and exit code 74."""
 
     def refuse():
@@ -302,7 +302,7 @@ def test_an_installation_without_the_tool_says_so(monkeypatch, capsys):
     assert err.endswith(f"run: {command_to_add_extra('bench')}\n")
 
 
-def test_ctrl_c_while_the_tool_is_loaded_is_told_like_any_other(monkeypatch, capsys):
+def test_ctrl_c_while_the_tool_is_loaded_is_reported_like_any_other(monkeypatch, capsys):
     """No traceback, and the exit code of a signal."""
 
     class Interrupted(ModuleType):

@@ -55,7 +55,7 @@ def run_dir(tmp_path):
     return simulated.write_run(tmp_path / "reports" / "writes" / "now", simulated.sweep())
 
 
-def test_memory_is_free_again_when_its_shortage_is_told(monkeypatch):
+def test_memory_is_free_again_when_its_shortage_is_reported(monkeypatch):
     """Otherwise printing would fail too, and Python would exit with 1, the code for a violation."""
     held: list[weakref.ref[set[int]]] = []
 
@@ -92,7 +92,7 @@ def test_memory_is_free_again_when_its_shortage_is_told(monkeypatch):
         (BrokenPipeError(errno.EPIPE, "Broken pipe", "/fifo"), 74, "/fifo: Broken pipe."),
     ],
 )
-def test_what_is_foreseen_ends_with_its_sentence_and_code(problem, code, told, capsys):
+def test_an_expected_error_exits_with_its_message_and_code(problem, code, told, capsys):
     """One line on stderr, and no traceback."""
     assert run_to_exit_code(raising(problem)) == code
     assert capsys.readouterr().err == f"quorumeter: {told}\n"
@@ -101,7 +101,7 @@ def test_what_is_foreseen_ends_with_its_sentence_and_code(problem, code, told, c
 @pytest.mark.parametrize(
     "problem", [ValueError("no [b]such[/b] thing"), RecursionError(), KeyError("k")]
 )
-def test_what_is_unforeseen_never_ends_with_the_code_of_a_violation(
+def test_an_unexpected_error_never_exits_with_the_code_of_a_violation(
     problem, tmp_path, monkeypatch, capsys
 ):
     """Code 70, a sentence with the error as it is, and the traceback in the file that it names."""
@@ -132,7 +132,7 @@ def test_no_code_but_that_of_a_violation_is_pythons_own_for_a_crash():
 
 @needs_full
 @pytest.mark.parametrize("arguments", [["--help"], ["sweep", "--dry-run", "--json"], ["down"]])
-def test_a_full_disk_behind_stdout_is_told(arguments, monkeypatch, capsys):
+def test_a_full_disk_behind_stdout_is_reported(arguments, monkeypatch, capsys):
     """Truncated output must not pass for complete: exit code 74 and a message."""
     with writing_to(FULL.open("w", encoding="utf-8")) as full:
         monkeypatch.setattr(sys, "stdout", full)
@@ -143,7 +143,7 @@ def test_a_full_disk_behind_stdout_is_told(arguments, monkeypatch, capsys):
 
 
 @needs_full
-def test_a_report_on_a_full_disk_is_told(run_dir, monkeypatch, capsys):
+def test_a_report_on_a_full_disk_is_reported(run_dir, monkeypatch, capsys):
     """JSON that is cut is not 0."""
     with writing_to(FULL.open("w", encoding="utf-8")) as full:
         monkeypatch.setattr(sys, "stdout", full)
@@ -160,7 +160,7 @@ def test_progress_on_a_full_disk_breaks_nothing_off(monkeypatch, capsys):
     assert not capsys.readouterr().out
 
 
-def test_a_reader_that_has_read_enough_is_no_failure(monkeypatch):
+def test_a_reader_that_has_read_enough_is_not_a_failure(monkeypatch):
     """``quorumeter sweep --dry-run | head -1`` exits with code 0."""
     for arguments in (["--help"], ["sweep", "--dry-run"]):
         reading, writing = os.pipe()
@@ -191,7 +191,7 @@ def test_no_file_takes_the_place_of_a_closed_stream():
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "cp1252", "utf-16", "latin-1"])
-def test_a_text_is_told_in_any_encoding(encoding, run_dir, monkeypatch):
+def test_text_is_printed_in_any_encoding(encoding, run_dir, monkeypatch):
     """A question mark replaces characters that the encoding lacks; JSON is escaped in full."""
     for arguments in (["report", str(run_dir)], ["report", str(run_dir), "--json"]):
         stream = io.TextIOWrapper(io.BytesIO(), encoding=encoding)
@@ -202,7 +202,7 @@ def test_a_text_is_told_in_any_encoding(encoding, run_dir, monkeypatch):
     assert json.loads(text) == json.loads((run_dir / "summary.json").read_bytes())
 
 
-def test_report_tells_on_stderr_where_its_page_is(run_dir, capsys):
+def test_report_prints_on_stderr_where_its_page_is(run_dir, capsys):
     """On stdout are the tables only, or the JSON, whose readers need no path."""
     assert run(["report", str(run_dir)]) == 0
     captured = capsys.readouterr()

@@ -214,7 +214,7 @@ def test_refusal_beside_a_leader_does_not_advise_force(monkeypatch, capsys):
     assert "--force" not in told
 
 
-def test_leader_that_is_open_is_told_before_any_refusal(monkeypatch, capsys):
+def test_leader_that_is_open_is_reported_before_any_refusal(monkeypatch, capsys):
     """Nobody else is seen, but nothing is to be done."""
     control = outside(0, is_open=True, role="leader")
     assert failover(monkeypatch, control, *published(0)) == 0
@@ -224,7 +224,9 @@ def test_leader_that_is_open_is_told_before_any_refusal(monkeypatch, capsys):
     assert "Cannot" not in told
 
 
-def test_leader_that_is_cut_off_from_all_is_replaced_and_told_so(monkeypatch, capsys, calls):
+def test_leader_that_is_partitioned_from_all_is_replaced_and_that_is_reported(
+    monkeypatch, capsys, calls
+):
     """It believes that it is the leader, but acknowledges nothing."""
     control = outside(0, 1, 2, 3, calls=calls, each={0: CUT_OFF})
     with pytest.raises(ClusterError, match="Not you"):
@@ -235,7 +237,7 @@ def test_leader_that_is_cut_off_from_all_is_replaced_and_told_so(monkeypatch, ca
     assert "nothing to do" not in told
 
 
-def test_who_is_asked_is_told_that_the_leader_is_cut_off(monkeypatch, calls):
+def test_prompt_says_that_the_leader_is_partitioned(monkeypatch, calls):
     """It is there, and the user may want to mend its links instead."""
     asked: list[str] = []
     monkeypatch.setattr(click, "confirm", lambda text, **_: asked.append(text))
@@ -246,7 +248,7 @@ def test_who_is_asked_is_told_that_the_leader_is_cut_off(monkeypatch, calls):
 
 
 @pytest.mark.parametrize("force", [True, False])
-def test_leader_that_is_cut_off_is_promoted_by_force_only(monkeypatch, capsys, calls, *, force):
+def test_leader_that_is_partitioned_is_promoted_by_force_only(monkeypatch, capsys, calls, *, force):
     """It would reply that it is already the leader; a forced promotion starts a new epoch."""
     control = outside(0, 1, 2, 3, calls=calls, each={0: CUT_OFF})
     urls = published(0, 1, 2, 3)
@@ -277,7 +279,7 @@ def test_isolated_node_is_not_asked_to_lead(monkeypatch, capsys, *, force):
     assert "another node with --to, or run quorumeter node reconnect n2." in all_told(capsys)
 
 
-def test_watch_replaces_a_leader_that_is_cut_off_for_as_long_as_it_waits(
+def test_watch_replaces_a_leader_that_is_partitioned_for_as_long_as_it_waits(
     monkeypatch, capsys, calls
 ):
     """A moment without a channel is none: followers come back to who was paused or restarted."""
@@ -290,7 +292,7 @@ def test_watch_replaces_a_leader_that_is_cut_off_for_as_long_as_it_waits(
 
 
 @pytest.mark.parametrize("is_once", [False, True])
-def test_watch_goes_on_while_the_leader_is_well(monkeypatch, capsys, *, is_once):
+def test_watch_continues_while_the_leader_is_healthy(monkeypatch, capsys, *, is_once):
     """--once means one promotion, not one poll: the command waits for a leader failure."""
     leader = {**CUT_OFF, "epoch": 1}
     control = outside(0, 1, 2, 3, each={0: leader, 1: {"is_led": True}})
@@ -305,7 +307,7 @@ def test_watch_goes_on_while_the_leader_is_well(monkeypatch, capsys, *, is_once)
     ("k", "losses"),
     [(0, "can then lose acknowledged writes"), (4, "failure of the leader and 3 followers")],
 )
-def test_k_that_is_asked_for_is_told_before_and_in_the_json(monkeypatch, capsys, k, losses):
+def test_k_that_is_asked_for_is_reported_before_and_in_the_json(monkeypatch, capsys, k, losses):
     """A cluster may have wanted less until now."""
     monkeypatch.setattr(NodeClient, "from_environment", lambda: outside(1, 2, 3, 4, 5, floor=1))
     urls = published(1, 2, 3, 4, 5)
@@ -423,7 +425,7 @@ def promote_json(monkeypatch, capsys, control):
         (httpx.ReadTimeout("late"), True),
     ],
 )
-def test_promotion_is_told_though_the_write_after_it_fails(
+def test_promotion_is_reported_though_the_write_after_it_fails(
     monkeypatch, capsys, calls, answer, *, is_key_left
 ):
     """The promotion and its data loss are reported, but exit code 0 requires a successful write."""

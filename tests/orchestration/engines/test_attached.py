@@ -330,7 +330,7 @@ def test_owners_change_after_a_kill_stays(theirs):
 
 
 @pytest.mark.engines("postgres")
-def test_replica_that_lags_is_no_difference(theirs, monkeypatch):
+def test_replica_that_lags_is_not_a_mismatch(theirs, monkeypatch):
     """It will catch up."""
     monkeypatch.setattr("orchestration.engines.replica_check.SETTLE_TIMEOUT_S", 0.1)
     cluster = attached(theirs)
@@ -405,7 +405,7 @@ def test_majority_in_the_url_is_one_k(theirs):
 
 
 @pytest.mark.engines("mariadb")
-def test_replica_that_does_not_acknowledge_is_no_follower(theirs):
+def test_replica_that_does_not_acknowledge_is_not_a_follower(theirs):
     """A reporting replica, for example; it is not waited for at the start or at the end."""
     before, url = seen(theirs), next(iter(theirs.follower_urls))
 
@@ -432,7 +432,7 @@ def test_replica_that_does_not_acknowledge_is_no_follower(theirs):
 
 @pytest.mark.engines("etcd")
 @pytest.mark.parametrize("secret", ["", SECRET])
-def test_who_has_no_token_is_told_where_to_get_one(theirs, secret):
+def test_missing_token_error_says_where_to_get_one(theirs, secret):
     admit(theirs, RIGHTS["etcd"], SECRET)
     options = {"url": theirs.leader_url, "secret": secret}
     try:
@@ -442,7 +442,7 @@ def test_who_has_no_token_is_told_where_to_get_one(theirs, secret):
         dismiss(theirs, SECRET)
 
 
-def test_etcd_without_its_gateway_is_told_how_to_open_it(tmp_path, require_server):
+def test_etcd_without_its_gateway_gets_a_hint_how_to_open_it(tmp_path, require_server):
     """As one is that was started from a config file."""
     url, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     config = {
@@ -479,13 +479,13 @@ def test_member_that_another_one_answers_for_is_not_compared(theirs, monkeypatch
     assert [replica.status for replica in cluster.compare().replicas] == ["error"] * FOLLOWERS
 
 
-def test_compared_with_nobody_is_no_match(theirs):
+def test_compared_with_no_replica_is_not_a_match(theirs):
     """MariaDB and MySQL do not report their replicas' positions."""
     status = attached(theirs, follower_urls=()).compare().status
     assert status == ("none" if theirs.engine.name in {"mariadb", "mysql"} else "match")
 
 
-def test_leader_that_is_gone_is_an_error_of_the_comparison(theirs, monkeypatch):
+def test_leader_that_is_down_is_an_error_of_the_comparison(theirs, monkeypatch):
     """The trial before it is still written down."""
     cluster = attached(theirs, follower_urls=())
 

@@ -100,7 +100,7 @@ def test_acknowledged_write_survives_every_fault_of_its_leader(engine, tmp_path,
     assert not [path for path in shared if path.exists()]
 
 
-def test_follower_is_not_connected_to_a_leader_that_is_cut_off():
+def test_follower_is_not_connected_to_a_leader_that_is_partitioned():
     """Not even when its own partition ends; only the new leader becomes reachable again."""
     cluster = ValkeyCluster(VALKEY, *described(followers=2))
     urls = [f"valkey://127.0.0.1:{port}" for port in (7001, 7002, 7003)]

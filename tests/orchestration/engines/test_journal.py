@@ -61,7 +61,7 @@ def test_a_note_whose_writer_cannot_be_looked_at_is_in_use(monkeypatch):
             recorded_settings("one")
 
 
-def test_a_note_of_a_process_that_is_gone_is_to_be_put_back(monkeypatch):
+def test_a_note_of_a_process_that_exited_is_to_be_restored(monkeypatch):
     """That process can do it no more."""
     own = os.getpid()
     record_settings("one", SETTINGS)
@@ -70,9 +70,7 @@ def test_a_note_of_a_process_that_is_gone_is_to_be_put_back(monkeypatch):
     assert recorded_settings("one") == SETTINGS
 
 
-def test_a_node_that_may_be_cut_off_is_not_forgotten_while_it_does_not_answer(
-    tmp_path, monkeypatch
-):
+def test_a_node_that_may_be_partitioned_is_not_forgotten_while_unreachable(tmp_path, monkeypatch):
     """Each command retries, and says how to stop that if the node is permanently lost."""
     journal.record_nodes("kv", [Node("f1", "http://127.0.0.1:9", None)])
     assert journal.recover() == []  # the run continues

@@ -195,7 +195,7 @@ def test_replicas_under_writes_that_do_not_end_are_not_waited_for_without_end():
     assert cluster.slept_s < 2 * SETTLE_TIMEOUT_S
 
 
-def test_who_is_waited_for_is_told_once_and_not_at_once():
+def test_an_awaited_follower_is_reported_once_and_not_at_once():
     """Most checks wait for no more than a moment, which is not worth a line."""
     said: list[tuple[float, str]] = []
     cluster = FakeCluster([at(3)] * 100 + [at(9)], {"a": "1"}, {"a": "1"})
@@ -250,7 +250,7 @@ def test_what_cannot_be_compared_is_an_error_with_its_reason(make, words):
     assert cluster.slept_s < 60
 
 
-def test_a_leader_that_is_gone_is_an_error_of_every_replica():
+def test_a_leader_that_is_down_is_an_error_of_every_replica():
     """A dead leader yields a result, not an exception."""
 
     def refuse(request):
@@ -292,7 +292,7 @@ def test_replicas_with_digests_are_compared_by_keys_values_and_versions(
 
 
 @pytest.mark.parametrize("is_reachable", [True, False])
-def test_values_stay_where_they_are_if_the_versions_tell_the_difference(*, is_reachable):
+def test_values_stay_where_they_are_if_the_versions_show_the_difference(*, is_reachable):
     """A lost write is named by the versions of its bucket; a node out of reach is tried once."""
     leader = {"a": ("1", 1, 9), "b": ("2", 1, 8), "c": ("3", 1, 2)}
     store = FakeStore(leader, leader | {"b": ("2", 1, 7)}, is_reachable=is_reachable)

@@ -236,7 +236,7 @@ def write_beside_frozen(engine, cluster, k, count):
     return reply, (unconfirmed_writes(cluster) or 0) - before
 
 
-def test_write_without_enough_followers_is_no_success(engine, cluster):
+def test_write_without_enough_followers_does_not_succeed(engine, cluster):
     """It is under-acknowledged if the engine says so, else unknown; never committed or undone."""
     reply, unconfirmed = write_beside_frozen(engine, cluster, 1, FOLLOWERS)
     if engine.name in {"mariadb", "mysql"}:  # they fall back in silence, and only count

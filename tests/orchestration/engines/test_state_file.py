@@ -62,7 +62,7 @@ def test_without_a_file_no_cluster_is_kept(tmp_path):
         b'{"schema": "2"}',
     ],
 )
-def test_a_damaged_file_is_told_by_its_name(tmp_path, content):
+def test_a_damaged_file_is_reported_by_its_name(tmp_path, content):
     """There is never a traceback, and no process is stopped on a guess."""
     state = KvStateFile(tmp_path)
     state.path.write_bytes(content)
@@ -113,7 +113,7 @@ def test_the_folder_is_its_owners_only(tmp_path):
     assert state.path.parent.stat().st_mode & 0o777 == 0o700
 
 
-def test_one_command_at_a_time_changes_the_kept_cluster(tmp_path):
+def test_one_command_at_a_time_changes_the_background_cluster(tmp_path):
     """A second concurrent `up` is refused at once, and may proceed after the first has exited."""
     first, second = KvStateFile(tmp_path), KvStateFile(tmp_path)
     with (

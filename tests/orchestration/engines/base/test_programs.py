@@ -35,7 +35,7 @@ def test_the_newest_of_several_versions_is_taken(tmp_path):
     assert programs.version_of(paths[1]) == "1.2.3"
 
 
-def test_a_number_in_the_path_is_no_version(tmp_path):
+def test_a_number_in_the_path_is_not_a_version(tmp_path):
     """MySQL prints its own path before its version."""
     program = tmp_path / "3.11" / "serve-it"
     make_program(program).write_text("#!/bin/sh\necho $0 Ver 9.6.0\n", encoding="ascii")
@@ -65,20 +65,20 @@ def test_another_program_of_the_same_name_is_passed_over(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(("version", "why_not"), [("6.2.6", "7.0 or later"), ("10.0", "")])
-def test_a_version_that_is_too_old_is_told(tmp_path, version, why_not):
+def test_a_version_that_is_too_old_is_reported(tmp_path, version, why_not):
     place = str(make_program(tmp_path / "serve-it", version))
     engine = replace(REDIS, program=Program("serve-it", places=(place,), oldest="7.0"))
     assert why_not in programs.availability(engine).why_not
     assert bool(programs.availability(engine).why_not) == bool(why_not)
 
 
-def test_a_missing_client_is_told_with_the_package_that_has_it(tmp_path):
+def test_a_missing_client_is_reported_with_the_package_that_has_it(tmp_path):
     place = str(make_program(tmp_path / "serve-it"))
     engine = replace(REDIS, program=Program("serve-it", places=(place,)), library="no_such[binary]")
     assert command_to_install("no_such[binary]") in programs.availability(engine).why_not
 
 
-def test_what_is_nowhere_is_told_with_all_ways_to_get_it():
+def test_what_is_nowhere_is_reported_with_all_ways_to_get_it():
     """The system's package, and conda-forge's."""
     wanted = Program("serve-it", package="its-package", conda="its-name")
     with pytest.raises(

@@ -82,7 +82,7 @@ def test_a_follower_finds_another_leader_at_the_same_port(tmp_path):
             assert follower.recv(1) == b"2"
 
 
-def test_a_relay_that_has_ended_is_named(tmp_path):
+def test_a_relay_that_has_exited_is_named(tmp_path):
     """All calls report that, and stopping it is not an error."""
     with links(tmp_path) as relay:
         assert 0.0 <= relay.own_ms() < DELAY_MS[0]
@@ -149,7 +149,7 @@ def test_a_cut_ends_the_connections_that_are_open(tmp_path):
             assert caller.recv(1) == b""
 
 
-def test_a_member_that_is_cut_off_neither_calls_nor_is_called(tmp_path):
+def test_a_member_that_is_partitioned_neither_calls_nor_is_called(tmp_path):
     with members(tmp_path) as (relay, call):
         relay.request("cut", 1, True)
         pairs = [(1, 0), (0, 1), (1, None), (2, 0), (0, None)]

@@ -204,7 +204,7 @@ def test_delays_that_were_given_hold_until_the_end():
     assert nodes.delays == [5.0, 7.0]
 
 
-def test_follower_is_asked_who_leads():
+def test_follower_is_asked_for_its_leader():
     """After a failover the URL that one knows may be that of a follower."""
     nodes = FakeNodes()
     nodes.known_leader = LEADER
@@ -216,7 +216,7 @@ def test_follower_is_asked_who_leads():
     assert nodes.quorum == 2
 
 
-def test_nodes_that_may_fail_are_all_known_whoever_leads():
+def test_nodes_that_may_fail_are_all_known_under_any_leader():
     """By the URLs that work from here; what a run leaves to them is put right at its end."""
     nodes = FailingNodes()
     reached = ("http://f1", "http://f2")
@@ -265,7 +265,7 @@ def test_a_password_that_a_node_names_is_not_taken():
     assert "hunter2" not in str(told.value)
 
 
-def test_what_cannot_be_restored_is_told_with_its_command():
+def test_what_cannot_be_restored_is_reported_with_its_command():
     """Every remaining change is reported: k is in the log, and outlives a failed leader."""
     nodes = FakeNodes()
     cluster = attached(LEADER, nodes.control(), delay_ms=(0.0, 100.0))
@@ -302,7 +302,7 @@ def test_one_that_cannot_be_restored_keeps_the_other_from_nothing(refused):
     assert (nodes.quorum, nodes.delays) == expected
 
 
-def test_the_write_quorum_is_restored_on_who_leads_at_the_end():
+def test_the_write_quorum_is_restored_on_the_final_leader():
     """After a failover another node does, and has the sweep's k out of its log."""
     nodes = FakeNodes()
     control = nodes.control()
@@ -346,7 +346,7 @@ def test_what_a_killed_run_has_left_is_put_back_by_the_next(monkeypatch):
     assert len(told) == 1
 
 
-def test_a_node_that_is_gone_for_good_does_not_keep_its_cluster_from_use():
+def test_a_node_that_is_permanently_lost_does_not_keep_its_cluster_from_use():
     """Its delays were lost with it; the next run reports that, and continues."""
     nodes, told = FakeNodes(), list[str]()
     control = nodes.control()
@@ -392,7 +392,7 @@ def test_the_token_goes_with_every_call():
         (httpx.Response(500, json={"other": 1}), "500"),
     ],
 )
-def test_a_stranger_at_the_url_is_told_in_a_sentence(response, words):
+def test_a_stranger_at_the_url_is_reported_in_a_message(response, words):
     """The server there is not a node of the store, and the message says so."""
     control = NodeClient(transport=httpx.MockTransport(lambda _: response))
     with pytest.raises(ClusterError, match=words):

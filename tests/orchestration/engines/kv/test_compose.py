@@ -90,7 +90,7 @@ def test_the_compose_that_answers_is_taken(docker, answering, expected):
         (["docker version"], "Docker Compose was not found"),
     ],
 )
-def test_what_is_missing_is_told_with_a_way_out(docker, answering, words):
+def test_what_is_missing_is_reported_with_a_way_out(docker, answering, words):
     """The message says whether Docker, its engine or Compose is missing, and an alternative."""
     docker.update(answering)
     with pytest.raises(ClusterError, match=words) as refused:
@@ -215,7 +215,7 @@ def test_containers_are_waited_for_until_each_answers_by_its_name_and_is_ready(m
     assert polls == 4
 
 
-def test_containers_that_are_never_ready_are_told_with_their_reason_and_last_lines(monkeypatch):
+def test_containers_that_are_never_ready_are_reported_with_their_reason_and_last_lines(monkeypatch):
     """Else nobody would know where to look."""
 
     def answer(request):

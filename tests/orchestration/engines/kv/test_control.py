@@ -79,7 +79,7 @@ def test_question_that_was_not_answered_leaves_nothing_behind():
 
 
 @pytest.mark.parametrize("url", ["http://h:80a", "http://xn--a:80", "http://a..b:80"])
-def test_what_cannot_be_asked_is_told_in_a_sentence(url):
+def test_what_cannot_be_asked_is_reported_in_a_message(url):
     """A URL that a node has for another one may be such."""
     with NodeClient() as control, pytest.raises(ClusterError, match="is not a valid URL"):
         control.status(url)
@@ -153,7 +153,7 @@ def why_not(call):
     ],
     ids=range(11),
 )
-def test_answer_of_anybody_else_is_told_in_a_sentence(body):
+def test_answer_of_anybody_else_is_reported_in_a_message(body):
     """Whatever listens at the URL: a number that is none, an object too deep, a list."""
     control = NodeClient(transport=httpx.MockTransport(lambda _: httpx.Response(200, text=body)))
     calls = [

@@ -122,7 +122,7 @@ def test_isolated_nodes_neither_lead_nor_are_promoted(floor):
     assert view.candidate is nodes["http://n2"]
 
 
-def test_leader_that_is_cut_off_from_most_is_none():
+def test_leader_that_is_partitioned_from_most_is_none():
     """Who cannot be seen, and reaches fewer than half of those that can, is not waited for."""
     nodes = answering(1, 2, 3)
     nodes["http://n1"] = status(1, is_led=True)
@@ -150,7 +150,7 @@ def test_look_finds_the_others_by_what_one_says():
     assert set(view.nodes) == {f"http://n{number}" for number in (1, 2, 3, 4)}
 
 
-def test_node_that_is_asked_at_another_address_tells_its_own():
+def test_node_that_is_asked_at_another_address_reports_its_own():
     """A published port. Those that were not heard when the cluster was made have no name in it."""
     urls = published(1, 2, 3, 4, 5)
     view = inspect(outside(0, 1, 2, 3, 4, 5, members=NAMELESS), [*urls, *published(0)])
@@ -159,7 +159,7 @@ def test_node_that_is_asked_at_another_address_tells_its_own():
     assert not view.silent
 
 
-def test_node_that_tells_an_address_of_no_member_is_known_by_its_name():
+def test_node_that_reports_an_address_of_no_member_is_known_by_its_name():
     """A learner does not know the members yet, and its own idea of its URL may be another one."""
     nodes = answering(1, 2, 3)
     nodes["http://elsewhere"] = status(4, url="http://elsewhere", member_url="http://0.0.0.0:8000")
@@ -197,7 +197,7 @@ def test_node_that_is_reached_in_two_ways_counts_once():
     assert "http://n1" not in view.silent
 
 
-def test_nodes_that_want_the_token_are_not_told_to_be_silent():
+def test_nodes_that_want_the_token_are_not_reported_as_unreachable():
     """They are running, and a working address is named, although another one is unreachable."""
 
     def refuse(request):
@@ -222,7 +222,7 @@ def test_nobody_answers():
         inspect(control, ["http://n1"])
 
 
-def test_leader_that_is_cut_off_and_holds_all_data_alone_has_no_successor():
+def test_leader_that_is_partitioned_and_holds_all_data_alone_has_no_successor():
     """Any other reachable node could start without data, even if it has promised a newer epoch."""
     alone = status(0, is_open=True, write_quorum=0, members=MEMBERS[:1])
     others = [status(number, epoch=2, base_epoch=0, members=()) for number in (1, 2)]

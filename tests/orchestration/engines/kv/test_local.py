@@ -24,7 +24,7 @@ def control():
         yield client
 
 
-def test_a_cluster_runs_when_start_returns_and_is_gone_after_stop(tmp_path, control):
+def test_a_cluster_runs_when_start_returns_and_has_exited_after_stop(tmp_path, control):
     """Its nodes are at the reported URLs, each has its own log, and none is left running."""
     noted: list[int] = []
     foreign = {**os.environ, "ROLE": "follower", "WRITE_QUORUM": "7", "LOG_LEVEL": "nonsense"}
@@ -66,7 +66,7 @@ def test_a_cluster_runs_when_start_returns_and_is_gone_after_stop(tmp_path, cont
         cluster.stop()
 
 
-def test_a_port_that_was_asked_for_and_is_taken_is_told(tmp_path, control):
+def test_a_port_that_was_asked_for_and_is_taken_is_reported(tmp_path, control):
     """The sentence names the address and the way out, and no node is left."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -115,7 +115,7 @@ def test_ports_follow_the_one_that_was_asked_for(control):
     assert len(set(LocalKvCluster(*described(followers=2), control)._choose_ports())) == 3
 
 
-def test_nodes_have_no_delay_and_keep_nothing_unless_they_are_told_to():
+def test_nodes_have_no_delay_and_keep_nothing_unless_configured_to():
     """The plain cluster is the quick one."""
     [leader] = node_environments(*described(followers=0), [8000], "nonce")
     assert (leader["MIN_DELAY_MS"], leader["MAX_DELAY_MS"]) == ("0", "0")

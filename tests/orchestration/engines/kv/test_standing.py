@@ -95,14 +95,14 @@ def control():
     return NodeClient(transport=httpx.MockTransport(answer))
 
 
-def test_the_kept_cluster_is_found_with_its_own_urls(state):
+def test_the_background_cluster_is_found_with_its_own_urls(state):
     """Commands address it by the URLs that `up` noted."""
     keep(state, NOBODY)
     target = description.recorded_target(state.read(), control())
     assert target == description.Target(LEADER, {"http://known": FOLLOWER})
 
 
-def test_a_description_tells_of_every_node_also_of_a_dead_one():
+def test_a_description_covers_every_node_including_a_dead_one():
     """Write quorum, delays, positions; a node that is silent has an error and its name."""
     document = description.describe_target(
         description.Target(LEADER, {"http://known": FOLLOWER}), control()
@@ -237,7 +237,7 @@ def test_a_frozen_node_is_waited_for_once_and_shortly(monkeypatch, state, capsys
     ("inner_url", "is_connected", "code"),
     [("http://inner", True, 0), ("http://inner", False, 2), (LEADER, True, 2)],
 )
-def test_status_at_a_published_port_tells_what_the_leader_knows(
+def test_status_at_a_published_port_shows_what_the_leader_knows(
     monkeypatch, capsys, *, inner_url, is_connected, code
 ):
     """A follower whose link is up is well, unless its URL should work from here as the leader's."""
@@ -283,7 +283,7 @@ def test_what_is_left_of_a_dead_cluster_is_forgotten(state):
 
 
 @pytest.mark.parametrize("place", [HERE, replace(HERE, boot="an earlier one", pids="pid:[0]")])
-def test_down_tolerates_nodes_that_ended_before(state, place):
+def test_down_tolerates_nodes_that_already_exited(state, place):
     """They exited on their own or in a reboot; the command says so, and forgets the cluster."""
     keep(state, NOBODY, place=place)
     with control() as client:
@@ -359,7 +359,7 @@ def test_nodes_of_another_user_are_not_forgotten(state, node, monkeypatch):
     assert state.read() is not None
 
 
-def test_kept_cluster_is_found_at_its_new_leader_after_a_failover(state):
+def test_background_cluster_is_found_at_its_new_leader_after_a_failover(state):
     """The first node may be down, or believe that it is still the leader of an older epoch."""
     keep(state, None)
 
