@@ -11,7 +11,7 @@ import psutil
 
 from orchestration.engines import spec
 from orchestration.engines.kv import KV
-from orchestration.engines.kv.state_file import KeptCluster, KeptNode, decode_cluster
+from orchestration.engines.kv.state_file import ClusterRecord, NodeRecord, decode_cluster
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 
@@ -51,12 +51,12 @@ class _FirstFile(msgspec.Struct):
     project: str = ""
 
 
-def decode_first_schema(text: bytes) -> KeptCluster:
+def decode_first_schema(text: bytes) -> ClusterRecord:
     """Decode schema 1, which lacks the nodes' settings. They are read from the processes."""
     stored = msgspec.json.decode(text, type=_FirstFile)
     nodes = tuple(_completed_node(node) for node in stored.nodes)
     start_ids = (node.variables.get("START_ID", "") for node in nodes)
-    return KeptCluster(
+    return ClusterRecord(
         engine=stored.engine,
         nodes=nodes,
         known_urls=stored.known_urls,
@@ -66,18 +66,18 @@ def decode_first_schema(text: bytes) -> KeptCluster:
     )
 
 
-def _completed_node(node: _FirstNode) -> KeptNode:
+def _completed_node(node: _FirstNode) -> NodeRecord:
     """Return the node with its process identity, which matches nothing if the process exited."""
     if node.process is None:
-        return KeptNode(node.node_id, node.url, None)
+        return NodeRecord(node.node_id, node.url, None)
     pid, ended = node.process.pid, ProcessMark(node.process.pid, started=-1)
     try:
         process = psutil.Process(pid)
         is_same = abs(process.create_time() - node.process.create_time) <= _SAME_PROCESS_S
-        completed = KeptNode(node.node_id, node.url, processes.mark(pid) if is_same else ended)
+        completed = NodeRecord(node.node_id, node.url, processes.mark(pid) if is_same else ended)
         environment = process.environ() if is_same else {}
     except psutil.NoSuchProcess:
-        return KeptNode(node.node_id, node.url, ended)
+        return NodeRecord(node.node_id, node.url, ended)
     except psutil.AccessDenied:
         return completed  # commands that look for its process report that it is another user's
     variables = {name: environment[name] for name in _FIRST_VARIABLES if name in environment}
