@@ -31,6 +31,8 @@ Unit = Literal["ms", "%", "/s", ""]
 EXAMPLE: Final = "p99 < 50ms at k=3"
 MAX_CHARACTERS: Final = 200
 MAX_THRESHOLDS: Final = 100
+ALL: Final = "all"
+"""The headline operation of a custom workload, which merges the requests of every name."""
 
 COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "<=": operator.le,
@@ -251,3 +253,9 @@ OPERATIONS: Mapping[str, Nouns] = {
     "read_modify_write": Nouns("read-modify-write", "read-modify-writes"),
     "delete": Nouns("acknowledged delete", "acknowledged deletes"),
 }
+REQUESTS: Final = Nouns("request", "requests")
+
+
+def nouns_of(operation: str) -> Nouns:
+    """Return what to call the samples of an operation, or of a user's request name."""
+    return OPERATIONS.get(operation, REQUESTS)

@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
-from orchestration.config.thresholds import OPERATIONS
+from orchestration.config.thresholds import nouns_of
 from orchestration.findings.validity import model_of, refusal, samples_needed, worst_status
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import count, series
@@ -116,7 +116,7 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
                 "statistics": series(doubtful),
                 "statistic": doubtful[-1],
                 "needed": SAMPLES_NEEDED[doubtful[-1]],
-                "operations": OPERATIONS[trials[0].operation].plural,
+                "operations": nouns_of(trials[0].operation).plural,
                 "fewest": fewest,
             },
         )

@@ -24,10 +24,10 @@ from orchestration.analysis.wait import QuorumWait
 from orchestration.config.goal import requests_needed
 from orchestration.config.limits import format_quorums
 from orchestration.config.thresholds import (
-    OPERATIONS,
     Threshold,
     ThresholdStatus,
     Unit,
+    nouns_of,
     parse_thresholds,
 )
 from orchestration.errors import OF_THRESHOLD, ExitCode
@@ -353,7 +353,7 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
         needed = samples_needed(threshold.quantity)
         requests = requests_needed(needed, shares[operation], scenario.arrivals)
         if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
-            noun = OPERATIONS[operation].plural if needed > 1 else OPERATIONS[operation].singular
+            noun = nouns_of(operation).plural if needed > 1 else nouns_of(operation).singular
             yield (
                 f"{risk}, because the {threshold.quantity} requires {needed:,} {noun} per trial. "
                 f"Pass --duration {math.ceil(needed_s)}s or more."

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orchestration.analysis.links import same_links
 from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED
 from orchestration.analysis.wait import choose_wait, steady_spacing_ms
-from orchestration.config.thresholds import OPERATIONS
+from orchestration.config.thresholds import nouns_of
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.runs.records import WRITE, TrialStatus
@@ -78,7 +78,7 @@ class Refusal(NamedTuple):
 
 
 def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
-    operations = OPERATIONS[operation].plural
+    operations = nouns_of(operation).plural
     if not fewest:
         return Reason(Code.NO_SAMPLES, {"operations": operations})
     return Reason(Code.FEW_SAMPLES, {"operations": operations, "needed": needed, "fewest": fewest})

@@ -16,6 +16,7 @@ from msgspec.structs import force_setattr, replace
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat import manifests, renamed
 from orchestration.compat import reasons as old_reasons
+from orchestration.config.thresholds import ALL
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
@@ -27,7 +28,7 @@ from orchestration.text import exact
 # From best to worst: a configuration has the status of its worst trial.
 TrialStatus = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
 WRITE = "write"
-OPERATIONS = (WRITE, "read", "scan", "read_modify_write", "delete")
+OPERATIONS = (WRITE, "read", "scan", "read_modify_write", "delete", ALL)
 
 
 class UnreadableRunError(UsageError):

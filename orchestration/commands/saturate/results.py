@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from orchestration.analysis import search
 from orchestration.analysis.search import Attempt, Finding
 from orchestration.analysis.stats import FIGURES
-from orchestration.config.thresholds import OPERATIONS
+from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
 from orchestration.findings.validity import check_slo, refusal
@@ -340,7 +340,7 @@ def of_operation(workload: str, operation: str) -> str:
     """Return " of writes" for a mixed workload; empty if all requests are writes."""
     if workload in {"", "writes"}:
         return ""
-    return f" of {OPERATIONS[operation].plural.removeprefix('acknowledged ')}"
+    return f" of {nouns_of(operation).plural.removeprefix('acknowledged ')}"
 
 
 def objective_of(objective: str, quantity: str, operation_suffix: str) -> str:

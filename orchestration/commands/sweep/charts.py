@@ -12,7 +12,7 @@ from orchestration.analysis.wait import standard_errors, tail_of
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
 from orchestration.commands.sweep.protection import layout_in
 from orchestration.commands.sweep.tables import zone_waited_for
-from orchestration.config.thresholds import OPERATIONS
+from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import response_times
 from orchestration.findings.validity import model_of
@@ -131,7 +131,7 @@ def _label_series(main: Axes, configurations: Sequence[Configuration]) -> None:
 
 
 def _subtitle(configurations: Sequence[Configuration]) -> str:
-    operations = OPERATIONS[configurations[0].operation].plural if configurations else "writes"
+    operations = nouns_of(configurations[0].operation).plural if configurations else "writes"
     sentences = [f"Latency of {operations} at each write quorum k. Small dots are single trials."]
     if any(configuration.response_ms.ci95.get("mean") for configuration in configurations):
         sentences.append("Vertical bars are 95% confidence intervals.")
@@ -458,7 +458,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
 
 
 def _spectrum_subtitle(configurations: Sequence[Configuration]) -> str:
-    operations = OPERATIONS[configurations[0].operation].plural if configurations else "writes"
+    operations = nouns_of(configurations[0].operation).plural if configurations else "writes"
     subtitle = f"Latency percentiles of {operations}, over all trials."
     has_prediction = any(configuration.theory_ms.max for configuration in configurations)
     return f"{subtitle} Dashed lines show the predicted latency." if has_prediction else subtitle

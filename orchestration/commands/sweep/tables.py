@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.links import links_per_follower, nearest_first
 from orchestration.commands.sweep.headline import page_decimals
-from orchestration.config.thresholds import OPERATIONS
+from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.notes import merge_notes
 from orchestration.findings.wording import labels, listed, with_ends, with_interval
@@ -144,9 +144,7 @@ def _estimates(
 
 def _caption(configurations: Sequence[Configuration], shown: Sequence[Column]) -> str:
     operations = series(
-        dict.fromkeys(
-            OPERATIONS[configuration.operation].plural for configuration in configurations
-        )
+        dict.fromkeys(nouns_of(configuration.operation).plural for configuration in configurations)
     )
     sentences = [f"Latency of {operations} in ms at each write quorum k, averaged over trials."]
     if any(configuration.cost_ms for configuration in configurations):
