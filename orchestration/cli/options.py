@@ -16,6 +16,7 @@ import click
 
 from orchestration.cli.command import Option
 from orchestration.config import limits, request
+from orchestration.config.custom_workload import parse_arguments, parse_host
 from orchestration.config.target import parse_target
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.plan import LoadSettings
@@ -155,6 +156,50 @@ def _load_option(setting: Field[Any]) -> Option:
 
 
 LOAD_SETTINGS = tuple(map(_load_option, fields(LoadSettings)))
+
+locustfile = Option(
+    "--locustfile",
+    "-f",
+    type=FILE,
+    metavar="FILE",
+    help="Run the users of this locustfile: any Locust users, or subclasses of SqlUser or KvUser.",
+)
+host = Option(
+    "--host",
+    type=Parsed("URL", parse_host),
+    help="Address of the application to which the locustfile sends its requests. Default: the "
+    "host in the locustfile.",
+)
+locust_options = Option(
+    "--locust-options",
+    type=Parsed("TEXT", parse_arguments),
+    help="Further options for Locust, such as '--tags checkout', or options that the locustfile "
+    "defines.",
+)
+init = Option(
+    "--init",
+    "init_file",
+    type=FILE,
+    metavar="FILE",
+    help="SQL file that prepares a local cluster. It runs once, before the first trial.",
+)
+OWN_WORKLOAD = (
+    locustfile,
+    host,
+    locust_options,
+    Option(
+        "--pgbench",
+        metavar="SCRIPT",
+        help="Generate the load with pgbench. SCRIPT is a file, or a built-in script such as "
+        "tpcb-like.",
+    ),
+    Option(
+        "--pgbench-options",
+        type=Parsed("TEXT", parse_arguments),
+        help="Further options for pgbench, such as '--scale 10 --protocol prepared'.",
+    ),
+    init,
+)
 
 # --------------------------------------------------------------------------------------------------
 # Output

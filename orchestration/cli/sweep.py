@@ -87,6 +87,7 @@ OUTPUT = (
             ),
             *options.LOAD_SETTINGS,
         ),
+        "Your own workload": options.OWN_WORKLOAD,
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Pass or fail": (
             Option(
@@ -253,6 +254,7 @@ def parse_precision(text: str, name: str) -> float:
             options.warmup,
             options.seed,
         ),
+        "Your own workload": options.OWN_WORKLOAD,
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
         "Load generator": (options.processes, options.pin),
         "Output": OUTPUT,
@@ -281,12 +283,14 @@ def saturate(
     from orchestration.runner.output import OutputOptions
 
     warn_of_old_words(old_words())
-    shared = SweepRequest(
-        cluster=warned(*cluster.with_one_ack()),
-        name="saturate",
-        trials=1,  # not used: the search decides how many trials it needs
-        is_pinned=is_pinned or None,
-        **chosen,
+    shared = SweepRequest.from_options(
+        {
+            "cluster": warned(*cluster.with_one_ack()),
+            "name": "saturate",
+            "trials": 1,  # not used: the search decides how many trials it needs
+            "is_pinned": is_pinned or None,
+            **chosen,
+        }
     )
     # The search chooses its own rates, and has its own SLO.
     in_file = replace(

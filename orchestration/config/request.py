@@ -13,6 +13,8 @@ from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.config.cluster import DEFAULT_FOLLOWERS, ClusterRequest
 from orchestration.config.cluster import FIELDS as CLUSTER_FIELDS
+from orchestration.config.custom_workload import FIELDS as CUSTOM_FIELDS
+from orchestration.config.custom_workload import CustomRequest, CustomWorkload
 from orchestration.config.scenario import Scenario, Workload
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
 from orchestration.engines import registry
@@ -50,6 +52,7 @@ class SweepRequest:
     """
 
     cluster: ClusterRequest = ClusterRequest()  # noqa: RUF009 - it is frozen
+    custom: CustomRequest = CustomRequest()  # noqa: RUF009 - it is frozen
     name: str | None = None
     workload: Workload | None = None
     trials: int | None = None
@@ -75,13 +78,24 @@ class SweepRequest:
         """Return the request with these options, which may include those of its cluster."""
         load = {name: options[name] for name in limits.LOAD if options.get(name) is not None}
         cluster_options = {name: options[name] for name in CLUSTER_FIELDS & options.keys()}
-        others = _without(options, {*limits.LOAD, *cluster_options})
-        return cls(**{"cluster": ClusterRequest(**cluster_options), "load": load, **others})
+        custom_options = {name: options[name] for name in CUSTOM_FIELDS & options.keys()}
+        others = _without(options, {*limits.LOAD, *cluster_options, *custom_options})
+        parts = {
+            "cluster": ClusterRequest(**cluster_options),
+            "custom": CustomRequest(**custom_options),
+            "load": load,
+        }
+        return cls(**{**parts, **others})
 
     def with_cluster(self, **changes: Any) -> Self:
         return replace(self, cluster=replace(self.cluster, **changes))
 
     def __post_init__(self) -> None:
+        if self.workload is not None and self.custom.option:
+            raise UsageError(
+                f"--workload and {self.custom.option} each choose the workload. Pass only one of "
+                "them."
+            )
         if self.rate_per_s is not None and self.workload == "seed":
             raise UsageError(
                 "--rate cannot be used with --workload seed, which runs a fixed number of clients "
@@ -107,6 +121,7 @@ class SweepRequest:
         }
         overrides["load"] = {**base.load, **self.load}
         overrides["cluster"] = self.cluster.over(base.cluster)
+        overrides["custom"] = self.custom.over(base.custom)
         if self.thresholds:
             overrides["thresholds"] = base.thresholds + self.thresholds
         return replace(base, **overrides)
@@ -117,6 +132,10 @@ class SweepRequest:
             base = replace(base, rate_per_s=None, users=None)
         if self.workload == "seed":
             base = replace(base, rate_per_s=None)
+        if self.workload is not None:
+            base = replace(base, custom=CustomRequest())
+        if self.custom.option:
+            base = replace(base, workload=None)
         ignored = _ignored(self.workload or "mixed", is_closed=self.users is not None)
         base = replace(base, load=_without(base.load, ignored))
         if self.workers is not None or self.expected_workers is not None:
@@ -227,6 +246,7 @@ def to_scenario(
     *,
     fresh_seed: int,
     fixed_quorum: int | None = None,
+    custom: CustomWorkload | None = None,
 ) -> Scenario:
     """Return the scenario of a request.
 
@@ -234,8 +254,10 @@ def to_scenario(
         cluster: the request's cluster, if an existing one had to be asked for its followers.
         fresh_seed: the seed if the user gave none.
         fixed_quorum: k of an existing cluster on which it cannot be changed.
+        custom: the request's own workload, whose files have been read.
     """
-    workload, seed = request.workload or "writes", _or(request.seed, fresh_seed)
+    workload: Workload = "custom" if custom else request.workload or "writes"
+    seed = _or(request.seed, fresh_seed)
     is_seed, is_ycsb = workload == "seed", workload.startswith("ycsb")
     cluster = cluster or request.cluster.to_spec(default_delay_ms=default_delay_ms(request))
     engine, workers = registry.find(cluster.engine), request.worker_options
@@ -256,6 +278,7 @@ def to_scenario(
     return Scenario(
         name=request.name or workload,
         workload=workload,
+        custom=custom,
         cluster=cluster,
         quorums=selection.select_quorums(
             cluster, fixed_quorum=fixed_quorum, default=slice(int(is_seed), None)

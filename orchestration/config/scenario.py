@@ -9,6 +9,7 @@ import msgspec
 
 from orchestration.compat import manifests, renamed
 from orchestration.config import limits
+from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.engines import registry
 from orchestration.engines.engine import Engine
@@ -18,14 +19,15 @@ from orchestration.load.contract.plan import LoadPlan, LoadSettings
 from orchestration.load.contract.workload import YCSB
 from orchestration.text import series
 
-Workload = Literal[
+BuiltInWorkload = Literal[
     "writes", "mixed", "seed", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-e", "ycsb-f"
 ]
+Workload = Literal[BuiltInWorkload, "custom"]
 
-WORKLOADS: tuple[Workload, ...] = get_args(Workload)
+WORKLOADS: tuple[Workload, ...] = get_args(BuiltInWorkload)
 
 # Reports show the latency of the first of these operations that the workload has.
-HEADLINES = ("write", "read_modify_write", "read")
+HEADLINES = ("write", "read_modify_write", "read", ALL_REQUESTS)
 # The `attempt` of a trial that never counts.
 BURN_IN = 0
 # Estimates for two cores: Locust's start and end around each trial, drawing the report, and writing
@@ -46,7 +48,8 @@ class Scenario(LoadSettings):
         name: the run's name, and that of its results' folder.
         cluster: the cluster under test. If the sweep runs several, it is the largest of
             `clusters`, with the first of ``acks``.
-        workload: the kind of load; ``locustfiles/`` has each.
+        workload: the kind of load; ``locustfiles/`` has each, except for "custom".
+        custom: the user's own workload, if ``workload`` is "custom".
         quorums: the write quorums k to measure, ascending, each within 0..n.
         trials: the number of trials per k, which is also the number of blocks.
         warmup_s: discarded at the start of each trial.
@@ -84,6 +87,7 @@ class Scenario(LoadSettings):
     is_pinned: bool = False
     is_quick: bool = False
     thresholds: tuple[str, ...] = ()
+    custom: CustomWorkload | None = None
 
     def __post_init__(self) -> None:
         """Raise UsageError, naming the option, for a value that cannot be run."""
@@ -116,7 +120,8 @@ class Scenario(LoadSettings):
                     f"The threshold {threshold.text!r} does not apply to any measured write quorum "
                     f"(--k is {limits.format_quorums(self.quorums)}). Change the threshold or --k."
                 )
-            if threshold.operation and threshold.operation not in self.shares:
+            # The request names of a custom workload are not known before it runs.
+            if threshold.operation and threshold.operation not in self.shares and not self.custom:
                 raise UsageError(
                     f"The threshold {threshold.text!r} refers to an operation that the "
                     f"{self.workload} workload does not have. Use "
@@ -169,6 +174,8 @@ class Scenario(LoadSettings):
         """Return the settings as they are stored in the manifest."""
         values = {field.name: getattr(self, field.name) for field in fields(self)}
         values |= manifests.scenario_fields(values.pop("cluster"))
+        if custom := values.pop("custom"):
+            values["custom"] = msgspec.json.decode(msgspec.json.encode(custom))
         plain = {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
         return renamed.with_old_settings(plain)
 
@@ -180,6 +187,8 @@ class Scenario(LoadSettings):
     @property
     def shares(self) -> dict[str, float]:
         """The fraction of each operation, by recorded name. Inserts count as writes."""
+        if self.custom is not None:
+            return {ALL_REQUESTS: 1.0}
         if self.workload in YCSB:
             shares = YCSB[self.workload].shares
             return {"write" if name == "insert" else name: share for name, share in shares.items()}

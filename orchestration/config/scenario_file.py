@@ -18,6 +18,7 @@ from orchestration.analysis.links import Link
 from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.config.cluster import parse_acks, parse_engine
+from orchestration.config.custom_workload import parse_arguments, parse_host
 from orchestration.config.follower_tables import TableError, read_followers
 from orchestration.config.limits import Choice
 from orchestration.config.links import parse_links, parse_zone, with_leader_zone
@@ -27,6 +28,7 @@ from orchestration.config.target import parse_target
 from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
+from orchestration.load.contract.passwords import has_password
 from orchestration.text import count, series
 
 MAX_FILE_BYTES = 64 * 1024
@@ -148,6 +150,30 @@ def _thresholds(value: Any, key: str) -> tuple[str, ...]:
     return tuple(value)
 
 
+def _text_of(parse: Callable[[str, str], Any]) -> Read:
+    """Reads a string that is stored in the run's files, and so must not contain a password."""
+
+    def read(value: Any, key: str) -> Any:
+        if has_password(str(value)):
+            raise UsageError(
+                f"{key} contains a password, which would be written to logs and reports. Remove "
+                "it, and let the workload read it from an environment variable"
+            )
+        return parse(_of(str, "a string")(value, key), key)
+
+    return read
+
+
+def _file(value: Any, key: str, beside: Path = Path()) -> Path:
+    return beside / str(_of(str, "a path in quotes")(value, key))
+
+
+def _script(value: Any, key: str, beside: Path = Path()) -> str:
+    """Reads the path of a pgbench script, or the name of a built-in one."""
+    path = _file(value, key, beside)
+    return str(value) if _NAME.fullmatch(value) and not path.is_file() else str(path)
+
+
 TABLES = ("cluster", "load", "sweep")
 # By key: the field of the request ("" for none), and the function that reads its value.
 KEYS: Mapping[str, tuple[str, Read]] = {
@@ -167,6 +193,12 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "cluster.pin": ("is_pinned", _of(bool, "true or false")),
     "cluster.attach": ("attach_url", _typed(parse_target)),
     "load.workload": ("workload", _typed(Choice(WORKLOADS).parse)),
+    "load.locustfile": ("locustfile", _file),
+    "load.host": ("host", _text_of(parse_host)),
+    "load.locust_options": ("locust_options", _text_of(parse_arguments)),
+    "load.pgbench": ("pgbench", _script),
+    "load.pgbench_options": ("pgbench_options", _text_of(parse_arguments)),
+    "load.init": ("init_file", _file),
     "load.rate": ("rate_per_s", _typed(limits.RATE.parse)),
     "load.users": ("users", _typed(limits.USERS.parse)),
     "load.total_requests": ("total_requests", _typed(limits.TOTAL_REQUESTS.parse)),
@@ -194,6 +226,9 @@ class _Reader:
             **KEYS,
             "followers": ("links", partial(read_followers, beside=folder)),
             "cluster.delay_ms": ("links", _typed(partial(parse_links, beside=folder))),
+            "load.locustfile": ("locustfile", partial(_file, beside=folder)),
+            "load.pgbench": ("pgbench", partial(_script, beside=folder)),
+            "load.init": ("init_file", partial(_file, beside=folder)),
         }
 
     def request(self) -> SweepRequest:
