@@ -1,0 +1,63 @@
+"""Checks a user's locustfile before any load is sent."""
+
+import subprocess
+import tempfile
+from pathlib import Path
+
+import msgspec
+
+from orchestration.errors import UsageError
+from orchestration.load.contract.locustfile import (
+    INSPECTION_VARIABLE,
+    PROGRAM,
+    Inspection,
+    Locustfile,
+    Unusable,
+)
+from orchestration.system import processes
+from orchestration.trials.locust import locust_environment
+
+IMPORT_TIMEOUT_S = 60.0
+
+
+def inspect_locustfile(path: Path) -> Locustfile:
+    """Import the file in a process of its own, as each trial will.
+
+    Raises:
+        UsageError: The file is missing, cannot be imported, or has no users that can run.
+    """
+    _check_path(path)
+    with tempfile.TemporaryDirectory(prefix="quorumeter-inspect-") as name:
+        folder = Path(name)
+        answer_path, log_path = folder / "inspection.json", folder / "locust.log"
+        variables = locust_environment(folder) | {INSPECTION_VARIABLE: str(answer_path)}
+        child = processes.spawn([*PROGRAM, f"--locustfile={path.absolute()}"], variables, log_path)
+        mark = processes.mark(child.pid)
+        try:
+            child.wait(IMPORT_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            raise UsageError(
+                f"Importing {path} took more than {IMPORT_TIMEOUT_S:.0f} s. Every trial imports "
+                "the file, so move slow preparations to a separate script."
+            ) from None
+        finally:
+            processes.stop([mark])
+            child.wait()
+        if not answer_path.exists():
+            raise UsageError(f"Locust cannot run {path}:\n{processes.tail(log_path)}")
+        inspection: Inspection = msgspec.json.decode(answer_path.read_bytes(), type=Inspection)
+    if isinstance(inspection, Unusable):
+        raise UsageError(inspection.message)
+    return inspection
+
+
+def _check_path(path: Path) -> None:
+    if not path.exists():
+        raise UsageError(f"The locustfile {path} does not exist. Check the path passed to -f.")
+    if not path.is_file() or path.suffix != ".py":
+        raise UsageError(f"{path} is not a locustfile. Pass -f one file whose name ends in .py.")
+    if "," in str(path.absolute()):
+        raise UsageError(
+            f"Locust cannot load {path.absolute()}, because the path contains a comma. Rename or "
+            "move the file."
+        )
