@@ -6,6 +6,7 @@ protocol. Callers test for one with ``isinstance``.
 
 from collections import Counter
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from orchestration.analysis.links import Link
@@ -101,6 +102,18 @@ class InjectsFaults(Protocol):
 class SlowsDisks(Protocol):
     def slow_disk(self, node_id: str, delay_ms: float) -> None:
         """Make each sync of a node's disk take this much longer; 0 restores its speed."""
+
+
+@runtime_checkable
+class RunsScripts(Protocol):
+    """A local cluster of an engine with `Engine.has_sql`."""
+
+    def run_script(self, path: Path) -> None:
+        """Run a SQL script on the leader, in the database of `Engine.sql_url`.
+
+        Raises:
+            UsageError: A statement has failed; the message names its file and line.
+        """
 
 
 @runtime_checkable

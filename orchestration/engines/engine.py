@@ -148,6 +148,7 @@ class Engine:
         fallback_s: how long the leader of a local cluster waits for missing followers before it
             acknowledges writes without them; None if it never does.
         has_row_locks: whether a write holds its row locks while it waits for followers.
+        has_sql: whether a `SqlUser` can send load, and a local cluster `RunsScripts`.
         url_parameters: the query parameters that ``--attach`` honors, each with its permitted
             values (empty if any is permitted); None if the engine's client checks them itself.
         priority_settings: the values of ``--set`` with which a write waits for the first k
@@ -213,6 +214,7 @@ class Engine:
     largest_followers: int = 0
     fallback_s: float | None = None
     has_row_locks: bool = False
+    has_sql: bool = False
     url_parameters: Mapping[str, tuple[str, ...]] | None = None
     priority_settings: frozenset[str] = frozenset()
     delays_own_links: bool = False
@@ -350,6 +352,10 @@ class Engine:
         if self.url_parameters is not None:
             check_parameters(parts.query, self.url_parameters, self.name, option)
         return address
+
+    def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:  # noqa: ARG002 - for subclasses
+        """The leader's address with the database that has the user's own tables."""
+        return leader_url
 
     def stored_password(self, address: str) -> str:
         """Return the password for an address from the client's own files; "" if they have none.

@@ -8,7 +8,9 @@ from dataclasses import replace
 from typing import Final
 
 from orchestration.engines.engine import Engine, Manual, Program
+from orchestration.engines.spec import ClusterSpec
 
+LOCAL_DATABASE: Final = "quorumeter"
 # Also matches the modes of JDBC drivers, as in jdbc:mysql:replication://.
 _SCHEME: Final = re.compile(r"(?:jdbc:)?(\w+)(?:[+:][\w:]+)?://")
 
@@ -22,6 +24,12 @@ class MysqlFamily(Engine):
         from orchestration.engines.mysql.address import check_address  # noqa: PLC0415 - on demand
 
         return check_address(address, "MySQL and MariaDB", option)
+
+    def sql_url(self, spec: ClusterSpec, leader_url: str) -> str:
+        from orchestration.load.contract.mysql import url  # noqa: PLC0415 - on demand
+
+        database = url.database_of(spec.attached.url) if spec.attached else LOCAL_DATABASE
+        return url.with_database(leader_url, database)
 
     def stored_password(self, address: str) -> str:
         from orchestration.engines.mysql.address import resolve  # noqa: PLC0415 - on demand
@@ -81,6 +89,7 @@ MARIADB: Final = MysqlFamily(
     default_ack="fsync",
     fallback_s=5.0,
     has_row_locks=True,
+    has_sql=True,
     manual=Manual(
         too_few=(
             "commits block until `rpl_semi_sync_master_timeout` expires, and then succeed "

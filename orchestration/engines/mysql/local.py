@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 import shutil
 from abc import abstractmethod
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +14,8 @@ from urllib.parse import urlsplit
 from orchestration.engines.base.connections import close_all
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.programs import give
+from orchestration.engines.base.scripts import run_client
+from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
 from orchestration.engines.mysql.address import USER
 from orchestration.engines.mysql.queries import CREATE, SemiSyncQueries
@@ -32,6 +36,12 @@ if TYPE_CHECKING:
 ACCOUNTS_FILE = "accounts.sql"
 # The folder with the empty database.
 EMPTY = "empty"
+# The client names the line on which the statement begins.
+CLIENT_ERROR = re.compile(
+    r"^ERROR(?: \d+ \(\w+\))? at line (?P<line>\d+)(?: in file: '(?P<file>[^\n]+?)')?: "
+    r"(?P<message>.*)",
+    re.MULTILINE | re.DOTALL,
+)
 
 
 class LocalSemiSync(SemiSyncQueries, LocalCluster):
@@ -43,6 +53,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     )
     accounts: ClassVar[str]
     """Statements after which only our user can log in. Each server executes them itself."""
+    client_program: ClassVar[str]
     replica: ClassVar[str]
     """The word for a replica in statements."""
     change: ClassVar[str]
@@ -127,6 +138,11 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         super().set_quorum(k)
         self.apply_quorum(k)
 
+    def run_script(self, path: Path) -> None:
+        options = ("--batch", "--default-character-set=utf8mb4", f"--database={LOCAL_DATABASE}")
+        command = [*self._client(self.client_program, self.leader_url), *options]
+        run_client(command, path, {**os.environ, "MYSQL_PWD": self.secret}, CLIENT_ERROR)
+
     def _lacks_replica(self) -> bool:
         # A restarted server replicates only after `is_ready` has given it its data.
         with suppress(ClusterError):
@@ -201,7 +217,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         Replicating everything from the first write would take longer after each failover.
         """
 
-    def _dump_and_load(self, url: str, dump: str, client: str, *options: str) -> None:
+    def _dump_and_load(self, url: str, dump: str, *options: str) -> None:
         path = self.home / f"{urlsplit(url).port}.sql"
         self.run(
             *self._client(dump, self.leader_url),
@@ -210,7 +226,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             MYSQL_PWD=self.secret,
         )
         # The server's own log must have only transactions of the primary.
-        load = (*self._client(client, url), "--init-command=SET sql_log_bin = 0")
+        load = (*self._client(self.client_program, url), "--init-command=SET sql_log_bin = 0")
         with path.open("rb") as statements:
             self.run(*load, stdin=statements, MYSQL_PWD=self.secret)
 

@@ -46,6 +46,7 @@ class MariadbQueries(SemiSyncQueries):
 
 
 class MariadbCluster(MariadbQueries, LocalSemiSync):
+    client_program = "mariadb"
     accounts, replica, change = ACCOUNTS, "SLAVE", CHANGE
 
     def _own_options(self) -> dict[str, object]:
@@ -65,7 +66,7 @@ class MariadbCluster(MariadbQueries, LocalSemiSync):
         )
 
     def _copy_data(self, url: str) -> None:
-        self._dump_and_load(url, "mariadb-dump", "mariadb", "--master-data", "--gtid")
+        self._dump_and_load(url, "mariadb-dump", "--master-data", "--gtid")
         # Otherwise, once promoted, it would treat a replica at this position as diverged.
         ((position,),) = self._ask(url, "SELECT @@gtid_slave_pos")  # in one statement it hangs
         self._ask(url, "SET GLOBAL gtid_binlog_state = %s", position)

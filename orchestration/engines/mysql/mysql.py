@@ -73,6 +73,7 @@ SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1
 class MysqlCluster(MysqlQueries, LocalSemiSync):
     """Servers on this machine."""
 
+    client_program = "mysql"
     accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
 
     def _own_options(self) -> dict[str, object]:
@@ -93,7 +94,7 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
         (folder / "auto.cnf").unlink()  # each server generates its own UUID
 
     def _copy_data(self, url: str) -> None:
-        self._dump_and_load(url, "mysqldump", "mysql", "--set-gtid-purged=ON")
+        self._dump_and_load(url, "mysqldump", "--set-gtid-purged=ON")
 
     def _received(self, url: str, replication: Mapping[str, Any]) -> int:
         sets = replication["Retrieved_Gtid_Set"], replication["Executed_Gtid_Set"]

@@ -33,6 +33,7 @@ from orchestration.engines.postgres.local import (
     USER,
     PostgresCluster,
     free_shared_memory,
+    run_psql,
 )
 from orchestration.engines.postgres.queries import SETTING, PostgresServers, quorum_of
 from orchestration.errors import ClusterError, RefusedError
@@ -173,6 +174,9 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         super().set_quorum(k)
         self._api("PATCH", "config", runbook.parameters(self.policy(k)))
         wait_until(self._has_applied_quorum, f"Patroni has not applied k={k}")
+
+    def run_script(self, path: Path) -> None:
+        run_psql(self._server, self.leader_url, self.secret, path)
 
     def _has_applied_quorum(self) -> bool:
         if not self.is_degraded():

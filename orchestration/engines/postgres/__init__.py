@@ -94,6 +94,7 @@ POSTGRES: Final = Postgres(
     default_ack="fsync",
     can_name_followers=True,
     has_row_locks=True,
+    has_sql=True,
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
         too_few="commits block",

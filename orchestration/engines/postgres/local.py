@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 import shutil
 import signal
 from contextlib import suppress
@@ -11,6 +13,7 @@ from urllib.parse import urlsplit
 from orchestration.engines.base.connections import close_all
 from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
 from orchestration.engines.base.programs import give
+from orchestration.engines.base.scripts import run_client
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.queries import SETTING, PostgresServers
@@ -39,6 +42,12 @@ PARAMETERS = {
 # The standby that has received the most WAL is promoted, or with "most-applied", replayed the most.
 POSITIONS = {"most-applied": "pg_last_wal_replay_lsn()"}
 RECEIVING = "SELECT pid FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+
+# psql names the line on which the statement ends. Details and hints follow on further lines.
+PSQL_ERROR = re.compile(
+    r"^psql:(?:<stdin>|(?P<file>[^\n]+?)):(?P<line>\d+): (?:ERROR|error|FATAL): (?P<message>.*)",
+    re.MULTILINE | re.DOTALL,
+)
 
 
 class PostgresCluster(PostgresServers, LocalCluster):
@@ -117,6 +126,9 @@ class PostgresCluster(PostgresServers, LocalCluster):
         super().set_quorum(k)
         self.apply_quorum(runbook.parameters(self.policy(k))[SETTING])
 
+    def run_script(self, path: Path) -> None:
+        run_psql(self.program, self.leader_url, self.secret, path)
+
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)
         function, quorum = POSITIONS.get(rule, runbook.RECEIVED), self.quorum()
@@ -177,6 +189,16 @@ class PostgresCluster(PostgresServers, LocalCluster):
         connection = f"host={HOST} port={port} user={USER} application_name={self.name_of(index)}"
         path = self.home / str(index) / "postgresql.auto.conf"
         path.write_text(f"primary_conninfo = '{connection}'\n", encoding="ascii")
+
+
+def run_psql(server: Path, url: str, password: str, script: Path) -> None:
+    """Run a script with the psql that belongs to a server program."""
+    psql = server.resolve().with_name(server.name.replace("postgres", "psql"))
+    # Variables such as PGHOSTADDR and PGSERVICE could send the script to another server.
+    environment = {name: text for name, text in os.environ.items() if not name.startswith("PG")}
+    environment |= {"PGPASSWORD": password, "PGCLIENTENCODING": "UTF8", "LC_ALL": "C"}
+    options = ("--no-psqlrc", "--no-password", "--set=ON_ERROR_STOP=1", "--file=-")
+    run_client([psql, *options, f"--dbname={url}"], script, environment, PSQL_ERROR)
 
 
 def free_shared_memory(servers: LocalCluster, program: Path, folder: Path) -> None:

@@ -16,7 +16,7 @@ LOCALHOST: Final = "localhost"
 URL: Final = re.compile(
     r"(?P<scheme>(?:mysql|mariadb)(?:\+\w+)?"
     r"|jdbc:(?:mysql|mariadb)(?::(?:replication|loadbalance|sequential|failover|aurora))?)"
-    r"://(?:(?P<user>[^/?]*)@)?(?P<hosts>[^/?]*)[^?]*(?:\?(?P<query>.*))?",
+    r"://(?:(?P<user>[^/?]*)@)?(?P<hosts>[^/?]*)(?P<path>[^?]*)(?:\?(?P<query>.*))?",
     re.DOTALL,
 )
 
@@ -244,6 +244,19 @@ def parse_url(url: str) -> Options:
         raise ValueError("The URL names both a socket and a remote host. Remove one of them")
     is_plain = match["scheme"].isalpha() and len(options.hosts) == 1
     return replace(options, default_mode=TlsMode.DISABLED) if is_plain else options
+
+
+def database_of(url: str) -> str:
+    """Return "shop" for mysql://host/shop; empty if the URL names no database."""
+    match = URL.fullmatch(url)
+    return unquote(match["path"].strip("/")) if match else ""
+
+
+def with_database(url: str, database: str) -> str:
+    match = URL.fullmatch(url)
+    if match is None or not database:
+        return url
+    return f"{url[: match.start('path')]}/{quote(database, safe='')}{url[match.end('path') :]}"
 
 
 def is_local(host: str) -> bool:
