@@ -111,6 +111,8 @@ class Engine:
         promise: what the engine guarantees for acknowledged writes, in full sentences.
         program: the server's program; the built-in store has none.
         companions: other programs that its nodes need.
+        pgbench: the program for ``--pgbench``, if its servers accept that client. Such an engine
+            also overrides `free_connections`.
         agent_of: the engine whose servers this one starts and promotes; empty if there is none.
         has_one_thread: whether a node does its work in one thread.
         has_password: whether clients of local nodes log in with a password.
@@ -186,6 +188,7 @@ class Engine:
     promise: str = ""
     program: Program = Program("")
     companions: tuple[Program, ...] = ()
+    pgbench: Program | None = None
     agent_of: str = ""
     has_one_thread: bool = True
     has_password: bool = False
@@ -283,6 +286,14 @@ class Engine:
         """
         del url
         return False
+
+    def free_connections(self, url: str, secret: str) -> int:
+        """Log in to a server, and return how many more connections it accepts.
+
+        Raises:
+            ClusterError: The server is unreachable, or refuses the login.
+        """
+        raise NotImplementedError
 
     def can_lower_quorum(self, followers: int, reachable: int) -> bool:
         """Whether k can be lowered while writes are blocked by unreachable followers."""

@@ -34,6 +34,11 @@ class Postgres(Engine):
 
         return parse(address, option)
 
+    def free_connections(self, url: str, secret: str) -> int:
+        from orchestration.engines.postgres import queries  # noqa: PLC0415 - keeps --help fast
+
+        return queries.free_connections(url, secret)
+
     def check_reads(self, spec: ClusterSpec, nodes: str) -> None:
         super().check_reads(spec, nodes)
         if nodes == "followers" and spec.attached and not spec.attached.follower_urls:
@@ -74,6 +79,15 @@ POSTGRES: Final = Postgres(
         places=("/usr/lib/postgresql/*/bin/postgres",),
         package="postgresql",
         conda="postgresql",
+        oldest="14",
+    ),
+    pgbench=Program(
+        "pgbench",
+        places=("/usr/lib/postgresql/*/bin/pgbench", "/usr/pgsql-*/bin/pgbench"),
+        package="postgresql",
+        conda="postgresql",
+        # Debian has a wrapper of this name even if pgbench itself is not installed.
+        says="PostgreSQL",
         oldest="14",
     ),
     has_password=True,

@@ -41,6 +41,12 @@ STREAMING = """
 SELECT application_name, sync_state FROM pg_stat_replication
 WHERE state = 'streaming' AND flush_lsn IS NOT NULL
 """
+FREE_CONNECTIONS = """
+SELECT current_setting('max_connections')::int - sum(numbackends)::int
+  - current_setting('superuser_reserved_connections')::int
+  - coalesce(current_setting('reserved_connections', true), '0')::int
+FROM pg_stat_database
+"""
 _STANDBY_NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
 # Tells the connections of this tool from those of others, unless the URL has an application_name.
 APPLICATION = "quorumeter"
@@ -163,15 +169,7 @@ class PostgresServers(BaseCluster):
         try:
             connection = self._connections.get(url)
             if connection is None or connection.closed:
-                defaults: dict[str, Any] = {
-                    "connect_timeout": CONNECT_TIMEOUT_S,
-                    "fallback_application_name": APPLICATION,
-                }
-                for name in psycopg.conninfo.conninfo_to_dict(url):
-                    defaults.pop(name, None)
-                connection = self._connections[url] = psycopg.connect(
-                    url, password=self.secret or None, autocommit=True, **defaults
-                )
+                connection = self._connections[url] = _connect(url, self.secret)
                 if self.opening:
                     connection.execute(self.opening)
             cursor = connection.execute(query, values or None)
@@ -183,6 +181,30 @@ class PostgresServers(BaseCluster):
     def _forget(self, url: str) -> None:
         if connection := self._connections.pop(url, None):
             connection.close()
+
+
+def _connect(url: str, secret: str) -> psycopg.Connection[Any]:
+    import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
+
+    defaults: dict[str, Any] = {
+        "connect_timeout": CONNECT_TIMEOUT_S,
+        "fallback_application_name": APPLICATION,
+    }
+    for name in psycopg.conninfo.conninfo_to_dict(url):
+        defaults.pop(name, None)
+    return psycopg.connect(url, password=secret or None, autocommit=True, **defaults)
+
+
+def free_connections(url: str, secret: str) -> int:
+    """How many more connections the server accepts from ordinary users."""
+    import psycopg  # noqa: PLC0415 - an optional dependency
+
+    try:
+        with _connect(url, secret) as connection:
+            (free,) = connection.execute(FREE_CONNECTIONS).fetchone() or (0,)
+    except psycopg.Error as problem:
+        raise error_of(url, problem) from problem
+    return int(free)
 
 
 def error_of(url: str, problem: psycopg.Error) -> ClusterError:
