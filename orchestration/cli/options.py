@@ -100,7 +100,8 @@ rate = Option(
     "rate_per_s",
     type=RATE,
     help="Requests per second, sent on schedule whether or not earlier requests have completed "
-    f"(open loop). Default: {exact(request.DEFAULT_RATE_PER_S)}.",
+    f"(open loop). Default: {exact(request.DEFAULT_RATE_PER_S)}, or less if a pilot finds that too "
+    "high.",
 )
 users = Option(
     "--users",
@@ -189,14 +190,21 @@ OWN_WORKLOAD = (
     locust_options,
     Option(
         "--pgbench",
+        multiple=True,
         metavar="SCRIPT",
         help="Generate the load with pgbench. SCRIPT is a file, or a built-in script such as "
-        "tpcb-like.",
+        "tpcb-like. Can be repeated, with weights such as read.sql@9.",
+    ),
+    Option(
+        "--scale",
+        type=Parsed("N", limits.SCALE.parse),
+        help="Scale factor of pgbench. On a local cluster, its tables are created at this scale. "
+        "Default: 1 for built-in scripts.",
     ),
     Option(
         "--pgbench-options",
         type=Parsed("TEXT", parse_arguments),
-        help="Further options for pgbench, such as '--scale 10 --protocol prepared'.",
+        help="Further options for pgbench, such as '--protocol prepared -D items=20'.",
     ),
     init,
 )

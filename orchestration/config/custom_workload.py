@@ -1,4 +1,4 @@
-"""A workload that the user brings: a locustfile or a pgbench script. Does no I/O."""
+"""A workload that the user brings: a locustfile or a pgbench script."""
 
 import re
 import shlex
@@ -7,12 +7,20 @@ from pathlib import Path
 from typing import Final, Literal, Self
 
 from orchestration.errors import UsageError, bad_value
+from orchestration.text import series
 
 CustomKind = Literal["locust", "kv", "sql", "pgbench"]
 
 ALL_REQUESTS: Final = "all"
 """The operation of a custom workload's row that merges all of its requests."""
+URL_VARIABLE: Final = "QUORUMETER_DATABASE_URL"
+"""The environment variable in which a locustfile finds the URL of the cluster's leader."""
 MAX_NAME_LENGTH: Final = 64
+# The folder of all runs uses these names for something else.
+RESERVED_NAMES: Final = ("latest", "calibration")
+_SECRET_OPTION: Final = re.compile(
+    r"--[\w-]*(?:password|passwd|secret|token|api[-_]?key)(?==|$)", re.IGNORECASE
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,10 +31,13 @@ class CustomWorkload:
         kind: "locust" for any Locust users, which form a closed loop; "kv" for subclasses of
             `KvUser`; "sql" for subclasses of `SqlUser`; "pgbench" for a script of pgbench.
         path: the absolute path of the file, or the name of a script that is built into pgbench.
-        digest: the file's SHA-256, in hexadecimal; "" for a built-in script.
+            Of several scripts it is the first.
+        digest: the SHA-256 of the workload's files, in hexadecimal; "" if it has none.
         host: the URL of the user's application; "" if the locustfile names it, or has none.
         init: the absolute path of the SQL file that prepares a local cluster; "" for none.
         arguments: further options for Locust or pgbench, one word each.
+        scripts: all scripts of pgbench, each like ``path`` and with its weight, such as "@3".
+        scale: the scale factor of pgbench's own tables; None if the user gave none.
     """
 
     kind: CustomKind
@@ -36,11 +47,21 @@ class CustomWorkload:
     init: str = ""
     init_digest: str = ""
     arguments: tuple[str, ...] = ()
+    scripts: tuple[str, ...] = ()
+    scale: int | None = None
 
     @property
     def is_built_in(self) -> bool:
-        """Whether ``path`` names a script that is built into pgbench, such as "tpcb-like"."""
+        """Whether the workload has only scripts that are built into pgbench, such as tpcb-like."""
         return self.kind == "pgbench" and not self.digest
+
+    @property
+    def files(self) -> tuple[str, ...]:
+        """The paths that ``digest`` covers."""
+        if self.kind != "pgbench":
+            return (self.path,)
+        names = (split_weight(script)[0] for script in self.scripts)
+        return tuple(name for name in names if Path(name).is_absolute())
 
     @property
     def name(self) -> str:
@@ -51,22 +72,24 @@ class CustomWorkload:
     def run_name(self) -> str:
         """The file's name, reduced to what is safe in the name of a folder."""
         stem = Path(self.name).stem.lower()
-        return re.sub(r"[^a-z0-9_]+", "-", stem)[:MAX_NAME_LENGTH].strip("-_") or "custom"
+        name = re.sub(r"[^a-z0-9_]+", "-", stem)[:MAX_NAME_LENGTH].strip("-_") or "custom"
+        return f"custom-{name}" if name in RESERVED_NAMES else name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CustomRequest:
-    """The options that describe a user's workload; None for those that were omitted."""
+    """The options that describe a user's workload; None or empty for those that were omitted."""
 
     locustfile: Path | None = None
     host: str | None = None
     locust_options: tuple[str, ...] | None = None
-    pgbench: str | None = None
+    pgbench: tuple[str, ...] = ()
     pgbench_options: tuple[str, ...] | None = None
+    scale: int | None = None
     init_file: Path | None = None
 
     def __post_init__(self) -> None:
-        if self.locustfile is not None and self.pgbench is not None:
+        if self.locustfile is not None and self.pgbench:
             raise UsageError(
                 "--locustfile and --pgbench each choose the workload. Pass only one of them."
             )
@@ -76,16 +99,37 @@ class CustomRequest:
         """The option that chooses the workload; "" if the workload is a built-in one."""
         if self.locustfile is not None:
             return "--locustfile"
-        return "" if self.pgbench is None else "--pgbench"
+        return "--pgbench" if self.pgbench else ""
 
     def over(self, base: Self) -> Self:
         """Return this request, completed by the settings of ``base`` that it does not exclude."""
         if self.locustfile is not None:
-            base = replace(base, pgbench=None, pgbench_options=None)
-        if self.pgbench is not None:
+            base = replace(base, pgbench=(), pgbench_options=None, scale=None)
+        if self.pgbench:
             base = replace(base, locustfile=None, host=None, locust_options=None)
-        values = {name: getattr(self, name) for name in FIELDS}
-        return replace(base, **{name: value for name, value in values.items() if value is not None})
+        overrides = {
+            field.name: value
+            for field in fields(self)
+            if (value := getattr(self, field.name)) != field.default
+        }
+        return replace(base, **overrides)
+
+    def check(self) -> None:
+        """Refuse options that belong to another workload, once all sources are combined."""
+        dependent = (
+            ("--host", self.host, ["--locustfile"]),
+            ("--locust-options", self.locust_options, ["--locustfile"]),
+            ("--pgbench-options", self.pgbench_options, ["--pgbench"]),
+            ("--scale", self.scale, ["--pgbench"]),
+            ("--init", self.init_file, ["--locustfile", "--pgbench"]),
+        )
+        for option, value, owners in dependent:
+            if value is not None and self.option not in owners:
+                hint = " To measure an existing cluster, pass its URL with --attach."
+                raise UsageError(
+                    f"{option} applies only to {series(owners)}. Omit it, or pass "
+                    f"{series(owners, 'or')}.{hint if option == '--host' else ''}"
+                )
 
 
 FIELDS: Final = frozenset(field.name for field in fields(CustomRequest))
@@ -96,10 +140,29 @@ def parse_arguments(text: str, name: str) -> tuple[str, ...]:
     lexer = shlex.shlex(text, posix=True)
     lexer.whitespace_split, lexer.commenters, lexer.escape = True, "", ""
     try:
-        return tuple(lexer)
+        words = tuple(lexer)
     except ValueError as problem:
         # The text is not repeated, because it may contain a secret.
         raise UsageError(f"{name} has a quotation mark that is not closed. Close it.") from problem
+    if secret := next(filter(None, map(_SECRET_OPTION.match, words)), None):
+        raise UsageError(
+            f"{name} contains {secret[0]}, whose value would be written to logs and reports. "
+            "Remove it, and let the workload read the value from an environment variable."
+        )
+    return words
+
+
+def split_weight(script: str) -> tuple[str, str]:
+    """Split a script of pgbench into its name and its weight: "a.sql" and "@3" for "a.sql@3"."""
+    name = re.sub(r"@\d+$", "", script)
+    return name, script[len(name) :]
+
+
+def script_beside(script: str, folder: Path) -> str:
+    """Return a script with the path of its file in a folder, unless it names a built-in one."""
+    name, weight = split_weight(script)
+    is_built_in = re.fullmatch(r"[a-z-]+", name) and not (folder / name).is_file()
+    return script if is_built_in else f"{(folder / name).absolute()}{weight}"
 
 
 def parse_host(text: str, name: str) -> str:

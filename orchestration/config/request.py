@@ -14,7 +14,7 @@ from orchestration.config import limits
 from orchestration.config.cluster import DEFAULT_FOLLOWERS, ClusterRequest
 from orchestration.config.cluster import FIELDS as CLUSTER_FIELDS
 from orchestration.config.custom_workload import FIELDS as CUSTOM_FIELDS
-from orchestration.config.custom_workload import CustomRequest, CustomWorkload
+from orchestration.config.custom_workload import CustomKind, CustomRequest, CustomWorkload
 from orchestration.config.scenario import Scenario, Workload
 from orchestration.config.workers import LOOPBACK, Address, WorkerOptions, is_loopback
 from orchestration.engines import registry
@@ -36,6 +36,10 @@ T = TypeVar("T")
 DEFAULT_RATE_PER_S = 260.0
 DEFAULT_DURATION_S = 4.0
 DEFAULT_TRIALS = 5
+# Plain Locust users often wait for seconds between requests, so their trials are longer.
+LOCUST_USERS = 10
+LOCUST_WARMUP_S = 2.0
+LOCUST_DURATION_S = 10.0
 DEFAULT_OUT = Path("reports")
 SEED_DELAY_MS = (0.0, 1_000.0)
 READS_NOTHING: frozenset[Workload] = frozenset({"writes", "seed"})
@@ -136,19 +140,29 @@ class SweepRequest:
             base = replace(base, custom=CustomRequest())
         if self.custom.option:
             base = replace(base, workload=None)
+        if self.cluster.attach_url is not None:
+            base = replace(base, custom=replace(base.custom, init_file=None))
         ignored = _ignored(self.workload or "mixed", is_closed=self.users is not None)
         base = replace(base, load=_without(base.load, ignored))
         if self.workers is not None or self.expected_workers is not None:
             base = replace(base, processes=None)
         return base
 
-    def without_unused(self) -> tuple[Self, list[str]]:
-        """Return this request without the settings that have no effect, and a warning for each."""
-        ignored = _ignored(self.workload or "writes", is_closed=self.users is not None)
+    def without_unused(self, kind: CustomKind | None = None) -> tuple[Self, list[str]]:
+        """Return this request without the settings that have no effect, and a warning for each.
+
+        Args:
+            kind: of the user's own workload, once its file has been read.
+        """
+        workload: Workload = "custom" if self.custom.option else self.workload or "writes"
+        ignored = _ignored(workload, is_closed=self.users is not None or kind == "locust")
+        if kind not in {None, "kv"}:
+            reason = "your workload chooses its own data and requests"
+            ignored |= dict.fromkeys(limits.LOAD.keys() - {"arrivals"}, reason)
         warnings = [
-            f"{renamed.option_of(name)} is ignored, because {reason}."
-            for name, reason in ignored.items()
-            if name in self.load
+            f"{renamed.option_of(name)} is ignored, because {ignored[name]}."
+            for name in limits.LOAD
+            if name in ignored and name in self.load
         ]
         cluster, cluster_warnings = self.cluster.without_unused()
         request = replace(self, cluster=cluster, load=_without(self.load, ignored))
@@ -191,7 +205,7 @@ class SweepRequest:
 def _ignored(workload: Workload, *, is_closed: bool) -> dict[str, str]:
     """Return the load settings that have no effect on a workload, each with the reason."""
     reasons = {}
-    if workload != "mixed":
+    if workload not in {"mixed", "custom"}:
         reasons["read_share"] = f"it applies only to the mixed workload, not to {workload}"
     if workload in READS_NOTHING:
         reasons["read_from"] = f"the {workload} workload has no reads"
@@ -272,6 +286,8 @@ def to_scenario(
     selection = request.cluster
     if is_seed and selection.quorums == "all" and fixed_quorum is None and engine.axis == "k":
         selection = replace(selection, quorums=None)  # its "all" has always begun at 1
+    if custom is not None:
+        request = _with_defaults_of(custom, request)
     rate_per_s = request.rate_per_s
     if rate_per_s is None and request.users is None:
         rate_per_s = DEFAULT_RATE_PER_S
@@ -297,6 +313,17 @@ def to_scenario(
         thresholds=request.thresholds,
         **{**({"value_bytes": YCSB_VALUE_BYTES} if is_ycsb else {}), **request.load},
     )
+
+
+def _with_defaults_of(custom: CustomWorkload, request: SweepRequest) -> SweepRequest:
+    defaults = SweepRequest(name=custom.run_name)
+    if custom.kind == "locust":
+        defaults = replace(
+            defaults, users=LOCUST_USERS, warmup_s=LOCUST_WARMUP_S, duration_s=LOCUST_DURATION_S
+        )
+    elif custom.kind == "pgbench":
+        defaults = replace(defaults, load={"arrivals": "poisson"})
+    return request.over(defaults)
 
 
 def usual_settings(

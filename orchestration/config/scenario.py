@@ -109,9 +109,34 @@ class Scenario(LoadSettings):
                 "--read-from followers requires at least one follower. Add a follower, or read "
                 "from the leader."
             )
+        self._check_custom()
         self._check_thresholds()
         self._check_load()
         self._check_quick()
+
+    def _check_custom(self) -> None:
+        custom, engine = self.custom, self.engine
+        if custom is None:
+            return
+        if self.is_quick:
+            raise UsageError(
+                f"--quick cannot be used with {custom.name}, because it assumes that each request "
+                "waits for the quorum exactly once. Omit --quick."
+            )
+        if custom.kind != "locust":
+            return
+        if self.rate_per_s is not None:
+            raise UsageError(
+                f"--rate cannot be used with {custom.name}, whose users each wait for a response "
+                "before they send the next request (closed loop). Pass --users instead."
+            )
+        if engine.quorum_is_of == "client":
+            raise UsageError(
+                f"Quorumeter cannot vary k for the users of {custom.name}, because with "
+                f"{engine.display_name} each client chooses k for its own writes. Describe the "
+                "workload as a subclass of KvUser, or change k in your application between runs "
+                "of Locust."
+            )
 
     def _check_thresholds(self) -> None:
         for threshold in parse_thresholds(self.thresholds, "--threshold"):
@@ -120,8 +145,9 @@ class Scenario(LoadSettings):
                     f"The threshold {threshold.text!r} does not apply to any measured write quorum "
                     f"(--k is {limits.format_quorums(self.quorums)}). Change the threshold or --k."
                 )
-            # The request names of a custom workload are not known before it runs.
-            if threshold.operation and threshold.operation not in self.shares and not self.custom:
+            if self.custom is not None:
+                continue  # its request names are not known before it runs
+            if threshold.operation and threshold.operation not in self.shares:
                 raise UsageError(
                     f"The threshold {threshold.text!r} refers to an operation that the "
                     f"{self.workload} workload does not have. Use "
@@ -203,6 +229,10 @@ class Scenario(LoadSettings):
         return next(name for name in HEADLINES if name in self.shares)
 
     @property
+    def uses_locust(self) -> bool:
+        return self.custom is None or self.custom.kind != "pgbench"
+
+    @property
     def engine(self) -> Engine:
         return registry.find(self.cluster.engine)
 
@@ -241,6 +271,7 @@ class PlannedTrial:
         rate_per_s: arrivals per second; None for the scenario's rate.
         attempt: above 1 for a trial that is measured again; `BURN_IN` for one that never counts.
         duration_s: the measured window; None for the scenario's.
+        pilot_step: its number among the trials of the pilot, from 1; 0 for other trials.
     """
 
     block: int
@@ -250,12 +281,13 @@ class PlannedTrial:
     rate_per_s: float | None = None
     attempt: int = 1
     duration_s: float | None = None
+    pilot_step: int = 0
 
     @property
     def folder(self) -> str:
         """Name of the trial's folder, unique in the run."""
         first = "burnin" if self.attempt == BURN_IN else f"block{self.block}"
-        parts = [first, f"k{self.k}", self.ack]
+        parts = [f"pilot{self.pilot_step}" if self.pilot_step else first, f"k{self.k}", self.ack]
         if self.rate_per_s is not None:
             parts.append(f"rate{self.rate_per_s:g}")
         if self.attempt > 1:
@@ -330,8 +362,11 @@ def records_bytes(scenario: Scenario) -> int:
 def written_bytes(scenario: Scenario) -> int:
     """Expected size of all writes of a sweep on one node, as if each had a new key.
 
-    Writes of a closed loop are left out, since their number is not known.
+    Writes of a closed loop are left out, since their number is not known. So are those of a user's
+    own transactions, whose size is not known.
     """
+    if scenario.custom is not None and scenario.custom.kind != "kv":
+        return 0
     in_trial = scenario.total_requests or (scenario.rate_per_s or 0) * expected_trial_s(scenario, 0)
     writes = in_trial * len(runs(scenario)) + records_of(scenario)[0]
     value_bytes = sum(scenario.value_bytes or LoadPlan().value_bytes) // 2

@@ -18,7 +18,12 @@ from orchestration.analysis.links import Link
 from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.config.cluster import parse_acks, parse_engine
-from orchestration.config.custom_workload import parse_arguments, parse_host
+from orchestration.config.custom_workload import (
+    RESERVED_NAMES,
+    parse_arguments,
+    parse_host,
+    script_beside,
+)
 from orchestration.config.follower_tables import TableError, read_followers
 from orchestration.config.limits import Choice
 from orchestration.config.links import parse_links, parse_zone, with_leader_zone
@@ -35,8 +40,6 @@ MAX_FILE_BYTES = 64 * 1024
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 # tomllib needs time and memory quadratic in the number of parts of a dotted key.
 _DEEP_KEY = re.compile(r"(?:\.[^.,=\n]++){200}")
-# The folder of all runs uses these names for something else.
-RESERVED_NAMES = ("latest", "calibration")
 
 Read = Callable[[Any, str], Any]
 """Reads the value of a key; an error names the key."""
@@ -168,10 +171,11 @@ def _file(value: Any, key: str, beside: Path = Path()) -> Path:
     return beside / str(_of(str, "a path in quotes")(value, key))
 
 
-def _script(value: Any, key: str, beside: Path = Path()) -> str:
-    """Reads the path of a pgbench script, or the name of a built-in one."""
-    path = _file(value, key, beside)
-    return str(value) if _NAME.fullmatch(value) and not path.is_file() else str(path)
+def _scripts(value: Any, key: str, beside: Path = Path()) -> tuple[str, ...]:
+    scripts = value if isinstance(value, list) else [value]
+    if {*map(type, scripts)} != {str}:
+        raise bad_value(key, value, "a path or a name in quotes, or a list of them")
+    return tuple(script_beside(script, beside) for script in scripts)
 
 
 TABLES = ("cluster", "load", "sweep")
@@ -196,7 +200,8 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "load.locustfile": ("locustfile", _file),
     "load.host": ("host", _text_of(parse_host)),
     "load.locust_options": ("locust_options", _text_of(parse_arguments)),
-    "load.pgbench": ("pgbench", _script),
+    "load.pgbench": ("pgbench", _scripts),
+    "load.scale": ("scale", _typed(limits.SCALE.parse)),
     "load.pgbench_options": ("pgbench_options", _text_of(parse_arguments)),
     "load.init": ("init_file", _file),
     "load.rate": ("rate_per_s", _typed(limits.RATE.parse)),
@@ -227,7 +232,7 @@ class _Reader:
             "followers": ("links", partial(read_followers, beside=folder)),
             "cluster.delay_ms": ("links", _typed(partial(parse_links, beside=folder))),
             "load.locustfile": ("locustfile", partial(_file, beside=folder)),
-            "load.pgbench": ("pgbench", partial(_script, beside=folder)),
+            "load.pgbench": ("pgbench", partial(_scripts, beside=folder)),
             "load.init": ("init_file", partial(_file, beside=folder)),
         }
 

@@ -24,6 +24,7 @@ class ClusterContext:
         key_tag: a text in every key that the command writes to an existing cluster. Such keys are
             deleted at the end.
         planned_bytes: about how much the load will write at most; 0 if that is unknown.
+        changes_other_data: whether the load is the user's own, and so can write anywhere.
         held: returns a context manager that defers stop signals, such as between starting a
             process and recording its pid.
         say: prints a sentence for the user.
@@ -39,5 +40,6 @@ class ClusterContext:
     may_fail: bool = False
     key_tag: str = ""
     planned_bytes: int = 0
+    changes_other_data: bool = False
     held: Callable[[], AbstractContextManager[None]] = nullcontext
     say: Callable[[str], None] = lambda _: None

@@ -3,13 +3,14 @@
 import math
 import time
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Literal, Protocol, Self, get_args
 
 import msgspec
 
 from orchestration.engines.capabilities import positions_of
 from orchestration.engines.polling import POLL_S
-from orchestration.engines.status import Positions
+from orchestration.engines.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.text import count
 
@@ -183,3 +184,38 @@ def compare_contents(
     return compare_followers(
         cluster.follower_urls, lambda _, url: compare(url, leader, contents(url))
     )
+
+
+def compare_positions(cluster: Replicas, *, timeout_s: float = math.inf, hint: str = "") -> Parity:
+    """Check that every follower reaches the leader's current log position; no data is read.
+
+    Other clients may keep writing.
+
+    Args:
+        timeout_s: the longest wait for followers that are still catching up.
+        hint: a clause on how to compare more, for the detail of a follower that matches.
+    """
+    deadline_s = time.monotonic() + timeout_s
+
+    def positions() -> Positions:
+        return positions_of(cluster) or Positions(0, ())
+
+    try:
+        goal = positions().leader
+        with suppress(ClusterError):
+            wait_until_settled(
+                lambda: behind(positions(), goal) if time.monotonic() < deadline_s else {},
+                lambda _: None,
+            )
+        return Parity.of(_by_position(follower, goal, hint) for follower in positions().followers)
+    except ClusterError as problem:
+        return nothing_compared({"": cluster.leader_url}, problem)
+
+
+def _by_position(follower: FollowerPosition, leader: int, hint: str) -> ReplicaParity:
+    if follower.position is None:
+        return ReplicaParity(follower.name, "error", detail="it is not connected to the leader")
+    if follower.position < leader:
+        return ReplicaParity(follower.name, "error", detail="it did not catch up with the leader")
+    detail = "only log positions were compared" + (f"; {hint}" if hint else "")
+    return ReplicaParity(follower.name, "match", detail=detail)

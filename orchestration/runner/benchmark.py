@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -16,6 +16,7 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
+from orchestration.runner import custom
 from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of, resolve_cluster
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.measurement import Measurement
@@ -28,13 +29,14 @@ from orchestration.runs.folder import (
 from orchestration.system import processes
 from orchestration.system.machine import usable_memory
 from orchestration.system.processes import Cores, divide_cores
-from orchestration.system.terminal import make_console, print_note
+from orchestration.system.terminal import make_console, print_note, print_problem
+from orchestration.trials import pgbench
 from orchestration.trials.locust import SECRET_VARIABLE, make_runner
 from orchestration.trials.locust_process import locust_spawner
 from orchestration.trials.workers import Workers
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from contextlib import AbstractContextManager
 
     from orchestration.config.scenario import PlannedTrial, Scenario
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
     from orchestration.runner.measurement import TrialSchedule
     from orchestration.runner.output import OutputOptions
     from orchestration.system.interrupt import SignalGuard
+    from orchestration.trials.locust import TrialRunner
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +67,32 @@ class Benchmark:
     announcement: str = ""
 
 
-def resolve(request: SweepRequest, *, fresh_seed: int) -> Scenario:
-    """Return the scenario of a request. An existing cluster is asked for its followers."""
+def resolve(request: SweepRequest, *, fresh_seed: int, needs_rate: bool = False) -> Scenario:
+    """Return the scenario of a request. An existing cluster is asked for its followers.
+
+    Args:
+        needs_rate: whether the command varies the rate, which a closed loop does not have.
+    """
+    workload = custom.read_workload(request)
+    if workload is not None:
+        if needs_rate and workload.kind == "locust":
+            raise UsageError(
+                f"This command varies the request rate, but the users of {workload.name} form a "
+                "closed loop, which has no rate to set. Use sweep with --users, or describe the "
+                "workload with SqlUser, KvUser or --pgbench."
+            )
+        request, warnings = request.without_unused(workload.kind)
+        for warning in warnings:
+            print_problem(warning)
     spec, fixed_quorum = resolve_cluster(
         request.cluster, default_delay_ms=default_delay_ms(request)
     )
-    return to_scenario(request, spec, fresh_seed=fresh_seed, fixed_quorum=fixed_quorum)
+    scenario = to_scenario(
+        request, spec, fresh_seed=fresh_seed, fixed_quorum=fixed_quorum, custom=workload
+    )
+    custom.check_generator(scenario)
+    custom.announce(scenario)
+    return scenario
 
 
 def in_gib(size: int) -> str:
@@ -88,7 +111,7 @@ def check_machine(scenario: Scenario, *, forks: bool = True) -> Cores:
             f"nodes, but only {in_gib(usable)} is available. Use a smaller --record-count or "
             "--value-bytes."
         )
-    if scenario.processes > 1 and forks and os.name == "nt":
+    if scenario.processes > 1 and forks and scenario.uses_locust and os.name == "nt":
         raise UsageError(
             "--processes does not work on Windows, where Locust cannot fork. Omit --processes."
         )
@@ -111,7 +134,12 @@ def begin(
     """
     workers = request.worker_options
     cores = check_machine(scenario, forks=workers is None)
-    ask_consent(scenario.cluster, request.cluster, planned_bytes=written_bytes(scenario))
+    ask_consent(
+        scenario.cluster,
+        request.cluster,
+        planned_bytes=written_bytes(scenario),
+        own_workload=scenario.custom.name if scenario.custom else "",
+    )
     details = {
         "schema": SCHEMA,
         "scenario": scenario.as_dict(),
@@ -155,22 +183,14 @@ def run_benchmark(
     )
     with (
         processes.no_child_left(),
-        locust_spawner() as start,
-        _workers(benchmark, progress.say, secret) as workers,
+        _trial_runner(benchmark, secret, progress.say, output) as run_trial,
     ):
-        run_trial = make_runner(
-            scenario,
-            benchmark.cores,
-            has_html=output.has_locust_html,
-            start=start,
-            secret=secret,
-            workers=workers,
-        )
         measurement = Measurement(
             scenario,
             run,
             clusters,
             run_trial=run_trial,
+            prepare=partial(custom.prepare, scenario, secret, say=progress.say),
             progress=progress,
             held=guard.held,
             done=benchmark.done,
@@ -182,6 +202,26 @@ def run_benchmark(
     with guard.held():
         gather_timelines(run.folder.path)
         return run.conclude(outcome, output)
+
+
+@contextmanager
+def _trial_runner(
+    benchmark: Benchmark, secret: str, say: Callable[[str], None], output: OutputOptions
+) -> Iterator[TrialRunner]:
+    """Yield the load generator of a benchmark. Its helper processes end with the block."""
+    scenario = benchmark.scenario
+    if not scenario.uses_locust:
+        yield pgbench.make_runner(scenario, benchmark.cores, secret=secret)
+        return
+    with locust_spawner() as start, _workers(benchmark, say, secret) as workers:
+        yield make_runner(
+            scenario,
+            benchmark.cores,
+            has_html=output.has_locust_html,
+            start=start,
+            secret=secret,
+            workers=workers,
+        )
 
 
 def _workers(

@@ -115,13 +115,28 @@ def _context_of(spec: ClusterSpec, request: ClusterRequest) -> ClusterContext:
     return ClusterContext(secret=password_of(spec, request.password_file), say=print_note)
 
 
-def ask_consent(spec: ClusterSpec, request: ClusterRequest, *, planned_bytes: int = 0) -> None:
-    """Explain what a run changes in an existing cluster, and ask for confirmation."""
+def ask_consent(
+    spec: ClusterSpec, request: ClusterRequest, *, planned_bytes: int = 0, own_workload: str = ""
+) -> None:
+    """Explain what a run changes in an existing cluster, and ask for confirmation.
+
+    Args:
+        own_workload: the file name of the user's workload, if the run has one.
+    """
     if spec.attached is None:
         return
-    context = replace(_context_of(spec, request), planned_bytes=planned_bytes)
+    context = replace(
+        _context_of(spec, request),
+        planned_bytes=planned_bytes,
+        changes_other_data=bool(own_workload),
+    )
     with inspect_cluster(spec, context) as cluster:
         warning = cluster.warning() if isinstance(cluster, WarnsOwner) else ""
+    if own_workload:
+        warning = (
+            f"The workload {own_workload} changes your own tables and other data, and Quorumeter "
+            f"cannot undo those changes. {warning}"
+        ).rstrip()
     confirm(warning, is_confirmed=request.is_confirmed)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -15,8 +16,10 @@ from orchestration.config.scenario import (
 )
 from orchestration.engines.capabilities import ReportsWaits, SetsQuorum
 from orchestration.errors import ClusterError
+from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
 from orchestration.runs.folder import timestamp
+from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason
 from orchestration.system.interrupt import Interrupted
 from orchestration.text import count
@@ -85,6 +88,7 @@ class Measurement:
         run: receives the rows, and the settings that the nodes report.
         clusters: started and stopped here.
         run_trial: the load generator.
+        prepare: makes a started cluster ready for the workload.
         held: defers a stop signal while the clusters are stopped.
         done: the trials that were measured before the run was resumed.
         repeated: the trials whose distorted attempts were discarded before, once for each attempt.
@@ -98,6 +102,7 @@ class Measurement:
         *,
         run_trial: TrialRunner,
         progress: Progress,
+        prepare: Callable[[Cluster], None] = lambda _: None,
         held: Callable[[], AbstractContextManager[None]] = nullcontext,
         done: Iterable[PlannedTrial] = (),
         repeated: Iterable[PlannedTrial] = (),
@@ -113,8 +118,10 @@ class Measurement:
         self._folder = run.folder
         self._engine = scenario.engine
         self._run_trial = run_trial
+        self._prepare = prepare
         self._held = held
         self._has_stopped = False
+        self._has_new_load = False
         self._infos: dict[ClusterSpec, ClusterInfo] = {}
         self._watches: dict[ClusterSpec, TrialWatch] = {}
         self._shared: dict[PlannedTrial, _LoadRun] = {}
@@ -126,6 +133,16 @@ class Measurement:
             held=self._held,
             completed=lambda: count(self.trials_done, "trial"),
         )
+
+    @property
+    def pilot(self) -> Pilot | None:
+        return msgspec.convert(self._run.manifest.get("pilot"), Pilot | None)  # type: ignore[no-any-return]
+
+    def adopt(self, scenario: Scenario, pilot: Pilot) -> None:
+        """Measure all further trials at the rate and with the duration that a pilot has chosen."""
+        self._has_new_load = scenario != self.scenario
+        self.scenario = scenario
+        self._run.record(scenario=scenario.as_dict(), pilot=pilot)
 
     def measure(self, trial: PlannedTrial) -> dict[str, Any]:
         """Run one trial, write its row, and return it."""
@@ -184,6 +201,8 @@ class Measurement:
                 self.progress.say(f"{action} the cluster ({self._engine.display_name}).")
                 self._clusters.start()
                 self._record_clusters()
+                for spec in self._clusters:
+                    self._prepare(self._clusters.use(spec))
                 schedule(self)
             finally:
                 self._stop_clusters()
@@ -202,18 +221,22 @@ class Measurement:
                 self._run.warnings.append(str(problem))
 
     def _load(self, trial: PlannedTrial, cluster: Cluster, spec: ClusterSpec) -> _LoadRun:
+        custom = self.scenario.custom
+        if custom is not None:
+            check_unchanged(custom)  # each trial reads the files again
         if isinstance(cluster, SetsQuorum):
             cluster.set_quorum(trial.k)
         watch = self._watches.get(spec)
         if watch is None:
             attached = self._engine if self.scenario.cluster.place == "attached" else None
-            watch = self._watches[spec] = TrialWatch(cluster, attached)
+            has_own_data = custom is not None and custom.kind != "kv"
+            watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
         started_at, failure = timestamp(now()), ""
         before = self._waits(cluster)
         watch.begin()
         try:
             result = self._run_trial(
-                trial,
+                self._with_load(trial),
                 cluster.leader_url,
                 self._folder.trial(trial),
                 self.progress.row,
@@ -225,6 +248,13 @@ class Measurement:
         self.progress.comparing()
         observed = watch.observations(result)  # once the followers have acknowledged all writes
         return _LoadRun(started_at, result, observed, self._waits(cluster) - before, failure)
+
+    def _with_load(self, trial: PlannedTrial) -> PlannedTrial:
+        """The load generator knows only the scenario as it was before the pilot."""
+        if not self._has_new_load:
+            return trial
+        scenario = self.scenario
+        return replace(trial, rate_per_s=scenario.rate_per_s, duration_s=scenario.duration_s)
 
     def _waits(self, cluster: Cluster) -> Counter[tuple[int, float]]:
         is_needed = self.scenario.is_quick

@@ -70,6 +70,9 @@ class Evidence:
         k: how many followers the headline operation waits for.
         link_wait_ms: how long it waits for them on average if only the links take time.
         sent: the most writes that the store can have counted; None if there may be other clients.
+        is_custom: whether the workload is the user's own, whose requests may commit any number of
+            times, or wait for each other's locks.
+        has_think_time: whether its users may pause between requests by design.
     """
 
     offered: int
@@ -95,6 +98,8 @@ class Evidence:
     parity: ParityStatus
     unconfirmed: int = 0
     send_delay_ms: TrialLatency = TrialLatency()  # noqa: RUF009 - it is frozen
+    is_custom: bool = False
+    has_think_time: bool = False
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -149,6 +154,9 @@ def core_wait_share(evidence: Evidence) -> float | None:
       leader gets one most often for acknowledgments beyond the k-th: writes do not wait for these.
 
     In 95% of 300 simulated loads on two cores, the estimate is on the correct side of 20%.
+
+    The second bound does not hold for a user's own workload. Instead, the time that nodes waited is
+    compared with the time for which requests were open.
     """
     machine, service_ms = evidence.machine, evidence.service_ms.mean
     # How often the leader has to get a core for a write: to append it, and with k > 0 to commit it.
@@ -162,6 +170,10 @@ def core_wait_share(evidence: Evidence) -> float | None:
     ran = sum(run or 0.0 for _, run, _, _ in nodes)
     if not waited:
         return 0.0
+    if evidence.is_custom:
+        # A node's wait is recorded up to 1, although its threads together may wait for longer.
+        is_capped = any((wait or 0.0) >= 1 for wait, _, _, _ in nodes)
+        return waited / max(waited + ran, 0.0 if is_capped else evidence.usually_open)
     elsewhere_ms = evidence.link_wait_ms + (evidence.receive_delay_ms.mean or 0.0)
     at_nodes = max(1 - elsewhere_ms / service_ms, 0.0)
     has_work = waited + ran
@@ -238,7 +250,7 @@ def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if (share := evidence.generator_cpu_share) > BUSY_CPU_SHARE:
         return "generator-bound", Reason(Code.GENERATOR_CPU, {"share": share})
     pause_ms, mean_ms = evidence.pause_ms or 0.0, evidence.response_ms.mean or 0.0
-    if pause_ms > FOREIGN_SHARE * (pause_ms + mean_ms):
+    if pause_ms > FOREIGN_SHARE * (pause_ms + mean_ms) and not evidence.has_think_time:
         share = pause_ms / (pause_ms + mean_ms)
         return "generator-bound", Reason(Code.CLIENT_PAUSES, {"pause_ms": pause_ms, "share": share})
     shares = [
@@ -260,6 +272,8 @@ def _find_errors(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
+    if evidence.has_think_time:
+        return None  # such users have no schedule, and may send their requests in waves
     offered, completed = evidence.offered, evidence.completed
     if evidence.dropped:
         return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})

@@ -2,6 +2,7 @@
 
 import subprocess
 import tempfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -20,8 +21,14 @@ from orchestration.trials.locust import locust_environment
 IMPORT_TIMEOUT_S = 60.0
 
 
-def inspect_locustfile(path: Path) -> Locustfile:
+def inspect_locustfile(
+    path: Path, arguments: Sequence[str] = (), environment: Mapping[str, str] | None = None
+) -> Locustfile:
     """Import the file in a process of its own, as each trial will.
+
+    Args:
+        arguments: the user's options for Locust.
+        environment: further variables that each trial will have.
 
     Raises:
         UsageError: The file is missing, cannot be imported, or has no users that can run.
@@ -31,7 +38,8 @@ def inspect_locustfile(path: Path) -> Locustfile:
         folder = Path(name)
         answer_path, log_path = folder / "inspection.json", folder / "locust.log"
         variables = locust_environment(folder) | {INSPECTION_VARIABLE: str(answer_path)}
-        child = processes.spawn([*PROGRAM, f"--locustfile={path.absolute()}"], variables, log_path)
+        command = [*PROGRAM, f"--locustfile={path.absolute()}", "--", *arguments]
+        child = processes.spawn(command, variables | dict(environment or {}), log_path)
         mark = processes.mark(child.pid)
         try:
             child.wait(IMPORT_TIMEOUT_S)

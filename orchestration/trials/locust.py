@@ -13,9 +13,12 @@ from contextlib import suppress
 from dataclasses import dataclass, fields
 from pathlib import Path
 
+from orchestration.config.custom_workload import URL_VARIABLE, CustomWorkload
 from orchestration.config.scenario import PlannedTrial, Scenario, Workload
-from orchestration.errors import QuorumeterError
+from orchestration.config.target import PASSWORD_VARIABLE
+from orchestration.errors import QuorumeterError, UsageError
 from orchestration.load.contract import user_folders
+from orchestration.load.contract.locustfile import PROGRAM
 from orchestration.load.contract.plan import (
     CLIENT_TIMEOUT_S,
     DEFAULT_ENGINE,
@@ -77,20 +80,42 @@ def make_runner(
         engine = scenario.engine
         locust_run = LocustRun(
             scenario=locustfile_of(scenario.workload),
-            url=leader_url,
+            custom=scenario.custom,
+            url=_host(scenario, leader_url),
             folder=folder,
             plan=load_plan(scenario, trial),
             engine=engine.driver,
             users=scenario.users or 1,
             processes=scenario.processes,
             workers=workers,
-            environment={SECRET_VARIABLE: secret} if secret else None,
+            environment=load_variables(scenario, leader_url, secret),
             cores=cores.generator,
             has_html=has_html,
         )
         return run_locust(locust_run, on_progress=on_row, on_poll=on_poll, start=start)
 
     return run
+
+
+def _host(scenario: Scenario, leader_url: str) -> str:
+    """Return where the users send their requests; "" if their locustfile says so itself."""
+    custom = scenario.custom
+    if custom is None or custom.kind == "kv":
+        return leader_url
+    if custom.kind == "sql":
+        return scenario.engine.sql_url(scenario.cluster, leader_url)
+    return custom.host
+
+
+def load_variables(scenario: Scenario, leader_url: str, secret: str) -> dict[str, str]:
+    """Return the environment variables that tell load processes how to reach the cluster."""
+    if scenario.custom is None or scenario.custom.kind != "locust":
+        return {SECRET_VARIABLE: secret} if secret else {}
+    variables = {URL_VARIABLE: scenario.engine.sql_url(scenario.cluster, leader_url)}
+    # Only a generated password is passed on. That of an existing cluster is an administrator's.
+    if secret and scenario.cluster.place == "local":
+        variables[PASSWORD_VARIABLE] = secret
+    return variables
 
 
 def locustfile_of(workload: Workload) -> str:
@@ -133,6 +158,17 @@ RESULT_PATTERN = "process-*.json"
 _REFUSAL = re.compile(r"/ERROR/orchestration\S*: (.*?)\.?$", re.MULTILINE)
 # Locust appends ".json".
 LOCUST_STATS_NAME = "locust_stats"
+# Options of Locust that define a trial, each with Quorumeter's option for the same purpose, if any.
+_OWN_OPTIONS = {
+    **dict.fromkeys(("-f", "--locustfile"), "-f"),
+    **dict.fromkeys(("-H", "--host"), "--host"),
+    **dict.fromkeys(("-u", "--users"), "--users"),
+    **dict.fromkeys(("-t", "--run-time"), "--duration"),
+    "--processes": "--processes",
+    "--worker": "--workers",
+    **dict.fromkeys(("-r", "--spawn-rate", "--headless", "--headful", "--autostart"), ""),
+    **dict.fromkeys(("--csv", "--html", "--json-file", "--exit-code-on-error"), ""),
+}
 
 
 class LoadgenError(QuorumeterError):
@@ -152,7 +188,9 @@ class LocustRun:
 
     Attributes:
         scenario: name of a locustfile, without ".py".
-        url: the leader's address, in the form that the engine's client accepts.
+        custom: the user's own locustfile, which runs instead.
+        url: the leader's address, in the form that the engine's client accepts. For plain Locust
+            users it is the application's address, or empty.
         folder: for logs and results of this trial; it is created.
         plan: the load; it must have an end.
         engine: the name of the engine's client, a module of ``orchestration.load.drivers``.
@@ -167,6 +205,7 @@ class LocustRun:
     url: str
     folder: Path
     plan: LoadPlan
+    custom: CustomWorkload | None = None
     engine: str = DEFAULT_ENGINE
     users: int = 1
     processes: int = 1
@@ -210,7 +249,7 @@ def run_locust(
         on_poll: called every `POLL_INTERVAL_S` with the pids of the load processes.
         start: starts Locust.
     """
-    folder, workers = locust_run.folder, locust_run.workers
+    folder, workers, custom = locust_run.folder, locust_run.workers, locust_run.custom
     log_path = folder / LOG_FILE_NAME
     _clear_results(folder)
     if workers is not None:
@@ -222,7 +261,7 @@ def run_locust(
     deadline_s = time.monotonic() + locust_run.longest_s
     try:
         if workers is not None:
-            workers.begin(locust_run.scenario)
+            workers.begin(Path(custom.path) if custom else locust_run.scenario)
         while not _has_exited(locust):
             problem = _loss_reason(locust_run, running)
             if time.monotonic() > deadline_s:
@@ -287,12 +326,12 @@ def locustfile_path(scenario: str) -> Path:
 
 
 def command_line(locust_run: LocustRun) -> list[str]:
-    plan, folder = locust_run.plan, locust_run.folder.resolve()
+    plan, folder, custom = locust_run.plan, locust_run.folder.resolve(), locust_run.custom
     users = (
         locust_run.processes if plan.is_open_loop else max(locust_run.users, locust_run.processes)
     )
     options: dict[str, object] = {
-        "locustfile": locustfile_path(locust_run.scenario),
+        "locustfile": custom.path if custom else locustfile_path(locust_run.scenario),
         "engine": locust_run.engine,
         "host": locust_run.url,
         "users": users,
@@ -303,6 +342,8 @@ def command_line(locust_run: LocustRun) -> list[str]:
         "json-file": folder / LOCUST_STATS_NAME,
         "results-dir": folder,
     }
+    if not locust_run.url:
+        del options["host"]
     if locust_run.has_html:
         options["html"] = folder / "locust.html"
     flags = ["--headless", "--only-summary"]
@@ -313,11 +354,26 @@ def command_line(locust_run: LocustRun) -> list[str]:
         (port,) = free_ports(1)
         options |= {"processes": locust_run.processes, "master-bind-host": HOST}
         options |= {"master-bind-port": port, "master-port": port}
+    program = PROGRAM if custom else (sys.executable, "-m", "locust")
     return [
-        *(sys.executable, "-m", "locust", *flags),
+        *program,
+        *flags,
         *(f"--{name}={value}" for name, value in options.items()),
         *(f"{option}={value}" for option, value in plan.options.items()),
+        *(("--", *custom.arguments) if custom else ()),
     ]
+
+
+def check_arguments(arguments: Sequence[str]) -> None:
+    """Refuse a user's options for Locust that would contradict those of `command_line`."""
+    for argument in arguments:
+        option = argument.partition("=")[0] if argument.startswith("--") else argument[:2]
+        if option in _OWN_OPTIONS or option.startswith(("--master", "--expect-workers")):
+            advice = _OWN_OPTIONS.get(option)
+            raise UsageError(
+                f"--locust-options cannot contain {option}, because Quorumeter starts and stops "
+                f"each trial. {f'Pass {advice} to Quorumeter instead' if advice else 'Remove it'}."
+            )
 
 
 def locust_environment(folder: Path) -> dict[str, str]:

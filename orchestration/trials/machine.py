@@ -18,7 +18,7 @@ import psutil
 from orchestration.engines.capabilities import CountsRelayedChunks, CountsUnconfirmed, CountsWrites
 from orchestration.engines.engine import Engine
 from orchestration.engines.protocol import Cluster
-from orchestration.engines.replica_check import Parity
+from orchestration.engines.replica_check import SETTLE_TIMEOUT_S, Parity, compare_positions
 from orchestration.engines.status import Written
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TrialResult
@@ -57,9 +57,14 @@ class TrialWatch:
 
     Args:
         attached: the engine of an existing cluster, whose servers may run on this machine.
+        has_own_data: whether the workload writes to tables or keys that the replica check does not
+            read. Replicas are then compared by log position.
     """
 
-    def __init__(self, cluster: Cluster, attached: Engine | None = None) -> None:
+    def __init__(
+        self, cluster: Cluster, attached: Engine | None = None, *, has_own_data: bool = False
+    ) -> None:
+        self._has_own_data = has_own_data
         self._cluster = cluster
         self._attached = attached
         self._machine: MachineWatch
@@ -84,7 +89,7 @@ class TrialWatch:
     def observations(self, result: TrialResult) -> Observations:
         """Compares the replicas, so writes must have stopped."""
         chunks = _chunks(self._cluster)  # first, since a comparison sends messages, too
-        parity, after = self._cluster.compare(), _written(self._cluster)
+        parity, after = self._compare(), _written(self._cluster)
         stored = after.since(self._before) if after and self._before else None
         late = self._late
         self._late = max(result.sent - stored, 0) if stored is not None else 0
@@ -99,6 +104,12 @@ class TrialWatch:
             # Never negative, even if a new leader has restarted the count.
             unconfirmed=max(_unconfirmed(self._cluster) - self._unconfirmed, 0),
         )
+
+    def _compare(self) -> Parity:
+        if not self._has_own_data:
+            return self._cluster.compare()
+        timeout_s = SETTLE_TIMEOUT_S if self._attached else math.inf
+        return compare_positions(self._cluster, timeout_s=timeout_s)
 
 
 def _result_or_none(ask: Callable[[], T]) -> T | None:

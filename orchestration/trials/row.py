@@ -14,6 +14,7 @@ from orchestration.analysis.links import Link, links_per_follower, same_links
 from orchestration.analysis.stats import delayed, describe_ms
 from orchestration.analysis.wait import QuorumWait
 from orchestration.compat import renamed
+from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.engines.status import ClusterInfo
 from orchestration.load.contract.results import (
@@ -25,7 +26,7 @@ from orchestration.load.contract.results import (
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, TrialLatency
-from orchestration.trials.audit import Evidence, audit, usually_open
+from orchestration.trials.audit import Evidence, audit, core_wait_share, usually_open
 from orchestration.trials.machine import Observations
 
 # The timers of the generator's event loop count in milliseconds: up to one is no lag.
@@ -58,15 +59,24 @@ def trial_row(
     ``receive_delay_ms`` are of one operation, the headline; counts and rates are of all operations.
     """
     headline, followers = scenario.headline, scenario.cluster_of(trial).followers
-    main = result.operations.get(headline)
+    operations = _with_all_requests(result.operations) if scenario.custom else result.operations
+    main = operations.get(headline)
     latencies = _latencies(main) | {"receive_delay_ms": _receive_delay(result, observed.machine)}
+    if scenario.custom is not None:
+        # A request may write any number of times, so no count of writes can be expected.
+        observed = observed._replace(stored=None, chunks=None)
     if scenario.workload in YCSB:
         # The store also counts the records that were written before the load.
         observed = observed._replace(is_alone=False)
     links = facts.links or same_links(followers, facts.delay_ms or (0.0, 0.0))
     k = 0 if headline == "read" else trial.k
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
-    status, reason = audit(_evidence(result, observed, latencies, wait, main.ok if main else 0))
+    evidence = _evidence(result, observed, latencies, wait, main.ok if main else 0)
+    if scenario.custom is not None:
+        evidence = replace(
+            evidence, is_custom=True, has_think_time=scenario.custom.kind == "locust"
+        )
+    status, reason = audit(evidence)
     return {
         "scenario": scenario.name,
         "workload": scenario.workload,
@@ -92,8 +102,9 @@ def trial_row(
         "offered_rate": result.offered_rate_per_s,
         "achieved_rate": result.ok_rate_per_s,
         **{name: msgspec.to_builtins(latency) for name, latency in latencies.items()},
-        "operations": result.to_json()["operations"],
+        "operations": replace(result, operations=operations).to_json()["operations"],
         "chunks_per_write": _chunks_per_write(result, observed),
+        "contention_share": core_wait_share(evidence),
         "machine": msgspec.to_builtins(observed.machine),
         "parity": msgspec.to_builtins(observed.parity),
         "stamp": status,
@@ -101,6 +112,15 @@ def trial_row(
             reason, renamed.engine_field(scenario.cluster.engine, scenario.cluster.place)
         ),
     }
+
+
+def _with_all_requests(operations: Mapping[str, OperationResult]) -> dict[str, OperationResult]:
+    """Add the operation that merges all others. A request that has its name gets another one."""
+    free_name = ALL_REQUESTS
+    while free_name in operations:
+        free_name += " (request)"
+    named = {free_name if name == ALL_REQUESTS else name: part for name, part in operations.items()}
+    return {ALL_REQUESTS: OperationResult.merged(operations.values()), **named}
 
 
 def reason_fields(reason: Reason | None, engine: str) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from orchestration.config.goal import make_goal
 from orchestration.config.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTrial, Scenario
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
-from orchestration.findings.validity import check_slo
+from orchestration.findings.validity import check_slo, for_slo
 from orchestration.runner.benchmark import begin, resolve, run_benchmark
 from orchestration.runner.output import print_plan
 from orchestration.runner.progress import announcement
@@ -58,7 +58,9 @@ class SaturateRequest:
 
 def plan_run(request: SaturateRequest, *, fresh_seed: int) -> tuple[Scenario, Goal]:
     """The scenario and the goal of a request; asks an attached cluster for its followers."""
-    scenario = resolve(request.sweep, fresh_seed=fresh_seed)
+    scenario = resolve(request.sweep, fresh_seed=fresh_seed, needs_rate=True)
+    if scenario.custom is not None:
+        scenario = replace(scenario, name=f"{scenario.name}-{scenario.custom.run_name}")
     goal = make_goal(
         scenario,
         request.objective,
@@ -102,11 +104,12 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
         "longest_duration_s": round(longest_s, 1),
     }
     rates = goal.search
+    workload = scenario.custom.name if scenario.custom else scenario.workload
     followers = count(scenario.cluster.followers, scenario.engine.follower_noun)
     text = (
         f"The search finds the highest rate that meets {goal.objective}, to within "
         f"{exact(100 * rates.precision)}%, for k={', '.join(map(str, goal.quorums))} in this "
-        f"order. It runs the {scenario.workload} workload on "
+        f"order. It runs the {workload} workload on "
         f"{scenario.engine.display_name} with {followers} and "
         f"{wording.delays(scenario.cluster)}. The seed is {scenario.seed}.\n"
         f"The search starts at {rate_in_words(rates.first_rate_per_s)} requests/s and stays "
@@ -215,7 +218,7 @@ def _describe_finding(k: int, finding: Finding, goal: Goal) -> str:
 def describe(row: TrialRow, goal: Goal, answer: Answer) -> str:
     """Return a trial in one line: "k=3 at 1,600/s: SLO met, p99 12.3 ms"."""
     name = goal.threshold.quantity
-    latency_ms = getattr(row.response_ms, name)
+    latency_ms = getattr(for_slo(row, goal.threshold).response_ms, name)
     parts = [ANSWERS[answer]]
     if row.stamp in {"ok", "machine-bound"} and latency_ms is not None:
         parts.append(f"{name} {ms(latency_ms)}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -26,7 +27,7 @@ from orchestration.config.scenario import (
     records_of,
 )
 from orchestration.config.workers import Address
-from orchestration.errors import UsageError
+from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen
 from orchestration.runner.benchmark import (
@@ -37,9 +38,11 @@ from orchestration.runner.benchmark import (
     resolve,
     run_benchmark,
 )
+from orchestration.runner.custom import check_generator, check_unchanged
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.outcome import worst
 from orchestration.runner.output import OutputOptions
+from orchestration.runner.pilot import at_rate, forecast, planned_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import SCHEMA
@@ -54,6 +57,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from orchestration.config.scenario import PlannedTrial
+    from orchestration.engines.spec import ClusterSpec
+    from orchestration.runs.pilot import Pilot
     from orchestration.runs.records import Run
 
 
@@ -77,7 +82,8 @@ def start(request: SweepRequest, *, fresh_seed: int) -> Benchmark:
             f"This sweep is long: it will take about {format_duration(expected_s)}. If you did not "
             "intend that, check --duration and --warmup. A time without a unit is in seconds."
         )
-    return _announced(begin(request, scenario, planned_trials=len(plan(scenario))))
+    pilot = msgspec.to_builtins(planned_pilot(request, scenario))
+    return _announced(begin(request, scenario, planned_trials=len(plan(scenario)), pilot=pilot))
 
 
 def _announced(benchmark: Benchmark) -> Benchmark:
@@ -95,33 +101,67 @@ def sweep_all(
     ends_at: Collection[str],
     is_quiet: bool,
 ) -> tuple[list[Path], int]:
-    """Run sweeps one after the other; return their folders, and the worst exit code.
+    """Run sweeps one after the other at one rate; return their folders, and the worst exit code.
+
+    Each distinct cluster gets one pilot, which begins at the lowest rate so far. If it lowers that
+    rate, the earlier sweeps are repeated at the end, so that all can be compared.
 
     Args:
         requests: by the line that announces each on stderr.
         ends_at: the statuses after which no further sweep starts, such as ``interrupted``.
     """
     output = OutputOptions(is_quiet=is_quiet, prints_report=False)
-    folders: list[Path] = []
-    codes: list[int] = []
+    folders: dict[str, Path] = {}
+    codes: list[tuple[str, int]] = []
+    pilots: dict[tuple[ClusterSpec, ...], Pilot] = {}
+    rates: dict[str, float] = {}
+    waiting = deque(requests)
     try:
-        for line, request in requests.items():
+        while waiting:
+            line = waiting.popleft()
             if not is_quiet:
-                print_note(line)
-            benchmark = start(request, fresh_seed=0)
-            folders.append(benchmark.run.folder.path)
-            codes.append(run_benchmark(benchmark, in_plan_order, guard, output))
-            if read_run(folders[-1]).manifest.status in ends_at:
+                again = f", again at {exact(min(rates.values()))}/s" if line in rates else ""
+                print_note(f"{line}{again}")
+            benchmark = start(requests[line], fresh_seed=0)
+            clusters = benchmark.scenario.clusters()
+            if rates:
+                benchmark = _at_most(benchmark, min(rates.values()), pilots.get(clusters))
+            folders[line] = benchmark.run.folder.path
+            # That a superseded sweep had no valid result no longer matters.
+            codes = [entry for entry in codes if entry != (line, ExitCode.UNKNOWN)]
+            codes.append((line, run_benchmark(benchmark, in_plan_order, guard, output)))
+            manifest = read_run(folders[line]).manifest
+            if manifest.status in ends_at:
                 break
+            if manifest.pilot and manifest.pilot.rate_per_s:
+                pilots[clusters], rates[line] = manifest.pilot, manifest.pilot.rate_per_s
+            if not waiting:
+                waiting.extend(name for name, rate in rates.items() if rate > min(rates.values()))
     except Interrupted as stop:
-        codes.append(stop.exit_code)
-    return [folder for folder in folders if (folder / "manifest.json").exists()], worst(codes)
+        codes.append(("", stop.exit_code))
+    written = [folder for folder in folders.values() if (folder / "manifest.json").exists()]
+    return written, worst([code for _, code in codes])
+
+
+def _at_most(benchmark: Benchmark, rate_per_s: float, earlier: Pilot | None) -> Benchmark:
+    """Return the benchmark at a rate; it keeps its own pilot unless its cluster has had one."""
+    planned = planned_pilot(benchmark.request, benchmark.scenario)
+    if planned is None:
+        return benchmark
+    pilot = msgspec.structs.replace(earlier or planned, rate_per_s=rate_per_s)
+    scenario = at_rate(benchmark.scenario, pilot)
+    benchmark.run.manifest |= {
+        "scenario": scenario.as_dict(),
+        "pilot": msgspec.to_builtins(pilot if earlier else planned),
+    }
+    return _announced(replace(benchmark, scenario=scenario))
 
 
 def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
     """Print the plan of a sweep and how long it will take; start nothing."""
     scenario = resolve(request, fresh_seed=fresh_seed)
     check_machine(scenario)
+    pilot = planned_pilot(request, scenario)
     if is_json:
         values = {
             "scenario": scenario.as_dict(),
@@ -133,15 +173,16 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
             ],
             "expected_duration_s": round(expected_duration_s(scenario), 1),
             "undecidable": foreseen(scenario),
+            "pilot": msgspec.to_builtins(pilot),
         }
         values = renamed.with_old_names(values, renamed.PLAN_SINCE)
         print_json(f"{json.dumps(values, indent=2)}\n")
     else:
-        _print_plan(scenario)
+        _print_plan(scenario, pilot)
     return 0
 
 
-def _print_plan(scenario: Scenario) -> None:
+def _print_plan(scenario: Scenario, pilot: Pilot | None) -> None:
     stdout = make_console()
     load = (
         f"{exact(scenario.rate_per_s)} requests/s (open loop)"
@@ -171,6 +212,8 @@ def _print_plan(scenario: Scenario) -> None:
             f"{in_gib(records_bytes(scenario))} of memory across all nodes.",
             soft_wrap=True,
         )
+    if pilot:
+        stdout.print(forecast(scenario, pilot), soft_wrap=True)
     stdout.print(announcement(count(len(plan(scenario)), "trial"), expected_duration_s(scenario)))
     for sentence in foreseen(scenario):
         stdout.print(sentence, soft_wrap=True, markup=False)
@@ -204,6 +247,9 @@ def open_run(path: Path) -> Benchmark:
         manifests.check_resumable(path, values["machine"])
     except (UnreadableRunError, msgspec.ValidationError, LookupError, TypeError, ValueError) as why:
         raise UsageError(f"{path} cannot be resumed: {why}") from why
+    if scenario.custom is not None:
+        check_unchanged(scenario.custom)
+        check_generator(scenario)
     run = ActiveRun.reopen(path)
     cores = check_machine(scenario, forks=request.worker_options is None)
     rows = stored.rows[:-1] if _is_last_distorted(stored) else stored.rows

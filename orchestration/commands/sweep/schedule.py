@@ -12,7 +12,7 @@ trials until one is fast would bias the results in its favor.
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import Counter, deque
 from dataclasses import replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
@@ -26,8 +26,11 @@ from orchestration.config.scenario import (
     expected_trial_s,
     plan,
 )
+from orchestration.errors import QuorumeterError
+from orchestration.runner.pilot import run_pilot
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
+from orchestration.text import series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -40,6 +43,7 @@ MOST_REPEATS: Final = 2
 REPEATED_SHARE: Final = 0.2
 """The most repeats, as a fraction of the planned trials. If more trials are distorted, the machine
 is unsuitable for the measurement, and the report should say so."""
+NAMED_ERRORS: Final = 3
 
 
 def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial]) -> float:
@@ -53,7 +57,10 @@ def expected_measuring_s(scenario: Scenario, done: Collection[PlannedTrial]) -> 
 
 
 def in_plan_order(measurement: Measurement) -> None:
-    """Measure all missing trials of the plan, after a burn-in on each cluster."""
+    """Measure all missing trials of the plan, after the pilot or a burn-in on each cluster."""
+    warming: Iterable[PlannedTrial] = burn_ins(measurement.scenario)
+    if (pilot := measurement.pilot) and pilot.rate_per_s is None:
+        warming = run_pilot(measurement, pilot)
     scenario = measurement.scenario
     trials = plan(scenario)
     missing = [trial for trial in trials if trial not in measurement.done]
@@ -62,12 +69,31 @@ def in_plan_order(measurement: Measurement) -> None:
     most_repeats = 0 if scenario.is_quick else math.ceil(REPEATED_SHARE * len(trials))
     expected_s = expected_measuring_s(scenario, measurement.done)
     with measurement.progress.running(len(trials), expected_s, done=len(measurement.done)):
-        for trial in burn_ins(scenario):
+        for trial in warming:
             if scenario.cluster_of(trial) in in_use:
-                measurement.set_aside(trial, measurement.run(trial))
+                row = measurement.run(trial)
+                measurement.set_aside(trial, row)
                 measurement.check_leader()
+                _check_workload_runs(scenario, msgspec.convert(row, TrialRow))
         for _, block in groupby(missing, key=lambda trial: trial.block):
             _measure_block(measurement, block, most_repeats)
+
+
+def _check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
+    """End the run if a user's workload fails completely, because every trial would be invalid."""
+    if scenario.custom is None or burn_in.cause.code != Code.NO_SUCCESS:
+        return
+    name = scenario.custom.name
+    if errors := Counter(burn_in.errors).most_common(NAMED_ERRORS):
+        causes = series(f"{code} ({times:,})" for code, times in errors)
+        raise QuorumeterError(
+            f"The run was stopped, because every request of {name} failed in the burn-in trial: "
+            f"{causes}. Check the workload, and that the server to which it connects is running."
+        )
+    raise QuorumeterError(
+        f"The run was stopped, because {name} completed no request in the measured time of the "
+        "burn-in trial. Check that its tasks send requests, or pass a longer --duration."
+    )
 
 
 def _measure_block(

@@ -2,7 +2,6 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import ClassVar, NamedTuple
 
@@ -12,19 +11,17 @@ from orchestration.engines.capabilities import positions_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine
-from orchestration.engines.polling import wait_until
 from orchestration.engines.replica_check import (
     SETTLE_TIMEOUT_S,
     Parity,
     ReplicaParity,
-    behind,
+    compare_positions,
     nothing_compared,
 )
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import (
     ClusterInfo,
     ClusterStatus,
-    FollowerPosition,
     Positions,
     Quorum,
 )
@@ -195,9 +192,10 @@ class AttachedCluster(BaseCluster):
         """
         quorum = self.quorum()
         self.examine()
+        writes = "It also creates" if self.context.changes_other_data else "It writes only to"
         load = (
-            f"This run sends load to {self.leader_url}. It writes only to {self.place}, which "
-            "it removes afterward."
+            f"This run sends load to {self.leader_url}. {writes} {self.place}, which it removes "
+            "afterward."
         )
         parts = [load, *self._describe_replicas(quorum), *self.caveats(), self._changes(quorum)]
         return " ".join(filter(None, parts))
@@ -295,22 +293,19 @@ class AttachedCluster(BaseCluster):
 
     def compare(self, say: Callable[[str], None] = lambda _: None) -> Parity:
         """Compare the followers' contents if their URLs are known, else their positions."""
+        if not self.location.follower_urls:
+            # With a time limit: in a busy deployment, followers may catch up for hours.
+            hint = "pass its URL with --follower to compare its data"
+            return compare_positions(self, timeout_s=SETTLE_TIMEOUT_S, hint=hint)
         try:
             # Other clients keep writing, so followers only have to reach the current position.
             wanted = self._positions().leader
-            if self.location.follower_urls:
-                parity = super().compare(say)
-                positions = [follower.position for follower in self._positions().followers]
-                is_late = any(position is None or position < wanted for position in positions)
-                return Parity.of(map(_as_late, parity.replicas)) if is_late else parity
-            # With a time limit: in a busy deployment, followers may catch up for hours.
-            with suppress(ClusterError):
-                wait_until(lambda: not behind(positions_of(self), wanted), "", SETTLE_TIMEOUT_S)
-            return Parity.of(
-                _by_position(follower, wanted) for follower in self._positions().followers
-            )
+            parity = super().compare(say)
+            positions = [follower.position for follower in self._positions().followers]
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
+        is_late = any(position is None or position < wanted for position in positions)
+        return Parity.of(map(_as_late, parity.replicas)) if is_late else parity
 
     def _positions(self) -> Positions:
         return positions_of(self) or Positions(0, ())
@@ -363,12 +358,3 @@ def _as_late(replica: ReplicaParity) -> ReplicaParity:
     return ReplicaParity(
         replica.url, "error", detail=f"{replica.detail}, possibly because a follower is lagging"
     )
-
-
-def _by_position(follower: FollowerPosition, leader: int) -> ReplicaParity:
-    if follower.position is None:
-        return ReplicaParity(follower.name, "error", detail="it is not connected to the leader")
-    if follower.position < leader:
-        return ReplicaParity(follower.name, "error", detail="it did not catch up with the leader")
-    detail = "only log positions were compared; pass its URL with --follower to compare its data"
-    return ReplicaParity(follower.name, "match", detail=detail)

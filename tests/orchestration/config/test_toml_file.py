@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from orchestration.analysis.links import same_links
+from orchestration.config.custom_workload import RESERVED_NAMES
 from orchestration.config.links import followers_of
 from orchestration.config.request import SweepRequest, to_scenario
 from orchestration.config.scenario_file import (
     MAX_FILE_BYTES,
-    RESERVED_NAMES,
     read_scenario,
     shipped_scenarios,
 )

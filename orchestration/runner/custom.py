@@ -1,0 +1,203 @@
+"""A user's own workload: reads and checks its files, and prepares the clusters for it."""
+
+import hashlib
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from pathlib import Path
+
+from orchestration.config.custom_workload import (
+    URL_VARIABLE,
+    CustomRequest,
+    CustomWorkload,
+    script_beside,
+    split_weight,
+)
+from orchestration.config.request import SweepRequest
+from orchestration.config.scenario import Scenario
+from orchestration.engines import registry
+from orchestration.engines.capabilities import RunsScripts
+from orchestration.engines.protocol import Cluster
+from orchestration.errors import UsageError
+from orchestration.system.network import HOST
+from orchestration.system.terminal import print_note, print_problem
+from orchestration.text import count, series
+from orchestration.trials import pgbench
+from orchestration.trials.inspection import inspect_locustfile
+from orchestration.trials.locust import check_arguments
+
+
+def read_workload(request: SweepRequest) -> CustomWorkload | None:
+    """Return the user's own workload, if the request has one. No cluster is contacted.
+
+    Raises:
+        UsageError: A file cannot be used, or an option does not fit the workload.
+    """
+    options = request.custom
+    options.check()
+    if not options.option:
+        return None
+    if options.init_file is not None:
+        _check_init(request)
+    if options.locustfile is None:
+        custom = _read_scripts(request)
+    else:
+        custom = _read_locustfile(options.locustfile, request)
+    custom = replace(custom, digest=_digest(custom.files))
+    if options.init_file is None:
+        return custom
+    init = str(options.init_file.absolute())
+    return replace(custom, init=init, init_digest=_digest([init]))
+
+
+def _check_init(request: SweepRequest) -> None:
+    if request.cluster.attach_url is not None:
+        raise UsageError(
+            "--init cannot be used with --attach, because Quorumeter does not create or replace "
+            "your tables in an existing cluster. Run the file yourself, and omit --init."
+        )
+    _require_sql("--init", request)
+
+
+def _require_sql(subject: str, request: SweepRequest) -> None:
+    engine = request.cluster.selected_engine
+    if not engine.has_sql:
+        names = [name for name, other in registry.all_engines().items() if other.has_sql]
+        raise UsageError(
+            f"{subject} requires a SQL database, which {engine.display_name} is not. Choose "
+            f"{series(names, 'or')} with --engine."
+        )
+
+
+def _read_scripts(request: SweepRequest) -> CustomWorkload:
+    if request.worker_options is not None:
+        raise UsageError(
+            "--workers and --expect-workers cannot be used with --pgbench, because they are "
+            "workers of Locust. Use --processes to set the number of pgbench's threads."
+        )
+    if request.load.get("arrivals") == "constant":
+        raise UsageError(
+            "--arrivals constant cannot be used with --pgbench, because pgbench always starts "
+            "transactions at random times (poisson). Omit --arrivals."
+        )
+    options = request.custom
+    scripts = tuple(script_beside(script, Path()) for script in options.pgbench)
+    return CustomWorkload(
+        kind="pgbench",
+        path=split_weight(scripts[0])[0],
+        scripts=scripts,
+        scale=options.scale,
+        arguments=options.pgbench_options or (),
+    )
+
+
+def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
+    options, arguments = request.custom, request.custom.locust_options or ()
+    check_arguments(arguments)
+    # A file may read the variable when it is imported, but a local cluster has no port yet.
+    scheme = next(iter(request.cluster.selected_engine.schemes), "http")
+    url = request.cluster.attach_url or f"{scheme}://{HOST}:0"
+    locustfile = inspect_locustfile(path, arguments, {URL_VARIABLE: url})
+    if locustfile.kind == "locust":
+        _check_target(path, request, has_host=locustfile.has_host)
+    else:
+        _refuse_host(path, options)
+    if locustfile.kind == "sql":
+        _require_sql(f"The SqlUser in {path}", request)
+    for note in locustfile.notes:
+        print_problem(note)
+    return CustomWorkload(
+        kind=locustfile.kind,
+        path=str(path.absolute()),
+        host=options.host or "",
+        arguments=arguments,
+    )
+
+
+def _check_target(path: Path, request: SweepRequest, *, has_host: bool) -> None:
+    """Refuse plain Locust users whose requests cannot reach the cluster whose k is varied."""
+    if request.cluster.attach_url is None and URL_VARIABLE.encode() not in path.read_bytes():
+        raise UsageError(
+            f"Without --attach, Quorumeter starts a new cluster, which the application behind "
+            f"{path} does not use, so k would have no effect. Pass --attach with the URL of the "
+            f"application's database. To use a new cluster, read {URL_VARIABLE} in the locustfile."
+        )
+    if request.custom.host is None and not has_host:
+        raise UsageError(
+            f"{path} does not say where to send its requests. Pass the address of your "
+            "application with --host."
+        )
+
+
+def _refuse_host(path: Path, options: CustomRequest) -> None:
+    if options.host is not None:
+        raise UsageError(
+            f"--host cannot be used with {path}, whose users connect directly to the cluster. "
+            "Omit --host. To measure an existing cluster, pass its URL with --attach."
+        )
+
+
+def _digest(paths: Iterable[str]) -> str:
+    """Return the SHA-256 of a file, or of the digests of several files; "" for none."""
+    digests = []
+    for path in paths:
+        try:
+            with Path(path).open("rb") as file:
+                digests.append(hashlib.file_digest(file, "sha256").hexdigest())
+        except OSError as problem:
+            raise UsageError(
+                f"Cannot read {path}: {problem.strerror}. Check the path."
+            ) from problem
+    joined = "".join(digests)
+    return hashlib.sha256(joined.encode()).hexdigest() if len(digests) > 1 else joined
+
+
+def check_unchanged(custom: CustomWorkload) -> None:
+    """Refuse to continue a run after the files of its workload have changed."""
+    init = (custom.init,) if custom.init else ()
+    for paths, digest in ((custom.files, custom.digest), (init, custom.init_digest)):
+        if _digest(paths) != digest:
+            raise UsageError(
+                f"{series(paths, 'or')} has changed since the run began, so further trials would "
+                "measure another workload. Restore the file and resume the run, or start a new run."
+            )
+
+
+def check_generator(scenario: Scenario) -> None:
+    """Refuse a workload that its load generator cannot run. No cluster is needed."""
+    if scenario.custom is not None and scenario.custom.kind == "pgbench":
+        pgbench.check(scenario)
+
+
+def announce(scenario: Scenario) -> None:
+    """Say how a file of plain Locust users was understood."""
+    custom = scenario.custom
+    if custom is not None and custom.kind == "locust":
+        print_note(
+            f"Running {count(scenario.users or 1, 'user')} of {custom.name} (set with --users) "
+            f"against {custom.host or 'the host in that file'}. They form a closed loop: each "
+            "waits for its response, so slower responses also mean fewer requests."
+        )
+
+
+def prepare(scenario: Scenario, secret: str, cluster: Cluster, say: Callable[[str], None]) -> None:
+    """Create the workload's tables on a started cluster, and try the workload before it counts.
+
+    Raises:
+        UsageError: A statement has failed; the message names its file and line.
+    """
+    custom = scenario.custom
+    if custom is None:
+        return
+    if custom.kind == "pgbench":
+        pgbench.create_tables(scenario, cluster, secret)
+    if custom.init:
+        if not isinstance(cluster, RunsScripts):
+            raise UsageError("This cluster cannot run SQL scripts. Omit --init.")
+        say(f"Running {Path(custom.init).name}.")
+        cluster.run_script(Path(custom.init))
+    if custom.kind == "pgbench":
+        pgbench.rehearse(scenario, cluster, secret)
+    elif custom.kind == "sql":
+        from orchestration.trials import sql  # LAZY
+
+        sql.rehearse(scenario, cluster, secret)
