@@ -113,7 +113,8 @@ _ELECTING = series(name for name, engine in ENGINES.items() if OWN_RULE in engin
                 "--rate",
                 "rate_per_s",
                 type=options.RATE,
-                help="Operations per second, summed over all clients. Default: 1000.",
+                help="Operations per second, summed over all clients. Default: 1000, or less if a "
+                "pilot finds that too high.",
             ),
             Option(
                 "--resume",
@@ -177,6 +178,7 @@ def chaos(
     there were too few faults to tell.
     """
     from orchestration.commands.chaos import command as chaos_command
+    from orchestration.commands.chaos.pilot import planned_pilot
     from orchestration.commands.chaos.plan import ChaosRequest, notes_on_defaults
     from orchestration.system.terminal import print_note
 
@@ -204,12 +206,14 @@ def chaos(
     plan = chaos_command.plan_of(request, fresh_seed=fresh_seed)
     if not is_quiet and (notes := notes_on_defaults(cluster, plan)):
         print_note(" ".join(notes))
+    pilot = planned_pilot(request, plan)
     if is_dry_run:
-        return chaos_command.dry_run(plan, is_json=is_json)
+        return chaos_command.dry_run(plan, is_json=is_json, pilot=pilot)
     return chaos_command.chaos(
         plan,
         out or DEFAULT_OUT,
         label=label,
+        pilot=pilot,
         is_confirmed=cluster.is_confirmed,
         is_quiet=is_quiet,
         is_json=is_json,

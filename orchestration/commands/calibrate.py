@@ -35,6 +35,7 @@ from orchestration.findings.threshold_results import foreseen
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import write_index
 from orchestration.runner.output import print_plan
+from orchestration.runner.pilot import forecast, planned_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, read_run
@@ -106,6 +107,8 @@ def dry_run(calibration: Calibration, *, is_json: bool) -> int:
         f"{exact(scenario.duration_s or 0)} s per k. The calibration will take about "
         f"{format_duration(total_s)}."
     )
+    if pilot := planned_pilot(calibration.request, scenario):
+        text = f"{text} {forecast(scenario, pilot)}"
     return print_plan(content, text, is_json=is_json)
 
 

@@ -35,6 +35,7 @@ from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import INDEX
 from orchestration.runner.outcome import worst
 from orchestration.runner.output import OutputOptions, print_plan, report_page
+from orchestration.runner.pilot import forecast, planned_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import SignalGuard
@@ -116,6 +117,9 @@ def dry_run(options: EnginesOptions, *, is_json: bool) -> int:
     }
     parts = series(f"{format_duration(time_s)} for {name}" for name, time_s in times_s.items())
     text = f"The comparison will take about {format_duration(total_s)}: {parts}."
+    for scenario in [*scenarios.values()][:1]:  # all have the same load
+        if pilot := planned_pilot(options.request, scenario):
+            text = f"{text} {forecast(scenario, pilot)}"
     return print_plan(plan, text, is_json=is_json)
 
 

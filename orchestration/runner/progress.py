@@ -17,7 +17,7 @@ from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
-from orchestration.text import ABSENT, count, fixed, ms
+from orchestration.text import ABSENT, count, exact, fixed, ms
 
 REFRESH_PER_S = 4
 # The planned pace weighs as much as this many finished steps, so that one slow first step does not
@@ -205,6 +205,8 @@ def describe_trial(trial: PlannedTrial, row: Mapping[str, Any]) -> str:
 
 
 def _block(trial: PlannedTrial) -> str:
+    if trial.pilot_step:
+        return f"pilot at {exact(trial.rate_per_s or 0)}/s"
     return "burn-in" if trial.attempt == BURN_IN else f"block {trial.block + 1}"
 
 

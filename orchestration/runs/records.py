@@ -16,19 +16,20 @@ from msgspec.structs import force_setattr, replace
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat import manifests, renamed
 from orchestration.compat import reasons as old_reasons
-from orchestration.config.thresholds import ALL
+from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import decode_histogram
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
+from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
 
 # From best to worst: a configuration has the status of its worst trial.
 TrialStatus = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
 WRITE = "write"
-OPERATIONS = (WRITE, "read", "scan", "read_modify_write", "delete", ALL)
+OPERATIONS = (WRITE, "read", "scan", "read_modify_write", "delete", ALL_REQUESTS)
 
 
 class UnreadableRunError(UsageError):
@@ -138,6 +139,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     achieved_rate: float | None = None
     generator_cpu_share: float | None = None
     generator_lag_ms: float | None = None
+    contention_share: float | None = None
     response_ms: TrialLatency = TrialLatency()
     service_ms: TrialLatency = TrialLatency()
     send_delay_ms: TrialLatency = TrialLatency()
@@ -160,7 +162,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         if not 0 <= self.k <= self.followers:
             msg = f"k={self.k} is not between 0 and the number of followers ({self.followers})"
             raise ValueError(msg)
-        if self.operation not in OPERATIONS:
+        if self.operation not in OPERATIONS and not self.is_custom:
             msg = f"the operation {self.operation!r} is unknown"
             raise ValueError(msg)
         if self.delay_ms is not None and not 0 <= self.delay_ms[0] <= self.delay_ms[1]:
@@ -180,6 +182,16 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         return Reason(Code.OTHER, {"text": self.reason}) if self.reason else Reason(Code.UNRECORDED)
 
     @property
+    def is_custom(self) -> bool:
+        """Whether the workload is a user's, whose `operations` are named by that user."""
+        return self.workload == "custom"
+
+    @property
+    def other_operations(self) -> list[str]:
+        """The operations besides the headline; for a custom workload, the names of its requests."""
+        return [name for name in self.operations if name != self.operation]
+
+    @property
     def headline_ok(self) -> int:
         """Successes of the `operation` after warm-up."""
         counts = self.operations.get(self.operation)
@@ -195,6 +207,7 @@ class Settings(msgspec.Struct, frozen=True):
     acks: list[str] = []
     quorums: list[int] = []
     settings: list[str] = []
+    custom: CustomWorkload | None = None
 
 
 class RunHeader(msgspec.Struct, kw_only=True):
@@ -245,6 +258,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     finished_at: str | None = None
     status: str = "complete"
     planned_trials: int | None = None
+    pilot: Pilot | None = None
 
     def __post_init__(self) -> None:
         msgspec.convert(self.scenario, Settings)
@@ -257,6 +271,10 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
                 ack=self.ack,
             )
             force_setattr(self, "clusters", clusters)
+
+    @property
+    def custom(self) -> CustomWorkload | None:
+        return msgspec.convert(self.scenario, Settings).custom
 
     @property
     def cluster(self) -> ClusterSpec:

@@ -14,6 +14,7 @@ import numpy as np
 from msgspec.structs import asdict, replace
 
 from orchestration.commands.chaos.clients import Clients
+from orchestration.commands.chaos.pilot import measure_cpu_share
 from orchestration.commands.chaos.plan import CLIENTS
 from orchestration.commands.chaos.results import (
     HISTORIES,
@@ -121,6 +122,7 @@ class Campaign:
             say=print_problem,
         )
         self._secret = secret
+        self._rate_per_s = plan.rate_per_s
         self._stack = ExitStack()
         self._current_fault: tuple[Fault, Node] | None = None
         self._lagging: list[Node] = []
@@ -138,6 +140,23 @@ class Campaign:
             self._clients = tuple(self._start_clients(group, stack) for group in "ab")
             self._stack = stack.pop_all()
         return self
+
+    def set_rate(self, rate_per_s: float) -> None:
+        """Replace the clients before the first fault; their operations so far do not count."""
+        if rate_per_s == self._rate_per_s:
+            return
+        for clients in self._clients:
+            clients.kill()
+        # The new history must not read what the discarded one wrote.
+        self._rate_per_s, self._tag = rate_per_s, f"{secrets.token_hex(4)}-"
+        self._clients = tuple(self._start_clients(group, self._stack) for group in "ab")
+
+    def cpu_share_at(self, rate_per_s: float) -> float:
+        """Return the fraction of this machine's cores that the run uses at a rate."""
+        self.set_rate(rate_per_s)
+        self._clients[0].await_write(HEALTHY_LIMIT_S)
+        nodes = self._cluster.nodes
+        return measure_cpu_share([server.pid for node in nodes if (server := node.server)])
 
     def _start_clients(self, group: str, stack: ExitStack) -> Clients:
         with self._cluster_run.guard.held():
@@ -233,7 +252,7 @@ class Campaign:
         if plan.followers_left(fault) < self._cluster_run.k:
             engine = plan.engine
             # At a low rate, the next write is not due at once.
-            limit_s = BLOCKED_AFTER_S + CLIENTS / plan.rate_per_s
+            limit_s = BLOCKED_AFTER_S + CLIENTS / self._rate_per_s
             if engine.fallback_s is not None:
                 limit_s += engine.fallback_s + engine.election_s
         return self._clients[0].await_write(limit_s) is not None
@@ -403,7 +422,7 @@ class Campaign:
             write_quorum=cluster_run.k if engine.quorum_is_of == "client" else None,
             group=group,
             clients=CLIENTS // 2,
-            rate_per_s=plan.rate_per_s / 2,
+            rate_per_s=self._rate_per_s / 2,
             keys=KEYS,
             seed=plan.seed + cluster_run.part,
             is_linearizable=is_linearizability_guaranteed(plan, cluster_run.k),

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.commands.chaos.campaign import Campaign, ClusterRun, judge_part
+from orchestration.commands.chaos.pilot import choose_rate, forecast
 from orchestration.commands.chaos.plan import (
     LEAST_RATE_PER_S,
     Membership,
@@ -38,6 +39,7 @@ from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.output import OutputOptions
 from orchestration.runner.progress import Progress, announcement, make_progress
 from orchestration.runs.folder import CHAOS, RunFolder, to_json
+from orchestration.runs.pilot import Pilot
 from orchestration.system import processes
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.terminal import make_console, print_json, print_problem
@@ -133,13 +135,14 @@ def _duration(plan: ChaosPlan) -> str:
     return announcement(count(plan.kills * len(plan.quorums), "fault"), plan.expected_s)
 
 
-def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
+def dry_run(plan: ChaosPlan, *, is_json: bool, pilot: Pilot | None = None) -> int:
     """Print what would be done and how long it takes; start nothing."""
     if is_json:
         values = {
             "plan": plan.as_dict(),
             "clusters": [plan.cluster],
             "expected_duration_s": round(plan.expected_s),
+            "pilot": pilot,
         }
         print_json(to_json(values).decode())
         return 0
@@ -151,6 +154,7 @@ def dry_run(plan: ChaosPlan, *, is_json: bool) -> int:
         f"Write quorums: {series(f'k={k}' for k in plan.quorums)}.",
         f"Faults: {plan.kills:,} per write quorum ({faults}), each injected {moment}.",
         *[f"Failover: {promotion_rule(plan)}."] * bool(plan.leader_faults),
+        *([forecast(pilot)] if pilot and pilot.rate_per_s is None else []),
         f"Seed: {plan.seed}.",
         _duration(plan),
     ]
@@ -163,6 +167,7 @@ def chaos(
     out: Path,
     *,
     label: str = "",
+    pilot: Pilot | None = None,
     is_confirmed: bool,
     is_quiet: bool,
     is_json: bool,
@@ -170,7 +175,7 @@ def chaos(
     """Carry out a plan, write its report in any case, and return the exit code."""
     _check_engine(plan)
     _confirm(plan, is_confirmed=is_confirmed)
-    run = create_run(out, plan, label=label)
+    run = create_run(out, plan, label=label, pilot=pilot)
     return _run_and_report(run, plan, OutputOptions(is_quiet=is_quiet, is_json=is_json))
 
 
@@ -179,10 +184,17 @@ def _check_engine(plan: ChaosPlan) -> None:
         raise ClusterError(why_not)
 
 
-def create_run(out: Path | RunFolder, plan: ChaosPlan, *, label: str = "") -> ActiveRun:
+def _forecasts_ms(plan: ChaosPlan) -> dict[int, float]:
+    return {k: ms for k in plan.quorums if (ms := plan.forecast_ms(k)) is not None}
+
+
+def create_run(
+    out: Path | RunFolder, plan: ChaosPlan, *, label: str = "", pilot: Pilot | None = None
+) -> ActiveRun:
     """Return a new chaos run; ``out`` is as for `ActiveRun.create`."""
-    forecast_ms = {k: ms for k in plan.quorums if (ms := plan.forecast_ms(k)) is not None}
-    details = ChaosManifest(run="", plan=plan, ack=plan.cluster.ack, forecast_ms=forecast_ms)
+    details = ChaosManifest(
+        run="", plan=plan, ack=plan.cluster.ack, forecast_ms=_forecasts_ms(plan), pilot=pilot
+    )
     return ActiveRun.create(
         out, run_type=CHAOS, clusters=details.clusters, details=details.as_dict(), label=label
     )
@@ -198,11 +210,12 @@ def resume(
     is_json: bool,
 ) -> int:
     """Add more faults to a run; its report then covers all of them."""
-    plan = read(folder.resolve()).manifest.plan
+    manifest = read(folder.resolve()).manifest
+    plan = manifest.plan
     if kills is not None:
         plan = replace(plan, kills=kills)
     if is_dry_run:
-        return dry_run(plan, is_json=is_json)
+        return dry_run(plan, is_json=is_json, pilot=manifest.pilot)
     run = ActiveRun.reopen(folder)
     _check_engine(plan)
     _confirm(plan, is_confirmed=is_confirmed)
@@ -233,10 +246,40 @@ def run_plan(run: ActiveRun, plan: ChaosPlan, guard: SignalGuard, *, is_quiet: b
             progress.running(plan.kills * len(plan.quorums), expected_s=plan.expected_s),
         ):
             for part, (k, kills) in enumerate(plan.clusters(), first_part):
-                cluster_run = ClusterRun(plan, run.folder, part, k, guard)
+                cluster_run = ClusterRun(_at_chosen_rate(plan, run), run.folder, part, k, guard)
                 _run_on_cluster(cluster_run, plan.planned_faults(k, part, kills), run, progress)
 
     return run.execute(inject_all, held=guard.held)
+
+
+def _pilot_of(run: ActiveRun) -> Pilot | None:
+    stored = run.manifest.get("pilot")
+    return msgspec.convert(stored, Pilot) if stored else None
+
+
+def _at_chosen_rate(plan: ChaosPlan, run: ActiveRun) -> ChaosPlan:
+    pilot = _pilot_of(run)
+    return replace(plan, rate_per_s=pilot.rate_per_s) if pilot and pilot.rate_per_s else plan
+
+
+def _run_pilot(campaign: Campaign, plan: ChaosPlan, run: ActiveRun, progress: Progress) -> None:
+    """Choose and record the rate, if that has not been done yet.
+
+    The first cluster has the smallest k, at which the clients send the most operations.
+    """
+    pilot = _pilot_of(run)
+    if pilot is None or pilot.rate_per_s is not None:
+        return
+    progress.show("choosing the rate")
+    choice = choose_rate(pilot.default_rate_per_s, campaign.cpu_share_at)
+    campaign.set_rate(choice.rate_per_s)
+    pilot = msgspec.structs.replace(pilot, **choice._asdict())
+    plan = replace(plan, rate_per_s=choice.rate_per_s)
+    run.record(
+        pilot=pilot, plan=run.manifest["plan"] | plan.as_dict(), forecast_ms=_forecasts_ms(plan)
+    )
+    if sentence := pilot.describe():
+        progress.say(sentence, is_result=True)
 
 
 def _run_on_cluster(
@@ -254,6 +297,7 @@ def _run_on_cluster(
     try:
         progress.show(f"k={cluster_run.k}: starting the cluster")
         with Campaign(cluster_run) as campaign:
+            _run_pilot(campaign, cluster_run.plan, run, progress)
             histories = campaign.histories
             try:
                 for planned in planned_faults:

@@ -149,6 +149,8 @@ def _missing(plan: ChaosPlan, summary: ChaosSummary) -> str | None:
 
 def _notes(run: ChaosRun, summary: ChaosSummary) -> Iterator[str]:
     plan, engine = run.manifest.plan, run.manifest.plan.engine
+    if run.manifest.pilot and (sentence := run.manifest.pilot.describe()):
+        yield sentence
     for outcome in summary.goods:
         at_k = f"At k={outcome.k}"
         # If faults caused data loss, that is the first reason, and the headline already has it.

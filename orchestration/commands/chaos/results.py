@@ -27,6 +27,7 @@ from orchestration.histories.register import check_register
 from orchestration.histories.sessions import behind, lost_write
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.runs.folder import CHAOS
+from orchestration.runs.pilot import Pilot
 from orchestration.runs.records import RunHeader, read_manifest
 from orchestration.text import ABSENT, count, exact, fixed, plural, series
 
@@ -133,6 +134,7 @@ class ChaosManifest(RunHeader, kw_only=True):
     ack: str = ""
     engine_version: str = ""
     forecast_ms: dict[int, float] = msgspec.field(default_factory=dict)
+    pilot: Pilot | None = None
 
     @property
     def cluster(self) -> ClusterSpec:

@@ -60,7 +60,8 @@ def in_plan_order(measurement: Measurement) -> None:
     """Measure all missing trials of the plan, after the pilot or a burn-in on each cluster."""
     warming: Iterable[PlannedTrial] = burn_ins(measurement.scenario)
     if (pilot := measurement.pilot) and pilot.rate_per_s is None:
-        warming = run_pilot(measurement, pilot)
+        with measurement.progress.running(len(plan(measurement.scenario))):
+            warming = run_pilot(measurement, pilot)
     scenario = measurement.scenario
     trials = plan(scenario)
     missing = [trial for trial in trials if trial not in measurement.done]

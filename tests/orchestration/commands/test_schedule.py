@@ -39,6 +39,7 @@ class Measured:
     def __init__(self, scenario, outcome):
         self.scenario = scenario
         self.progress = MagicMock()
+        self.pilot = None
         self.done: frozenset[PlannedTrial] = frozenset()
         self.repeats: Counter[PlannedTrial] = Counter()
         self.run_trials: list[PlannedTrial] = []

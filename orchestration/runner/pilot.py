@@ -1,0 +1,164 @@
+"""The pilot of a sweep: short trials that find a rate with valid results, if the user gave none."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from orchestration.analysis.pilot import LIMIT, Step, decide
+from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.config.goal import requests_needed
+from orchestration.config.request import DEFAULT_DURATION_S
+from orchestration.config.scenario import BURN_IN, burn_ins, plan
+from orchestration.runs.pilot import Pilot
+from orchestration.runs.reasons import Code
+from orchestration.runs.records import TrialRow
+from orchestration.text import exact, series
+from orchestration.trials.audit import FOREIGN_SHARE, generator_share
+
+if TYPE_CHECKING:
+    from orchestration.config.request import SweepRequest
+    from orchestration.config.scenario import PlannedTrial, Scenario
+    from orchestration.runner.measurement import Measurement
+
+LOWER_RATES_PER_S: Final = (130.0, 60.0, 25.0, 10.0)
+LONGEST_TRIAL_S: Final = 10.0
+# The status of a shorter trial is too noisy to choose a rate by.
+SHORTEST_TRIAL_S: Final = 2.0
+PILOT_REQUESTS: Final = 100
+LONGEST_PILOT_TRIAL_S: Final = 5.0
+# Below this use of the cores, scheduling lag is not due to the load, and a lower rate keeps it.
+IDLE_SHARE: Final = 0.3
+_OVERLOADS: Final = frozenset(
+    {Code.NO_SUCCESS, Code.MANY_ERRORS, Code.REPLICAS_UNCHECKED, Code.GENERATOR_CPU}
+)
+
+
+def planned_pilot(request: SweepRequest, scenario: Scenario) -> Pilot | None:
+    """Return the pilot that a sweep begins with; None if its rate is fixed."""
+    if request.rate_per_s is not None or scenario.rate_per_s is None:
+        return None
+    # A lower rate could make a cluster that has become slower meet its thresholds.
+    if scenario.thresholds or scenario.total_requests:
+        return None
+    if (scenario.duration_s or 0.0) < SHORTEST_TRIAL_S:
+        return None
+    pilot = Pilot(default_rate_per_s=scenario.rate_per_s, may_lengthen=request.duration_s is None)
+    return pilot if len(rates_of(scenario, pilot)) > 1 else None
+
+
+def rates_of(scenario: Scenario, pilot: Pilot) -> list[float]:
+    """Return the scenario's rate, and the lower ones at which a trial still has a median."""
+    highest = scenario.rate_per_s or pilot.default_rate_per_s
+    longest_s = LONGEST_TRIAL_S if pilot.may_lengthen else scenario.duration_s or 0.0
+    lowest = _requests_for(scenario, "p50") / longest_s
+    return [highest, *(rate for rate in LOWER_RATES_PER_S if lowest <= rate < highest)]
+
+
+def forecast(scenario: Scenario, pilot: Pilot) -> str:
+    """Return the sentence with which a dry run announces the pilot."""
+    lowest = exact(rates_of(scenario, pilot)[-1])
+    longer = f", and lengthen trials to at most {exact(LONGEST_TRIAL_S)} s" * pilot.may_lengthen
+    return (
+        f"If this machine or the cluster cannot sustain {exact(pilot.default_rate_per_s)} "
+        f"requests/s, a pilot will lower the rate to no less than {lowest}/s{longer}. Pass --rate "
+        "to prevent that."
+    )
+
+
+def at_rate(scenario: Scenario, pilot: Pilot) -> Scenario:
+    """Return the scenario with the pilot's rate, and with trials as long as that rate requires."""
+    if pilot.rate_per_s is None or not pilot.is_lowered:
+        return scenario
+    scenario = replace(scenario, rate_per_s=pilot.rate_per_s)
+    if not pilot.may_lengthen:
+        return scenario
+    needed_s = (_requests_for(scenario, name) / pilot.rate_per_s for name in ("p99", "p95"))
+    duration_s = next((s for s in needed_s if s <= LONGEST_TRIAL_S), LONGEST_TRIAL_S)
+    return replace(scenario, duration_s=max(float(math.ceil(duration_s)), DEFAULT_DURATION_S))
+
+
+def _requests_for(scenario: Scenario, percentile: str) -> float:
+    share = scenario.shares[scenario.headline]
+    # The first or the last request of a schedule may fall outside the measured period.
+    return requests_needed(SAMPLES_NEEDED[percentile], share, scenario.arrivals) + 1
+
+
+def probes_of(scenario: Scenario) -> list[PlannedTrial]:
+    """Return the largest k of each cluster, and then the smallest k of each.
+
+    Throughput is lowest at the largest k. At the smallest k latency is lowest, so that CPU
+    contention and scheduling lag distort it most.
+    """
+    by_k = sorted(plan(scenario), key=lambda trial: (trial.k, trial.block))
+    smallest = {scenario.cluster_of(trial): trial for trial in reversed(by_k)}
+    largest = {scenario.cluster_of(trial): trial for trial in by_k}
+    # All k of a quick sweep have the same load.
+    trials = [*({} if scenario.is_quick else largest).values(), *smallest.values()]
+    distinct: dict[tuple[int, str], PlannedTrial] = {}
+    for trial in trials:
+        distinct.setdefault((trial.k, trial.ack), replace(trial, attempt=BURN_IN))
+    return [*distinct.values()]
+
+
+def strain_of(row: TrialRow) -> float:
+    """Return how near a trial came to having no valid median because of its rate; see `decide`."""
+    if row.stamp == "saturated" or row.cause.code in _OVERLOADS:
+        return math.inf
+    if row.stamp == "invalid":
+        return 0.0  # such as replicas that differ: the sweep will report it
+    strain = (row.contention_share or 0.0) / FOREIGN_SHARE
+    if row.machine.busy is not None and row.machine.busy < IDLE_SHARE:
+        return strain
+    strain = max(strain, generator_share([row], "p50") / FOREIGN_SHARE)
+    return max(strain, 2 * LIMIT) if row.cause.code == Code.SEND_LAG else strain
+
+
+def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
+    """Choose and record the rate, and return the burn-ins that the pilot has not replaced."""
+    scenario = measurement.scenario
+    rates, probes = rates_of(scenario, pilot), probes_of(scenario)
+    cold = {scenario.cluster_of(trial): trial for trial in burn_ins(scenario)}
+    strains: list[float] = []
+    while isinstance(step := decide(rates, len(probes), strains), Step):
+        trial = probes[step.probe]
+        is_burn_in = cold.pop(scenario.cluster_of(trial), None) is not None
+        short_s = min(
+            max(PILOT_REQUESTS / step.rate_per_s, SHORTEST_TRIAL_S), LONGEST_PILOT_TRIAL_S
+        )
+        trial = replace(
+            trial,
+            rate_per_s=step.rate_per_s,
+            duration_s=None if is_burn_in else short_s,
+            pilot_step=len(strains) + 1,
+        )
+        row = measurement.run(trial)
+        measurement.set_aside(trial, row)
+        measurement.check_leader()
+        strains.append(strain_of(msgspec.convert(row, TrialRow)))
+    pilot = msgspec.structs.replace(
+        pilot, rate_per_s=step.rate_per_s, is_sustained=step.is_sustained
+    )
+    measurement.adopt(at_rate(scenario, pilot), pilot)
+    measurement.progress.say(describe_choice(measurement.scenario, pilot), is_result=True)
+    return [*cold.values()]
+
+
+def describe_choice(scenario: Scenario, pilot: Pilot) -> str:
+    """Return what the pilot chose, and which percentiles that costs."""
+    if not pilot.is_lowered:
+        kept = f"The pilot confirmed the default rate of {exact(pilot.default_rate_per_s)}/s."
+        return pilot.describe() or kept
+    rate_per_s, duration_s = scenario.rate_per_s or 0.0, scenario.duration_s or 0.0
+    needed_s = {name: _requests_for(scenario, name) / rate_per_s for name in ("p95", "p99")}
+    missing = [name for name, seconds in needed_s.items() if seconds > duration_s]
+    length = f"Each trial measures for {exact(duration_s)} s"
+    if missing:
+        length += (
+            f", which is too short for {series(missing)}. To measure p99 too, pass "
+            f"--rate {exact(rate_per_s)} --duration {math.ceil(needed_s['p99'])}s"
+        )
+    return f"{pilot.describe()} {length}."
