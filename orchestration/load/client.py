@@ -293,6 +293,10 @@ class Client(ABC):
     def batches(self, values: Mapping[str, str]) -> Iterable[Any]:
         """The operations that write all values, by key."""
 
+    def requests_in(self, ended: list[Exchange]) -> list[Exchange]:
+        """What to record for these ended exchanges; a client may split them into other requests."""
+        return ended
+
     def lead(self, target: str) -> bool:  # noqa: ARG002 - optional
         """Sends all further requests to this leader; false if it was the leader already."""
         return False
@@ -410,7 +414,7 @@ class OtherGreenlets:
     def __init__(self, turn_ns: int = TURN_NS) -> None:
         hub: Any = get_hub()
         self._wait, self._moment = hub.wait, hub.loop.timer(0.0)
-        self._turn_ns = turn_ns
+        self.turn_ns = turn_ns
         self.next_turn_ns = 0
         self.late = LatencyCounts()  # how late they ran
         self.fds: tuple[int, ...] = ()  # readable when there is an event for them
@@ -423,7 +427,7 @@ class OtherGreenlets:
         if self.next_turn_ns:
             self.late.add(max(now_ns() - self.next_turn_ns, 0))
         self._wait(self._moment)
-        self.next_turn_ns = now_ns() + self._turn_ns
+        self.next_turn_ns = now_ns() + self.turn_ns
 
     def close(self) -> None:
         self._moment.close()

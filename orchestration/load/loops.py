@@ -376,7 +376,7 @@ class OpenLoop:
         finished = self._client.finished
         self._judge(len(finished))
         self._clients.learn(finished)
-        self._recorder.take(finished)
+        self._recorder.take(self._client.requests_in(finished))
         finished.clear()
         self._judged = 0
 
@@ -463,7 +463,7 @@ class ClosedLoop:
                     exchange.user.last_end_ns = exchange.end_ns
                     self._send(exchange.user)
             finally:  # also if the scenario fails
-                self._recorder.take(ended)
+                self._recorder.take(client.requests_in(ended))
 
     def _send(self, user: User) -> None:
         if user.is_leaving or self.is_done:

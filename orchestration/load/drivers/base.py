@@ -3,7 +3,7 @@
 Each engine's module in this folder has a class `CLIENT`, of one of two kinds. A `WireProtocol` only
 turns operations into bytes and bytes into outcomes; the load generator sends and receives them, for
 all connections in one loop. A `Driver` wraps a client library and blocks until it has a response,
-which costs the load generator more CPU time.
+which costs the load generator more CPU time, unless it is a `PollableDriver`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections import deque
 from contextlib import suppress
 from importlib import import_module
 from queue import Empty, LifoQueue
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Protocol, TypeVar
 from urllib.parse import urlsplit
 
 import httptools
@@ -410,7 +410,10 @@ class PooledDriver(Driver, Generic[C]):
             )
 
     def ask(self, operation: Any) -> Any:
-        connection = self._take()
+        return self.ask_on(self._take(), operation)
+
+    def ask_on(self, connection: C, operation: Any) -> Any:
+        """As `ask`, on a connection that was taken from the pool; gives the connection back."""
         try:
             outcome = self._carry_out(connection, operation)
         except BaseException:
@@ -447,3 +450,68 @@ class PooledDriver(Driver, Generic[C]):
     def _drop(self, connection: C) -> None:
         self._open.discard(connection)
         self._disconnect(connection)
+
+
+PENDING: Final = object()
+"""Stands for the outcome of an operation whose response is incomplete."""
+# A value of this many characters fits into an empty socket buffer, so sending it does not block.
+MAX_POLLED_VALUE = 2_000
+
+
+class PollableDriver(PooledDriver[C]):
+    """A pool whose library can send an operation in one call, and read its response in another.
+
+    The load generator then waits for all connections at once, and needs no greenlet per request.
+    It calls `take_idle`, then `send`, and then `poll` whenever the connection's socket is readable.
+    Both raise if the connection is lost, and remove it from the pool.
+    """
+
+    response_timeout_s: ClassVar[float] = math.inf
+
+    @abstractmethod
+    def fileno(self, connection: C) -> int: ...
+
+    @abstractmethod
+    def _send(self, connection: C, operation: Any) -> None: ...
+
+    @abstractmethod
+    def _receive(self, connection: C, operation: Any) -> Any:
+        """As `_carry_out`, for an operation that was sent; it may also return `PENDING`."""
+
+    def can_poll(self, operation: Any) -> bool:
+        """Whether `send` and `poll` execute this operation without blocking."""
+        return type(operation) is not Write or len(str(operation.value)) <= MAX_POLLED_VALUE
+
+    def is_exhausted(self) -> bool:
+        """Whether an operation would have to wait for another one's connection."""
+        return self._idle.empty() and self._is_full()
+
+    def take_idle(self) -> C | None:
+        try:
+            return self._idle.get_nowait()
+        except Empty:
+            return None
+
+    def send(self, connection: C, operation: Any) -> None:
+        try:
+            self._send(connection, operation)
+        except BaseException:
+            self._drop(connection)
+            raise
+
+    def poll(self, connection: C, operation: Any) -> Any:
+        """Returns `PENDING`; or the outcome or a DriverError, and gives the connection back."""
+        try:
+            outcome = self._receive(connection, operation)
+        except BaseException:
+            self._drop(connection)
+            raise
+        if outcome is not PENDING:
+            self._idle.put(connection)
+        return outcome
+
+    def time_out(self, connection: C) -> DriverError:
+        """Gives up a connection that has not responded within `response_timeout_s`."""
+        self._drop(connection)
+        detail = f"The server did not respond within {self.response_timeout_s:g} s"
+        return DriverError("connection_lost", definite=False, detail=detail)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pymysql
+from pymysql.constants import COMMAND
 
 from orchestration.load.contract.mysql.connector import Connector, error_number, is_from_server
 from orchestration.load.contract.mysql.url import server_of
@@ -20,7 +21,7 @@ from orchestration.load.drivers.base import (
     Committed,
     Delete,
     DriverError,
-    PooledDriver,
+    PollableDriver,
     Read,
     Write,
 )
@@ -40,10 +41,15 @@ SELECT = f"SELECT value FROM {TABLE} WHERE name = %s"  # noqa: S608 - as above
 # Longer than a commit waits for its replica, but no longer than the load generator waits.
 READ_TIMEOUT_S = CLIENT_TIMEOUT_S
 THREAD_COLUMNS = slice(10, 12)  # Replica_IO_Running and Replica_SQL_Running
+# PyMySQL blocks until it has a whole response. With a longer value, that can take several packets.
+MAX_POLLED_READ = 1_000
+_COMMITTED = Committed(None, None)
 
 
-class MariadbDriver(PooledDriver["Connection[Any]"]):
+class MariadbDriver(PollableDriver["Connection[Any]"]):
     """One server, at a URL like mysql://user@host:3306."""
+
+    response_timeout_s = READ_TIMEOUT_S
 
     def __init__(self, target: str, token: str | None = None) -> None:
         if has_password(target):
@@ -52,6 +58,7 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
             )
         super().__init__(target, token)
         self._connector = Connector(server_of(target), token or "")
+        self._has_long_values = False
 
     def followers(self) -> list[str]:
         """The replicas that report their host to the primary (``report_host``), with its TLS."""
@@ -72,24 +79,51 @@ class MariadbDriver(PooledDriver["Connection[Any]"]):
         status = _show(connection, "REPLICA STATUS", "SLAVE STATUS")
         return any(row[THREAD_COLUMNS] != ("No", "No") for row in status)
 
+    def fileno(self, connection: Any) -> int:
+        fd: int = connection._sock.fileno()  # noqa: SLF001 - PyMySQL has no public way
+        return fd
+
+    def can_poll(self, operation: Any) -> bool:
+        if isinstance(operation, Read):
+            return not self._has_long_values
+        return super().can_poll(operation)
+
     def _carry_out(self, connection: Connection[Any], operation: Any) -> Any:
+        self._send(connection, operation)
+        return self._receive(connection, operation)
+
+    # These two are the halves of PyMySQL's `Connection.query`.
+
+    def _send(self, connection: Any, operation: Any) -> None:
+        escape = connection.escape
+        match operation:
+            case Write():
+                statement = UPSERT % (escape(operation.key), escape(operation.value))
+            case Read():
+                statement = SELECT % escape(operation.key)
+            case Delete():
+                statement = REMOVE % escape(operation.key)
+            case _:
+                raise TypeError(f"{operation!r} is not a Write, a Read or a Delete")
         try:
-            with connection.cursor() as cursor:
-                match operation:
-                    case Read():
-                        cursor.execute(SELECT, (operation.key,))
-                        row = cursor.fetchone()
-                        return row[0] if row else None
-                    case Write():
-                        cursor.execute(UPSERT, (operation.key, operation.value))
-                    case Delete():
-                        cursor.execute(REMOVE, (operation.key,))
+            connection._execute_command(COMMAND.COM_QUERY, statement)  # noqa: SLF001 - as above
+        except pymysql.MySQLError as error:
+            raise DriverError("connection_lost", definite=False, detail=str(error)) from error
+
+    def _receive(self, connection: Any, operation: Any) -> Any:
+        try:
+            connection.next_result()
         except pymysql.MySQLError as error:
             detail = str(error)
             if is_from_server(error):
                 return DriverError(f"mysql_{error_number(error)}", definite=True, detail=detail)
             raise DriverError("connection_lost", definite=False, detail=detail) from error
-        return Committed(None, None)
+        if not isinstance(operation, Read):
+            return _COMMITTED
+        rows = connection._result.rows  # noqa: SLF001 - as above
+        value = rows[0][0] if rows else None
+        self._has_long_values |= len(value or "") > MAX_POLLED_READ
+        return value
 
     def _connect(self) -> Connection[Any]:
         try:

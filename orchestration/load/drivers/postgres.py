@@ -19,17 +19,22 @@ from psycopg.conninfo import conninfo_to_dict
 
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.drivers.base import (
+    PENDING,
     Committed,
     Delete,
     DriverError,
-    PooledDriver,
+    PollableDriver,
     Read,
     UnderAcknowledgedError,
     Write,
 )
+from orchestration.load.drivers.libpq import Statements
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from psycopg.errors import Diagnostic
+    from psycopg.pq.abc import PGresult
 
 TABLE = "quorumeter.kv"
 UPSERT = (
@@ -38,6 +43,10 @@ UPSERT = (
 )
 REMOVE = f"DELETE FROM {TABLE} WHERE key = %s"  # noqa: S608 - as above
 SELECT = f"SELECT value FROM {TABLE} WHERE key = %s"  # noqa: S608 - as above
+_UPSERT = (UPSERT % ("$1", "$2")).encode()
+_REMOVE = (REMOVE % "$1").encode()
+_SELECT = (SELECT % "$1").encode()
+_COMMITTED = Committed(None, None)
 # Quorumeter lists hosts and ports in the table's comment: a primary does not know its standbys'.
 SERVERS = f"SELECT obj_description(to_regclass('{TABLE}'), 'pg_class')"
 EXAMPLE = "postgresql://user@host:5432/database"
@@ -75,12 +84,13 @@ class _Connection:
             target, password=password, autocommit=True, prepare_threshold=0, **defaults
         )
         self.client.add_notice_handler(self._note)
+        self.statements = Statements(self.client)
 
     def _note(self, notice: Diagnostic) -> None:
         self.has_warned |= notice.sqlstate == WARNING
 
 
-class PostgresDriver(PooledDriver[_Connection]):
+class PostgresDriver(PollableDriver[_Connection]):
     """One server, at a libpq address. Of several hosts, libpq chooses the primary."""
 
     follower_noun = "standby"
@@ -157,28 +167,55 @@ class PostgresDriver(PooledDriver[_Connection]):
         (is_standby,) = connection.client.execute("SELECT pg_is_in_recovery()").fetchone() or (0,)
         return bool(is_standby)
 
+    def fileno(self, connection: _Connection) -> int:
+        return connection.statements.fd
+
     def _carry_out(self, connection: _Connection, operation: Any) -> Any:
+        self._send(connection, operation)
+        return _outcome(connection, operation, connection.statements.wait)
+
+    def _send(self, connection: _Connection, operation: Any) -> None:
         connection.busy_since_s, connection.has_warned = time.monotonic(), False
-        execute = connection.client.execute
         try:
             match operation:
-                case Read():
-                    row = execute(SELECT, (operation.key,)).fetchone()
-                    return row[0] if row else None
                 case Write():
-                    execute(UPSERT, (operation.key, operation.value))
+                    connection.statements.send(_UPSERT, (operation.key, operation.value))
+                case Read():
+                    connection.statements.send(_SELECT, (operation.key,))
                 case Delete():
-                    execute(REMOVE, (operation.key,))
+                    connection.statements.send(_REMOVE, (operation.key,))
+                case _:
+                    raise TypeError(f"{operation!r} is not a Write, a Read or a Delete")
         except psycopg.Error as error:
-            code, detail = error.sqlstate or "connection_lost", str(error)
-            if connection.client.broken:
-                raise DriverError(code.lower(), definite=False, detail=detail) from error
-            # A server that keeps running has rolled back the failed statement.
-            is_definite = not code.startswith(GOING_AWAY)
-            return DriverError(code.lower(), definite=is_definite, detail=detail)
-        finally:
-            connection.busy_since_s = math.inf
-        return UnderAcknowledgedError() if connection.has_warned else Committed(None, None)
+            raise _driver_error(connection, error) from error
+
+    def _receive(self, connection: _Connection, operation: Any) -> Any:
+        return _outcome(connection, operation, connection.statements.receive)
+
+
+def _outcome(
+    connection: _Connection, operation: Any, receive: Callable[[], PGresult | None]
+) -> Any:
+    try:
+        result = receive()
+    except psycopg.Error as error:
+        connection.busy_since_s = math.inf
+        if connection.client.broken:
+            raise _driver_error(connection, error) from error
+        return _driver_error(connection, error)
+    if result is None:
+        return PENDING
+    connection.busy_since_s = math.inf
+    if isinstance(operation, Read):
+        return connection.statements.rows(result)[0][0] if result.ntuples else None
+    return UnderAcknowledgedError() if connection.has_warned else _COMMITTED
+
+
+def _driver_error(connection: _Connection, error: psycopg.Error) -> DriverError:
+    code = error.sqlstate or "connection_lost"
+    # A server that keeps running has rolled back the failed statement.
+    is_definite = not connection.client.broken and not code.startswith(GOING_AWAY)
+    return DriverError(code.lower(), definite=is_definite, detail=str(error))
 
 
 def _is_refusal(error: psycopg.Error) -> bool:
