@@ -168,7 +168,8 @@ class LogRecorder:
     def timeline(self) -> list[TimelineRow]:
         """All seconds up to the end of the window, once the logs are complete."""
         self._begin()
-        return self._rows(range(math.ceil((self._window_end_us - self._start_us) / US_PER_S)), 0)
+        length_us = min(self._window_end_us, self._plan.stop_us) - self._start_us
+        return self._rows(range(math.ceil(length_us / US_PER_S)), 0)
 
     def result(self) -> TrialResult:
         """The result of complete logs, without the metrics of pgbench's process."""
