@@ -11,6 +11,7 @@ import msgspec
 from orchestration.analysis.search import Search
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED
 from orchestration.config import limits
+from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.thresholds import (
     Threshold,
     parse_threshold,
@@ -61,6 +62,8 @@ class Goal(msgspec.Struct, frozen=True):
         small as the precision. At 5%, the queue grows by 50 ms per second until it exceeds the SLO.
         """
         full_s = scenario.duration_s or 0.0
+        if self.threshold.request:
+            return full_s  # its fraction of all requests is not known
         sampled_s = full_s * self.search.lowest_rate_per_s / rate_per_s
         shown_s = self.threshold.limit / 1_000 / self.search.precision - scenario.warmup_s
         needed_s = max(SEARCH_SHARE * full_s, sampled_s, shown_s)
@@ -89,6 +92,11 @@ def make_goal(
         UsageError: the objective is not about response times, or no rate gives enough samples.
     """
     threshold = _check(parse_threshold(objective, OBJECTIVE_NAME), objective)
+    if threshold.request and scenario.headline != ALL_REQUESTS:
+        raise UsageError(
+            f"{OBJECTIVE_NAME} was given {objective!r}, but only the requests of your own workload "
+            "have names. Remove the 'of' clause, or pass --locustfile or --pgbench."
+        )
     duration_s = scenario.duration_s or 0.0
     needed = SAMPLES_NEEDED.get(threshold.quantity, 1)
     operation = scenario.headline
@@ -101,7 +109,9 @@ def make_goal(
     start_per_s = start_per_s or max(FIRST_RATE_PER_S, enough_per_s)
     first_per_s = min(max(start_per_s, enough_per_s), limits.RATE.high)
     if start_per_s != first_per_s:
-        samples = count(needed, operation.replace("_", "-"))
+        samples = count(
+            needed, "request" if operation == ALL_REQUESTS else operation.replace("_", "-")
+        )
         why = f"{threshold.quantity} requires {samples} per trial of {exact(duration_s)} s"
         if share < 1:
             why += f", and only {exact(round(100 * share, 3))}% of the requests are of that type"
@@ -143,7 +153,7 @@ def _check(threshold: Threshold, text: str) -> Threshold:
     if threshold.operation or threshold.quantity not in FIGURES:
         raise UsageError(
             f"{OBJECTIVE_NAME} was given {text!r}, but it supports only {series(FIGURES)}, and no "
-            "'of' clause. Example: 'p99 < 200ms'."
+            "'of' clause except for a request's name in quotes. Example: 'p99 < 200ms'."
         )
     if threshold.quorums is not None:
         raise UsageError(

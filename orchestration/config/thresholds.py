@@ -4,7 +4,8 @@
 and any percentile of the response time, such as ``p99`` or ``p99.9`` (``us``, ``ms``, ``s``), the
 fraction of failed requests, ``errors`` (``%``), and the achieved ``rate`` (``/s``). Comparisons are
 ``<``, ``<=``, ``>`` and ``>=``. Without ``of``, the operation is the headline of reports: writes,
-if the workload has any. Without ``at``, the threshold applies to every k of a run.
+if the workload has any. A request of a custom workload is named in quotes: ``of "POST /checkout"``.
+Without ``at``, the threshold applies to every k of a run.
 """
 
 from __future__ import annotations
@@ -31,8 +32,6 @@ Unit = Literal["ms", "%", "/s", ""]
 EXAMPLE: Final = "p99 < 50ms at k=3"
 MAX_CHARACTERS: Final = 200
 MAX_THRESHOLDS: Final = 100
-ALL: Final = "all"
-"""The headline operation of a custom workload, which merges the requests of every name."""
 
 COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "<=": operator.le,
@@ -60,6 +59,8 @@ _QUANTITY_UNITS: Final[Mapping[str, QuantityUnits]] = {
 _QUANTITY = re.compile(r"(?:mean|max|errors|rate|p[1-9]\d?(?:\.\d{1,3})?)\b")
 QUANTITIES: Final = "mean, max, errors, rate or a percentile such as p99 or p99.9"
 _OF = re.compile(r"of\b")
+_QUOTE = re.compile("[\"']")
+_QUOTED = re.compile(r"""(["'])(?:(?!\1)[^\\]|\\.)+\1""")
 _NUMBER = re.compile(r"\d+(?:\.\d*)?|\.\d+")
 _K_IS = re.compile(r"k\s*=")
 _PART = r"\d+(?:\s*-\s*\d+)?"
@@ -78,6 +79,7 @@ class Threshold:
         written_unit: us, ms or s of a response time, % of errors, /s of a rate.
         quorums: the write quorums that the threshold is for, ascending; None for all.
         operation: the operation whose response time is meant; empty for the headline of reports.
+        request: the name of a custom workload's request, in place of an operation.
     """
 
     quantity: str
@@ -86,13 +88,15 @@ class Threshold:
     written_unit: str
     quorums: tuple[int, ...] | None = None
     operation: str = ""
+    request: str = ""
 
     @property
     def text(self) -> str:
         """The objective in its normal spelling, whatever the user wrote."""
         number = f"{Decimal(repr(self.value)).normalize():f}{self.written_unit}"
         at_clause = "" if self.quorums is None else f" at k={limits.format_quorums(self.quorums)}"
-        of_clause = f" of {self.operation}" if self.operation else ""
+        subject = quoted(self.request) if self.request else self.operation
+        of_clause = f" of {subject}" if subject else ""
         return f"{self.quantity}{of_clause} {self.comparison} {number}{at_clause}"
 
     @property
@@ -137,16 +141,26 @@ def parse_threshold(text: str, name: str) -> Threshold:
     reader = Reader(text, name)
     quantity = _normalize_quantity(reader.take(_QUANTITY, QUANTITIES))
     kind = _QUANTITY_UNITS.get(quantity, TIME)
-    operation = ""
+    operation = request = ""
     if reader.has(_OF):
         if kind is not TIME:
             raise reader.error(f"{quantity} always covers all requests, so it cannot have an 'of'")
         reader.take(_OF, "of")
-        operation = reader.take_word(OPERATIONS)
+        if reader.has(_QUOTE):
+            name_in_quotes = reader.take(_QUOTED, "a request's name and a closing quotation mark")
+            request = re.sub(r"""\\(["'\\])""", r"\1", name_in_quotes[1:-1])
+        else:
+            expected = f"{series(OPERATIONS, 'or')}, or a request's name in quotes"
+            operation = reader.take(_any_of(OPERATIONS), expected)
     comparison, value, unit = reader.take_bound(quantity, kind)
     quorums = None if reader.is_at_end else _take_quorums(reader)
     reader.take_end()
-    return Threshold(quantity, comparison, value, unit, quorums, operation)
+    return Threshold(quantity, comparison, value, unit, quorums, operation, request)
+
+
+def quoted(request: str) -> str:
+    """Return a request's name as it is written in a threshold."""
+    return '"{}"'.format(re.sub(r'["\\]', r"\\\g<0>", request))
 
 
 def _normalize_quantity(quantity: str) -> str:

@@ -8,27 +8,28 @@ has the reasons.
 from __future__ import annotations
 
 from collections import Counter
+from statistics import fmean
 from typing import TYPE_CHECKING, Any, Literal, get_args
 
 import msgspec
 from msgspec.structs import replace
 
 from orchestration.analysis import stats
-from orchestration.analysis.stats import STATISTICS, Estimate, describe_ms, estimate
+from orchestration.analysis.stats import STATISTICS, Estimate, estimate
 from orchestration.engines.replica_check import ParityStatus
 from orchestration.findings.notes import Note, notes_on
 from orchestration.findings.validity import (
+    RATE,
     has_service_time,
     model_of,
     reasons_of,
     refusal,
     samples_needed,
+    with_headline,
     worst_status,
 )
-from orchestration.load.contract.results import decode_histogram
 from orchestration.runs.records import (
     ConfigurationKey,
-    OperationRow,
     TrialLatency,
     TrialStatus,
     response_histogram,
@@ -66,15 +67,37 @@ class Difference(Latency, frozen=True):
     blocks: int = 0
 
 
-class Operation(msgspec.Struct, frozen=True):
-    """One operation over all trials: successes, errors by code, response times."""
+class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One operation over all trials: successes, errors by code, response times.
+
+    Attributes:
+        cost_ms: What this k adds to a request of a custom workload.
+        too_few_for: The statistics for which a trial had too few of these requests.
+    """
 
     ok: int
     errors: dict[str, int]
     response_ms: Latency
+    cost_ms: Difference | None = None
+    too_few_for: tuple[str, ...] = ()
 
 
-class Configuration(msgspec.Struct, frozen=True, kw_only=True):
+class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
+    """The requests per second of a closed loop and of its baseline, over their common blocks."""
+
+    against: int
+    blocks: int
+    base_rate: float
+    rate: float
+    percent: float
+    ci95: tuple[float, float] | None
+
+    @property
+    def is_significant(self) -> bool:
+        return self.ci95 is not None and not self.ci95[0] <= 0 <= self.ci95[1]
+
+
+class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     scenario: str
     k: int
     ack: str
@@ -103,8 +126,10 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     disk_cost_ms: Difference | None
     operations: dict[str, Operation]
     notes: list[str]
-    remarks: list[Note] = []
+    remarks: list[Note]
     """The notes as codes and values."""
+    throughput: ThroughputChange | None = None
+    """Only of a custom workload in a closed loop."""
 
     @property
     def key(self) -> ConfigurationKey:
@@ -183,9 +208,10 @@ def _summarize_trials(
         residual_ms=_overhead(response, predicted),
         cost_ms=_difference(trials, base),
         disk_cost_ms=_difference(trials, in_memory) if in_memory else None,
-        operations={name: _operation(trials, name) for name in others},
+        operations={name: _operation(trials, base, name) for name in others},
         notes=[note.text for note in notes],
         remarks=notes,
+        throughput=throughput_change(trials, base) if first.is_custom else None,
     )
 
 
@@ -230,27 +256,56 @@ def _response(trials: Sequence[TrialRow]) -> Latency:
     return _latency([row.response_ms for row in trials], valid)
 
 
-def _operation(trials: Sequence[TrialRow], name: str) -> Operation:
+def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) -> Operation:
     """Return the results of a secondary operation, under the headline operation's rules."""
-    rows = [_with_headline(row, name) for row in trials]
-    errors = (Counter(row.operations[name].errors) for row in rows if name in row.operations)
-    return Operation(
+    rows = [with_headline(row, name) for row in trials]
+    operation = Operation(
         ok=sum(row.headline_ok for row in rows),
-        errors=dict(sum(errors, Counter())),
+        errors=dict(sum((Counter(row.operations[name].errors) for row in rows), Counter())),
         response_ms=_response(rows),
     )
-
-
-def _with_headline(row: TrialRow, name: str) -> TrialRow:
-    """Return a trial as if this operation were its headline."""
-    part = row.operations.get(name) or OperationRow()
-    service = part.histograms.get("service") if part.ok else None
+    if not trials[0].is_custom:
+        return operation
+    fewest, needed = min(row.headline_ok for row in rows), samples_needed(rows)
     return replace(
-        row,
-        operation=name,
-        response_ms=TrialLatency(**describe_ms(response_histogram(part)) if part.ok else {}),
-        service_ms=TrialLatency(**describe_ms(decode_histogram(service)) if service else {}),
+        operation,
+        cost_ms=_difference(rows, [with_headline(row, name) for row in base]),
+        too_few_for=tuple(statistic for statistic in STATISTICS if fewest < needed[statistic]),
     )
+
+
+def throughput_change(
+    trials: Sequence[TrialRow], base: Sequence[TrialRow]
+) -> ThroughputChange | None:
+    """Return how a closed loop's throughput differs from the baseline's; None if it is unknown.
+
+    The interval is that of a ratio of means of paired values, by the delta method.
+    """
+    pairs = [
+        (new.achieved_rate or 0.0, old.achieved_rate or 0.0) for new, old in _pairs(trials, base)
+    ]
+    if not pairs or trials[0].users is None or refusal(trials, RATE) or refusal(base, RATE):
+        return None
+    rate, base_rate = (fmean(rates) for rates in zip(*pairs, strict=True))
+    if not base_rate:
+        return None
+    ratio = rate / base_rate
+    ratios = [ratio + (new - ratio * old) / base_rate for new, old in pairs]
+    percent = estimate([100 * value for value in ratios]).not_below(0.0).shifted(-100)
+    return ThroughputChange(
+        against=base[0].k,
+        blocks=len(pairs),
+        base_rate=base_rate,
+        rate=rate,
+        percent=percent.value,
+        ci95=percent.interval,
+    )
+
+
+def _pairs(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> list[tuple[TrialRow, TrialRow]]:
+    """Return each trial with the baseline's trial of its block; none for the baseline itself."""
+    base_by_block = {row.block: row for row in base if row.key != trials[0].key}
+    return [(row, base_by_block[row.block]) for row in trials if row.block in base_by_block]
 
 
 def _overhead(response: Latency, predicted: Latency) -> Latency:
@@ -267,10 +322,7 @@ def _difference(trials: Sequence[TrialRow], base: Sequence[TrialRow]) -> Differe
     Only blocks with a trial of both configurations count. The trials of a block ran consecutively
     with the same arrivals, so slow drift of the machine cancels out.
     """
-    if trials[0].key == base[0].key:
-        return None
-    base_by_block = {row.block: row for row in base}
-    pairs = [(row, base_by_block[row.block]) for row in trials if row.block in base_by_block]
+    pairs = _pairs(trials, base)
     differences: dict[str, Estimate | None] = {
         name: estimate(
             [getattr(new.response_ms, name) - getattr(old.response_ms, name) for new, old in pairs]

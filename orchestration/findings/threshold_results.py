@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from decimal import Decimal
+from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 import msgspec
@@ -21,6 +22,7 @@ from orchestration.analysis.stats import (
     percentiles_ns,
 )
 from orchestration.analysis.wait import QuorumWait
+from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.goal import requests_needed
 from orchestration.config.limits import format_quorums
 from orchestration.config.thresholds import (
@@ -29,15 +31,16 @@ from orchestration.config.thresholds import (
     Unit,
     nouns_of,
     parse_thresholds,
+    quoted,
 )
 from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.notes import why_missing
-from orchestration.findings.validity import too_few_samples
+from orchestration.findings.validity import refusal, too_few_samples, with_headline
 from orchestration.findings.wording import labels, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
-from orchestration.text import count, decimals_for, exact, latency_decimals
+from orchestration.text import count, decimals_for, exact, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -52,6 +55,7 @@ if TYPE_CHECKING:
 # The result of all objectives of a run.
 RunResult = Literal["passed", "failed", "unclear", "unknown"]
 _WORST_FIRST: Final[tuple[ThresholdStatus, ...]] = ("breached", "unknown", "unclear", "passed")
+NAMES_SUGGESTED: Final = 3
 
 
 class Check(ConfigurationKey, frozen=True, kw_only=True):
@@ -99,6 +103,15 @@ def evaluate(
     limit.
     """
     wanted = threshold.quorums
+    if why := why_no_request(threshold, rows):
+        return ThresholdResult(
+            text=threshold.text,
+            status="unknown",
+            limit=threshold.limit,
+            unit=threshold.unit,
+            reason=why,
+            checks=[],
+        )
     checks = [
         _check(threshold, configuration, [row for row in rows if configuration.has(row)])
         for configuration in configurations
@@ -131,6 +144,17 @@ def exit_code(outcomes: Iterable[ThresholdResult]) -> ExitCode:
 
 def _worst(statuses: set[ThresholdStatus]) -> ThresholdStatus:
     return next((status for status in _WORST_FIRST if status in statuses), "passed")
+
+
+def why_no_request(threshold: Threshold, rows: Sequence[TrialRow]) -> str:
+    """Return a clause if no trial had the request that a threshold names; otherwise ""."""
+    names = sorted({name for row in rows if row.is_custom for name in row.other_operations})
+    if not threshold.request or not rows or threshold.request in names:
+        return ""
+    similar = get_close_matches(threshold.request, names, n=NAMES_SUGGESTED, cutoff=0.0)
+    which = "the closest names are" if len(names) > len(similar) else "the run has only"
+    hint = f" ({which} {series(map(quoted, similar))})" if similar else ""
+    return f"no request is named {quoted(threshold.request)}{hint}"
 
 
 def _why_absent(wanted: Sequence[int] | None, measured: set[int]) -> str:
@@ -216,8 +240,13 @@ def _response_time(
     name, operation = threshold.quantity, threshold.operation or configuration.operation
     if configuration.stamp != "ok":
         return _Unmeasured(configuration.stamp, configuration.reason)
-    if operation == configuration.operation:
-        reported = name if name in FIGURES else _next_lower(name)
+    reported = name if name in FIGURES else _next_lower(name)
+    if threshold.request:
+        operation = threshold.request
+        rows = [with_headline(row, operation) for row in trials]
+        if refused := refusal(rows, reported):
+            return _Unmeasured(f"no {reported}", refused.why(rows))
+    elif operation == configuration.operation:
         value: float | None = getattr(configuration.response_ms, reported)
         if value is None:
             return _Unmeasured(f"no {reported}", why_missing(configuration.remarks, reported))
@@ -351,7 +380,7 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
             continue
         operation = threshold.operation or scenario.headline
         needed = samples_needed(threshold.quantity)
-        requests = requests_needed(needed, shares[operation], scenario.arrivals)
+        requests = requests_needed(needed, shares.get(operation, 1.0), scenario.arrivals)
         if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
             noun = nouns_of(operation).plural if needed > 1 else nouns_of(operation).singular
             yield (
@@ -362,7 +391,8 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
 
 def _too_slow(scenario: Scenario) -> Iterator[str]:
     """Yield the limits that link delays alone exceed, however fast the store is."""
-    if scenario.cluster.delay_ms is None or scenario.headline == "read":
+    # The requests of a custom workload may not commit at all.
+    if scenario.cluster.delay_ms is None or scenario.headline in {"read", ALL_REQUESTS}:
         return
     # These are lower bounds: on a fifo link a write may wait longer.
     links = scenario.cluster.link_per_follower

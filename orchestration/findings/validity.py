@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
 
 from msgspec.structs import replace
 
 from orchestration.analysis.links import same_links
-from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED
+from orchestration.analysis.stats import FIRST_SAMPLES_NEEDED, SAMPLES_NEEDED, describe_ms
 from orchestration.analysis.wait import choose_wait, steady_spacing_ms
 from orchestration.config.thresholds import nouns_of
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import Code, Reason, merge_reasons
-from orchestration.runs.records import WRITE, TrialStatus
+from orchestration.runs.records import (
+    WRITE,
+    OperationRow,
+    TrialLatency,
+    TrialStatus,
+    response_histogram,
+)
 from orchestration.trials.audit import (
     ACCOUNTED_SHARE,
     FOREIGN_SHARE,
@@ -95,6 +102,26 @@ def metric_of(row: TrialRow, name: str) -> float | None:
     return value
 
 
+def with_headline(row: TrialRow, name: str) -> TrialRow:
+    """Return a trial as if this operation were its only one; counts and rates stay the same."""
+    part = row.operations.get(name) or OperationRow()
+    service = part.histograms.get("service") if part.ok else None
+    return replace(
+        row,
+        operation=name,
+        operations={name: part},
+        response_ms=_latency_in(part.histograms.get("response", "")) if part.ok else TrialLatency(),
+        service_ms=_latency_in(service) if service else TrialLatency(),
+    )
+
+
+# A report reads the baseline's histograms once for each k, and decoding one takes milliseconds.
+@lru_cache(maxsize=4_096)
+def _latency_in(encoded: str) -> TrialLatency:
+    histogram = response_histogram(OperationRow(histograms={"response": encoded}))
+    return TrialLatency(**describe_ms(histogram))
+
+
 def samples_needed(trials: Sequence[TrialRow]) -> Mapping[str, int]:
     """Return the samples per trial that each statistic of a configuration requires.
 
@@ -149,6 +176,11 @@ def reasons_of(trials: Sequence[TrialRow], status: TrialStatus) -> list[Reason]:
 _NOT_ABOUT_THE_STORE = frozenset({Code.ENDED_EARLY, Code.WRITES_MISSING, Code.OTHER_WRITER})
 
 
+def for_slo(row: TrialRow, objective: Threshold) -> TrialRow:
+    """Return a trial with the latencies to which an SLO applies."""
+    return with_headline(row, objective.request) if objective.request else row
+
+
 def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     """Return whether a trial met a latency SLO, or "void" if that is unknown.
 
@@ -157,6 +189,7 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     than a fifth of the latency, or it lagged while requests failed or queued, which it may have
     caused.
     """
+    row = for_slo(row, objective)
     name, is_late = objective.quantity, row.stamp == "generator-bound"
     if is_late and not _has_kept_up(row):
         return "generator-bound"
@@ -197,6 +230,11 @@ _ONE_MESSAGE = (0.95, 1.05)
 
 def model_of(row: TrialRow) -> QuorumWait | str:
     """Return the model, or the reason why none applies, as a sentence."""
+    if row.is_custom:
+        return (
+            "There is no predicted latency, because a request of your own workload can commit any "
+            "number of times, and can wait for locks."
+        )
     if row.operation != WRITE:
         return "There is no predicted latency, because reads do not wait for a write quorum."
     messages = row.chunks_per_write

@@ -8,7 +8,16 @@ from typing import TYPE_CHECKING, Any
 from orchestration.config.scenario import BURN_IN
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import merge_reasons
-from orchestration.text import ABSENT, count, exact, fixed, series
+from orchestration.text import (
+    ABSENT,
+    count,
+    decimals_apart,
+    decimals_for,
+    exact,
+    fixed,
+    plural,
+    series,
+)
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:
@@ -17,6 +26,7 @@ if TYPE_CHECKING:
     from orchestration.analysis.stats import Estimate
     from orchestration.engines.engine import Engine
     from orchestration.engines.spec import ClusterSpec
+    from orchestration.findings.configurations import ThroughputChange
     from orchestration.runs.records import ConfigurationKey, Manifest, Run, TrialRow
 
 
@@ -45,13 +55,71 @@ def ack_meaning(ack: str, engine: str) -> str:
     return texts[0] if len(texts) == 1 else f"{'; or '.join(texts)} (each was measured)"
 
 
-def load(row: TrialRow) -> str:
+def load(row: TrialRow, noun: str = "request") -> str:
     """Return how the load was offered: "100 requests/s"."""
     if row.rate is not None:
-        return f"{exact(row.rate)} requests/s"
+        return f"{exact(row.rate)} {plural(noun)}/s"
     if row.users is not None:
         return f"{count(row.users, 'client')} (closed loop)"
     return "closed loop"
+
+
+def workload(manifest: Manifest) -> str:
+    """Return "the locustfile shop.py against http://shop", or "the built-in workload writes"."""
+    custom = manifest.custom
+    if custom is None:
+        return f"the built-in workload {manifest.scenario.get('workload') or 'writes'}"
+    if custom.kind == "pgbench":
+        return f"the pgbench script {custom.name}"
+    return f"the locustfile {custom.name}" + f" against {custom.host}" * bool(custom.host)
+
+
+def request_noun(manifest: Manifest) -> str:
+    """Return what one timed unit of a workload is called: "request" or "transaction"."""
+    custom = manifest.custom
+    return "transaction" if custom and custom.kind in {"sql", "pgbench"} else "request"
+
+
+def piloted_options(manifest: Manifest) -> dict[str, str]:
+    """Return the options that repeat the load which a pilot chose; none if the run had no pilot."""
+    return load_options(manifest) if manifest.pilot and manifest.pilot.rate_per_s else {}
+
+
+def load_options(manifest: Manifest) -> dict[str, str]:
+    """Return the rate and the trial duration of an open loop as options."""
+    names = {"--rate": "rate_per_s", "--duration": "duration_s"}
+    values = {option: manifest.scenario.get(name) for option, name in names.items()}
+    return {option: exact(value).replace(",", "") for option, value in values.items() if value}
+
+
+def throughput_effect(k: int, change: ThroughputChange, noun: str) -> tuple[str, str]:
+    """Return "k=2 cuts throughput from 609 to 133 requests/s (-78%)", and the whole sentence."""
+    decimals = decimals_for([change.base_rate, change.rate])
+    before, after = (fixed(rate, decimals) for rate in (change.base_rate, change.rate))
+    rates = f"from {before} to {after} {plural(noun)}/s"
+    percent, interval = percent_change(change)
+    if change.ci95 is None:
+        title = f"At k={k}, throughput went {rates} ({percent})"
+        return title, (
+            f"{title} compared with k={change.against}, in one trial and therefore without a "
+            "confidence interval."
+        )
+    if not change.is_significant:
+        title = f"k={k} shows no statistically significant change in throughput"
+        return title, f"{title} compared with k={change.against} (95% CI: {interval})."
+    effect = f"k={k} {'cuts' if change.percent < 0 else 'raises'} throughput {rates}"
+    return (
+        f"{effect} ({percent})",
+        f"{effect} ({percent}). The 95% CI of this change from k={change.against} is {interval}.",
+    )
+
+
+def percent_change(change: ThroughputChange) -> tuple[str, str]:
+    """Return "-78%" and "-80% to -76%"; the second is empty for a single trial."""
+    ends = change.ci95 or ()
+    decimals = min(1, decimals_apart(ends, decimals_for([change.percent, *ends], digits=2)))
+    percent, *interval = (f"{fixed(end, decimals, sign=True)}%" for end in (change.percent, *ends))
+    return percent, " to ".join(interval)
 
 
 def delays(source: TrialRow | ClusterSpec) -> str:
@@ -186,10 +254,13 @@ def footnote(run: Run, how: str = "") -> str:
         sizes = sorted({row.followers for row in run.rows})
         engine = engine_of(manifest)
         followers = count(sizes[-1], engine.follower_noun)
+        how = how or f"Load: {load(first, request_noun(manifest))}, {trials(run.rows)}"
         sentences.append(
             f"Measured on {engine.display_name} with {'up to ' * (len(sizes) > 1)}"
-            f"{followers} and {delays(first)}. {how or f'Load: {load(first)}, {trials(run.rows)}'}."
+            f"{followers} and {delays(first)}. {how}."
         )
+    if manifest.custom:
+        sentences.append(f"Workload: {workload(manifest)}.")
     labeled = {"Machine": machine_line(manifest.machine), "Run": manifest.run}
     where = " ".join(f"{label}: {text}." for label, text in labeled.items() if text)
     ack = f"Acknowledgment: {ack_meaning(manifest.ack, manifest.engine)}."

@@ -71,7 +71,8 @@ class Table:
     Attributes:
         caption: What the shown columns mean.
         brief: The caption in a few words, beside the heading of a Markdown table.
-        look: ``main`` takes the whole width, ``words`` has sentences in its cells.
+        look: ``main`` takes the whole width, ``words`` has sentences in its cells, and
+            ``named`` has a user's names in its first column, which wraps and stays in view.
         leads: Whether the table is directly below the document's sentence.
         is_detail: Whether a terminal leaves the table out.
         is_grouped: Whether rows with the same first text belong together.
@@ -83,7 +84,7 @@ class Table:
     heading: str = ""
     caption: Callable[[Sequence[Column]], str] = lambda _: ""
     brief: str = ""
-    look: Literal["", "main", "words"] = ""
+    look: Literal["", "main", "words", "named"] = ""
     leads: bool = False
     is_detail: bool = False
     is_grouped: bool = False

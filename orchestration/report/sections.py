@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import shlex
+from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from orchestration.findings import wording
@@ -21,7 +22,7 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.markup import code, literal
-from orchestration.report.settings import describe
+from orchestration.report.settings import describe, flattened
 from orchestration.text import ABSENT, count, fixed
 
 if TYPE_CHECKING:
@@ -96,7 +97,7 @@ def settings(run: Run, **changes: Any) -> ClusterInfo:
         "engine": manifest.engine,
         "engine_version": manifest.engine_version,
         "engine_program": manifest.engine_program,
-        **{name: value for name, value in manifest.scenario.items() if name != "engine"},
+        **{name: value for name, value in flattened(manifest).items() if name != "engine"},
         "followers": manifest.followers,
         "relay_ms": manifest.relay_ms and round(manifest.relay_ms, 2),
         "leader_url": manifest.leader_url if wording.is_attached(manifest) else "",
@@ -122,7 +123,8 @@ def facts(manifest: Any, settings: Mapping[str, Any]) -> ClusterInfo:
 
 
 def every_trial(run: Run) -> Table:
-    rows = run.rows
+    rows, custom = run.rows, run.manifest.custom
+    has_event_loop = custom is None or custom.kind != "pgbench"
     columns = [
         Column("block", [str(row.block) for row in rows]),
         Column("ack", [row.ack or run.manifest.ack for row in rows]),
@@ -134,7 +136,8 @@ def every_trial(run: Run) -> Table:
             "p99 send delay (ms)",
             [fixed(row.send_delay_ms.p99 if row.stamp == "ok" else None, 2) for row in rows],
         ),
-        Column("p99 scheduling lag (ms)", [fixed(row.generator_lag_ms, 2) for row in rows]),
+        *[Column("p99 scheduling lag (ms)", [fixed(row.generator_lag_ms, 2) for row in rows])]
+        * has_event_loop,
         Column(
             "load generator CPU",
             [ABSENT if (cpu := row.generator_cpu_share) is None else f"{cpu:.0%}" for row in rows],
@@ -149,12 +152,32 @@ def every_trial(run: Run) -> Table:
 # What the tables of configurations and trials share.
 
 RESPONSE = ("mean", "p50", "p95", "p99")
+MARGIN = "The value after ± is the margin of the 95% confidence interval."
+NAME_CHARACTERS = 30
 STATUS_TONES: Mapping[str, Tone] = {
     stamp: "good" if stamp == "ok" else "bad" for stamp in TRIAL_STATUSES
 }
 PARITY_TONES: Mapping[str, Tone] = {
     parity: "good" if parity == "match" else "bad" for parity in PARITIES
 }
+
+
+def name_column(heading: str, names: Sequence[str]) -> Column:
+    """Return a column of request names, which a narrow terminal shortens if they stay distinct."""
+    short = {name: shortened(name) for name in names}
+    uses = Counter(short.values())
+    return words(
+        heading,
+        [literal(name) for name in names],
+        short=[literal(short[name] if uses[short[name]] == 1 else name) for name in names],
+        is_key=True,
+    )
+
+
+def shortened(name: str, characters: int = NAME_CHARACTERS) -> str:
+    """Omit the middle of a long name: the method is at its start, and the resource at its end."""
+    half = characters // 2
+    return name if len(name) <= characters else f"{name[: half - 1]}…{name[-half:]}"
 
 
 def errors(configuration: Configuration) -> str:
@@ -183,9 +206,9 @@ TONES: Mapping[str, Tone] = {
 
 def threshold_columns(outcomes: Sequence[ThresholdResult]) -> list[Column]:
     return [
-        words("threshold", [outcome.text for outcome in outcomes]),
+        words("threshold", [literal(outcome.text) for outcome in outcomes]),
         words("status", [outcome.status for outcome in outcomes], tones=TONES),
-        words("measured", [finding(outcome) for outcome in outcomes]),
+        words("measured", [literal(finding(outcome)) for outcome in outcomes]),
     ]
 
 

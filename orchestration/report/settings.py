@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import shlex
+from dataclasses import fields
+from pathlib import PureWindowsPath
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from orchestration.analysis.links import Link
+from orchestration.load.contract.plan import LoadSettings
 from orchestration.runs.engines import recorded_engine
 from orchestration.text import exact, ms
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+
+    from orchestration.runs.records import Manifest
 
 # The label and the unit of each setting whose name does not explain itself.
 LABELS: Final[Mapping[str, tuple[str, str]]] = {
@@ -22,6 +28,9 @@ LABELS: Final[Mapping[str, tuple[str, str]]] = {
     "delay_ms": ("link delay", "ms"),
     "duration_s": ("trial duration", "s"),
     "finished_at": ("finished", ""),
+    "host": ("application URL", ""),
+    "init_digest": ("contents of the --init file", ""),
+    "init_file": ("--init file", ""),
     "is_pinned": ("pinned to separate cores", ""),
     "is_quick": ("quick mode", ""),
     "leader_url": ("cluster URL", ""),
@@ -43,10 +52,39 @@ LABELS: Final[Mapping[str, tuple[str, str]]] = {
     "users": ("clients (closed loop)", ""),
     "value_bytes": ("value size", "bytes"),
     "warmup_s": ("warm-up", "s"),
+    "workload_digest": ("contents of the workload file", ""),
+    "workload_options": ("load generator options", ""),
 }
+DIGEST_CHARACTERS: Final = 12
+# Only workloads of keys and values use these.
+KEY_VALUE_SETTINGS: Final = {field.name for field in fields(LoadSettings)} - {"arrivals"}
 RANGES: Final = {"delay_ms", "value_bytes"}
 # A link with only these two quantiles is uniform between them.
 UNIFORM_QUANTILES: Final = 2
+
+
+def flattened(manifest: Manifest) -> dict[str, Any]:
+    """Return a run's settings, with a setting for each part of a custom workload.
+
+    Files are given by name and digest, because their folder differs between checkouts.
+    """
+    settings = {name: value for name, value in manifest.scenario.items() if name != "custom"}
+    if (custom := manifest.custom) is None:
+        return settings
+    if custom.kind != "kv":
+        settings |= dict.fromkeys(settings.keys() & KEY_VALUE_SETTINGS)
+    return settings | {
+        "workload_file": custom.name,
+        "workload_digest": _digest(custom.digest),
+        "workload_options": shlex.join(custom.arguments),
+        "host": custom.host,
+        "init_file": PureWindowsPath(custom.init).name,  # splits at both kinds of slashes
+        "init_digest": _digest(custom.init_digest),
+    }
+
+
+def _digest(digest: str) -> str:
+    return digest and f"SHA-256 {digest[:DIGEST_CHARACTERS]}"
 
 
 def describe(settings: Mapping[str, Any]) -> list[tuple[str, str]]:

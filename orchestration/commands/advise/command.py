@@ -15,6 +15,7 @@ from orchestration.commands.advise.joining import (
     clusters_of_benchmark,
     clusters_of_chaos,
     mismatches,
+    workload_difference,
 )
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.results import (
@@ -134,14 +135,19 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
 
     used_sweeps: dict[str, Run] = {}
     for path, sweep in sweeps.items():
-        obstacles[path] = _why_incomplete(sweep) or _keep_newest(used_sweeps, name_of(sweep), sweep)
+        obstacles[path] = (
+            _why_incomplete(sweep)
+            or _why_other_workload(sweep, used_sweeps)
+            or _keep_newest(used_sweeps, name_of(sweep), sweep)
+        )
     references = {name: clusters_of_benchmark(sweep) for name, sweep in used_sweeps.items()}
 
     used_searches: dict[str, SearchRun] = {}
     for path, search in searches.items():
         obstacles[path] = (
             _why_incomplete(search.run)
-            or "its workload has reads" * (not _is_write_only(search))
+            or "its workload has reads" * _has_reads(search)
+            or _why_other_workload(search.run, used_sweeps)
             or _why_unfit(clusters_of_benchmark(search.run), references, ("--followers",))
             or _keep_newest(used_searches, name_of(search.run), search)
         )
@@ -235,8 +241,14 @@ def _print_skipped(reasons: Mapping[str, str]) -> None:
         print_note(f"Skipped {runs}: {SUPERSEDED}.")
 
 
-def _is_write_only(search: SearchRun) -> bool:
-    return search.run.manifest.scenario.get("workload", "") in WRITES_ONLY
+def _has_reads(search: SearchRun) -> bool:
+    """Whether it used a built-in workload whose throughput is not that of writes."""
+    manifest = search.run.manifest
+    return manifest.custom is None and manifest.scenario.get("workload", "") not in WRITES_ONLY
+
+
+def _why_other_workload(run: Run, sweeps: Mapping[str, Run]) -> str:
+    return workload_difference(run, sweeps.get(name_of(run), run))
 
 
 def _read(runs: Sequence[Path]) -> Runs:
@@ -259,7 +271,7 @@ def _read(runs: Sequence[Path]) -> Runs:
                 )
         elif run_type == folder.SATURATE:
             search = read_search(path)
-            if not _is_write_only(search):
+            if _has_reads(search):
                 raise UsageError(
                     f"{path} measured a workload with reads, but advice requires write throughput. "
                     "Run `quorumeter saturate --workload writes`."
@@ -272,6 +284,12 @@ def _read(runs: Sequence[Path]) -> Runs:
         else:
             raise UsageError(
                 f"{path} is a {run_type} run. Pass only runs of sweep, chaos and saturate."
+            )
+    for search in searches.values():
+        if why := _why_other_workload(search.run, sweeps):
+            raise UsageError(
+                f"The saturate run {search.run.manifest.run} cannot be combined with the sweep: "
+                f"{why}. Repeat one of them with the workload of the other."
             )
     return Runs([*sweeps.values()], losses, [*searches.values()], folders)
 

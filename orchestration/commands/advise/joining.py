@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from orchestration.errors import UsageError
+from orchestration.findings.wording import workload
 from orchestration.report.markup import literal
 from orchestration.runs.engines import recorded_engine
 
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from orchestration.commands.chaos.results import ChaosSummary
+    from orchestration.config.custom_workload import CustomWorkload
     from orchestration.engines.spec import Ack, ClusterSpec, Difference
     from orchestration.runs.records import Run
 
@@ -77,6 +79,34 @@ def acks_of(run: Run) -> list[str]:
     """Return the acknowledgment levels that a run measured, memory first."""
     acks = {row.ack or run.manifest.ack for row in run.rows} or {run.manifest.ack}
     return sorted(acks, key=lambda ack: (ack != "memory", ack))
+
+
+def workload_difference(run: Run, reference: Run) -> str:
+    """Return a clause if the costs of two runs are those of different workloads; otherwise "".
+
+    The built-in workloads count as one, because their writes are the same.
+    """
+    ours, theirs = run.manifest.custom, reference.manifest.custom
+    if _identity(ours) == _identity(theirs):
+        return ""
+    name, other = workload(run.manifest), workload(reference.manifest)
+    if name == other:
+        return (
+            f"it measured another version of {name} than {reference.manifest.run}, or other options"
+        )
+    return f"it measured {name}, but {reference.manifest.run} measured {other}"
+
+
+def _identity(custom: CustomWorkload | None) -> tuple[object, ...]:
+    if custom is None:
+        return ()
+    return (
+        custom.kind,
+        custom.digest or custom.path,
+        custom.host,
+        custom.init_digest,
+        custom.arguments,
+    )
 
 
 def _with_default_settings(spec: ClusterSpec) -> ClusterSpec:

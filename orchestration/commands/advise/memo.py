@@ -9,9 +9,11 @@ from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.results import leaving_zone, recommended_ack, resume_command
 from orchestration.commands.chaos.results import loss_bound, share
+from orchestration.commands.sweep.requests import most_affected
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.runbook import Policy, runbook_of
+from orchestration.findings.wording import throughput_effect
 from orchestration.report.document import Passage, Section
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
@@ -21,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from orchestration.analysis.stats import Estimate
-    from orchestration.commands.advise.results import Advice, Option
+    from orchestration.commands.advise.results import Advice, Option, OwnWorkload
     from orchestration.engines.runbook import Runbook, Step
 
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
@@ -119,6 +121,10 @@ def reasons(option: Option, advice: Advice) -> str:
         sentences.append(f"Only {plural(engine.follower_noun)} in other zones count.")
     equivalent = _option_with_same_latency(option, advice, policy)
     cost = equivalent.price.cost_ms if equivalent and equivalent.price else None
+    own = advice.workloads.get(option.engine)
+    if own:
+        sentences.append(f"The cost was measured with {literal(own.description)}.")
+        sentences += _throughput(equivalent, own)
     if cost is not None and cost.p50 is not None:
         about = "about " * bool(policy.wait.among)
         sentences.append(
@@ -130,6 +136,12 @@ def reasons(option: Option, advice: Advice) -> str:
             "Run `quorumeter sweep` again."
         )
     return " ".join([*sentences, *_observed_losses(option), *_blocking_zones(policy)])
+
+
+def _throughput(option: Option | None, own: OwnWorkload) -> list[str]:
+    if option is None or option.price is None or option.price.throughput is None:
+        return []
+    return [throughput_effect(option.k, option.price.throughput, own.noun)[1]]
 
 
 def _measured_ack(option: Option) -> str:
@@ -194,6 +206,9 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
     equivalent = _option_with_same_latency(option, advice, policy)
     cost = equivalent.price.cost_ms if equivalent and equivalent.price else None
     p50, p99 = (cost.estimate(name) if cost else None for name in ("p50", "p99"))
+    if own := advice.workloads.get(option.engine):
+        yield f"These results cover all {plural(own.noun)} of {literal(own.description)}."
+        yield from _throughput(equivalent, own)
     if equivalent is None or cost is None or p50 is None:
         yield "The added latency is not known. It requires a valid sweep of this k and of k=0."
         return
@@ -209,7 +224,9 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
         yield "The change in p99 latency is not statistically significant."
     elif p99 is not None:
         yield f"p99 latency rises by {_with_interval(p99)}."
-    if policy.engine.has_row_locks and cost.mean and cost.mean > 0:
+    if own and equivalent.price:
+        yield from filter(None, [most_affected(equivalent.price, own.noun)])
+    elif policy.engine.has_row_locks and cost.mean and cost.mean > 0:
         yield (
             "A commit holds its row locks while it waits, so transactions that update the same row "
             f"cannot exceed about {MS_PER_S / cost.mean:,.0f} commits per second in total. The "

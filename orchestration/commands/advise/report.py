@@ -23,7 +23,7 @@ from orchestration.commands.chaos.results import (
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
-from orchestration.findings.wording import with_ends
+from orchestration.findings.wording import percent_change, with_ends
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, VERMILLION
 from orchestration.report.document import (
@@ -71,7 +71,7 @@ SPLIT_BRAIN = (
     "lost."
 )
 RATES = (
-    "Max writes/s is the highest throughput that met the SLO. It was measured separately by "
+    "Max {unit} is the highest throughput that met the SLO. It was measured separately by "
     "`quorumeter saturate`, with clients and all nodes on one machine."
 )
 LOWER_BOUND = "≥ marks a lower bound, and a dash means that the throughput is not known."
@@ -194,8 +194,15 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         _added(option, "p99", decimals) if memo.has_p99_baseline(option, advice) else ABSENT
         for option in options
     ]
+    throughputs = [
+        percent_change(change)[0]
+        if (change := option.price and option.price.throughput)
+        else ABSENT
+        for option in options
+    ]
     details = [
         key,
+        *[Column("throughput change", throughputs)] * any(text != ABSENT for text in throughputs),
         *[Column("added p99 (ms)", added_p99)] * any(text != ABSENT for text in added_p99),
         words("writes lost", [_writes_lost(option) for option in options]),
         words("write downtime", [_downtime(option) for option in options]),
@@ -207,9 +214,13 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
             ],
         ),
     ]
-    capacity = [*_losses_per_year(advice), *_rates(options)]
+    capacity = [*_losses_per_year(advice), *_rates(options, advice.rate_unit)]
     return (
-        Table(columns=evidence, caption=lambda _: EVIDENCE, look="main"),
+        Table(
+            columns=evidence,
+            caption=lambda _: " ".join([*_workloads(advice), EVIDENCE]),
+            look="main",
+        ),
         Table(
             heading="Further results",
             columns=details,
@@ -218,9 +229,17 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         ),
         Table(
             columns=[key, *capacity] if capacity else [],
-            caption=lambda _: _rates_caption(options),
+            caption=lambda _: _rates_caption(options, advice.rate_unit),
         ),
     )
+
+
+def _workloads(advice: Advice) -> list[str]:
+    return [
+        f"The latency{f' of {engine}' * advice.has_several_engines} is that of "
+        f"{literal(own.description)}, but the failovers were tested with single writes."
+        for engine, own in advice.workloads.items()
+    ]
 
 
 def _answers(options: Sequence[Option]) -> Column:
@@ -271,11 +290,11 @@ def _losses_per_year(advice: Advice) -> list[Column]:
     return [words("loss events per year", [loss_events(option) for option in advice.options])]
 
 
-def _rates(options: Sequence[Option]) -> list[Column]:
+def _rates(options: Sequence[Option], unit: str) -> list[Column]:
     objectives = dict.fromkeys(option.sustained.objective for option in options if option.sustained)
     return [
         Column(
-            f"max writes/s ({objective})",
+            f"max {unit} ({literal(objective)})",
             [
                 sustained_in_words(option.sustained.found, option.sustained.rate)
                 if option.sustained and option.sustained.objective == objective
@@ -287,10 +306,11 @@ def _rates(options: Sequence[Option]) -> list[Column]:
     ]
 
 
-def _rates_caption(options: Sequence[Option]) -> str:
+def _rates_caption(options: Sequence[Option], unit: str) -> str:
     outcomes = {option.sustained.found for option in options if option.sustained}
     return " ".join(
-        [RATES] * bool(outcomes) + [LOWER_BOUND] * bool(outcomes & {"at-least", "unknown"})
+        [RATES.format(unit=unit)] * bool(outcomes)
+        + [LOWER_BOUND] * bool(outcomes & {"at-least", "unknown"})
     )
 
 
@@ -484,7 +504,7 @@ def needs(advice: Advice) -> str:
     requirements = " and ".join(requirement.text for requirement in advice.conditions.requirements)
     text = f"meets {requirements}" if requirements else "prevents data loss in a failover"
     rate = advice.rate_needed
-    return text if rate is None else f"{text} and sustains {exact(rate)} writes/s"
+    return text if rate is None else f"{text} and sustains {exact(rate)} {advice.rate_unit}"
 
 
 def loss_events(option: Option) -> str:

@@ -23,6 +23,7 @@ from orchestration.commands.advise.joining import (
     clusters_of_benchmark,
     clusters_of_chaos,
     join,
+    workload_difference,
 )
 from orchestration.commands.chaos.results import QuorumOutcome
 from orchestration.commands.saturate import results as saturate_results
@@ -31,10 +32,11 @@ from orchestration.config.thresholds import COMPARISONS, TIME, QuantityUnits, Re
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.wording import piloted_options, request_noun, workload
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, estimated, exact, fixed, latency_decimals, ms
+from orchestration.text import count, estimated, exact, fixed, latency_decimals, ms, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -150,6 +152,13 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
         return next((bad for bad in (MISSED, UNKNOWN) if bad in self.answers), MET)
 
 
+class OwnWorkload(msgspec.Struct, frozen=True):
+    """A custom workload in words: "the pgbench script tpcb-like", and "transaction"."""
+
+    description: str
+    noun: str
+
+
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
     """The results; written as ``advice.json``."""
 
@@ -166,6 +175,13 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     follower_names: dict[str, tuple[str, ...]] = {}
     left_out_names: dict[str, tuple[str, ...]] = {}
     repeat_commands: dict[str, dict[str, list[str]]] = {}
+    workloads: dict[str, OwnWorkload] = {}
+
+    @property
+    def rate_unit(self) -> str:
+        """The unit of the maximum throughput."""
+        searched = {option.engine for option in self.options if option.sustained}
+        return " or ".join(sorted({_rate_unit(self.workloads.get(name)) for name in searched}))
 
     @property
     def is_open(self) -> bool:
@@ -226,6 +242,11 @@ def advise(
         for run in timed
         if (zones := zones_of_nodes(clusters_of_benchmark(run).specs[0].link_per_follower))
     }
+    workloads = {
+        name_of(run): OwnWorkload(workload(run.manifest), request_noun(run.manifest))
+        for run in timed
+        if run.manifest.custom
+    }
     options = [
         check_requirements(
             _option(
@@ -239,10 +260,11 @@ def advise(
             conditions,
             is_searched=at[0] in searched,
             zones=zones.get(at[0], {}),
+            rate_unit=_rate_unit(workloads.get(at[0])),
         )
         for at in sorted(latencies.keys() | tested.keys() | sustained.keys())
     ]
-    commands = [*(run.manifest.command for run in timed), *(summary.command for summary in losses)]
+    commands = [*map(_command_of, timed), *(summary.command for summary in losses)]
     chosen: dict[str, int] = {}
     for option in options:
         if option.answer == MET:
@@ -251,7 +273,9 @@ def advise(
         runs=list(
             dict.fromkeys([run.manifest.run for run in timed] + [summary.run for summary in losses])
         ),
-        warnings=list(dict.fromkeys([*_fault_warnings(losses), *mismatches])),
+        warnings=list(
+            dict.fromkeys([*_fault_warnings(losses), *mismatches, *_unlike_costs(sweeps)])
+        ),
         conditions=conditions,
         options=options,
         chosen=chosen,
@@ -266,7 +290,37 @@ def advise(
             name_of(run): names for run in sweeps if (names := run.manifest.left_out_names)
         },
         repeat_commands=_repeat_commands(sweeps, losses, acks),
+        workloads=workloads,
     )
+
+
+def _rate_unit(own: OwnWorkload | None) -> str:
+    return f"{plural(own.noun) if own else 'writes'}/s"
+
+
+def _command_of(run: Run) -> list[str]:
+    """Return the command of a run; for a sweep, with the load that its pilot chose."""
+    command = run.manifest.command
+    if command[1:2] != ["sweep"]:
+        return command
+    given = {word.partition("=")[0] for word in command}
+    options = piloted_options(run.manifest).items()
+    return [*command, *(word for option in options if option[0] not in given for word in option)]
+
+
+def _unlike_costs(sweeps: Sequence[Run]) -> list[str]:
+    """Warn if the latencies of several engines were measured under different loads."""
+    warnings = [
+        f"The latencies of {name_of(run)} and {name_of(sweeps[0])} are not comparable. "
+        f"{name_of(run)}: {literal(difference)}."
+        for run in sweeps[1:]
+        if (difference := workload_difference(run, sweeps[0]))
+    ]
+    rates = {name_of(run): run.manifest.scenario.get("rate_per_s") for run in sweeps}
+    if any(run.manifest.pilot for run in sweeps) and len({*filter(None, rates.values())}) > 1:
+        each = series(f"{exact(rate)}/s on {name}" for name, rate in rates.items() if rate)
+        warnings.append(f"Because of a pilot, the sweeps ran at different rates: {each}.")
+    return warnings
 
 
 def recommended_ack(engine: Engine, measured: str, k: int, followers: int) -> str:
@@ -287,7 +341,7 @@ def _repeat_commands(
     sweeps: Sequence[Run], losses: Sequence[ChaosSummary], acks: Mapping[str, str]
 ) -> dict[str, dict[str, list[str]]]:
     """By engine, and by each of its other acks, the commands that repeat the runs with that ack."""
-    runs = [(name_of(run), run.manifest.command) for run in sweeps]
+    runs = [(name_of(run), _command_of(run)) for run in sweeps]
     runs += [(summary.engine, summary.command) for summary in losses]
     return {
         name: {
@@ -453,7 +507,12 @@ BELOW_MAJORITY = (
 
 
 def check_requirements(
-    option: Option, conditions: Conditions, *, is_searched: bool, zones: Mapping[str, str]
+    option: Option,
+    conditions: Conditions,
+    *,
+    is_searched: bool,
+    zones: Mapping[str, str],
+    rate_unit: str = "writes/s",
 ) -> Option:
     """Return the option with an answer to each requirement, and the reasons.
 
@@ -467,7 +526,7 @@ def check_requirements(
         answers = [_check_data_loss(option, zones)]
     if (rate := conditions.writes_per_s) and is_searched:
         answers.append(
-            _check_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} writes/s"), option)
+            _check_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} {rate_unit}"), option)
         )
     engine = recorded_engine(option.engine)
     if engine.needs_majority and option.k < _majority(option.followers):

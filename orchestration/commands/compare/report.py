@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 import statistics
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
 
 from orchestration.analysis import stats
 from orchestration.analysis.stats import TRIALS_NEEDED, both_ways
@@ -26,9 +28,9 @@ from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, PALE, VERMILLION
 from orchestration.report.document import Chart, Column, Curves, Document, Table, words
 from orchestration.report.markup import literal
-from orchestration.report.sections import PERCENTILES
+from orchestration.report.sections import PERCENTILES, name_column, shortened
 from orchestration.runs.records import response_histogram
-from orchestration.text import ABSENT, exact, fixed, latency_decimals, series
+from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -48,6 +50,8 @@ if TYPE_CHECKING:
 
 NAME = "comparison"
 SPECTRA = "percentile_spectra"
+MOST_REQUEST_ROWS = 30
+NAMES_IN_NOTE = 5
 # Neither is blue or vermillion, which stand for better and worse on the same page.
 RUN_COLOURS = {"BASE": GREY, "NEW": "#8A2496"}
 
@@ -69,10 +73,11 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
             Table(
                 heading="All changes",
                 columns=columns(comparison),
-                caption=lambda _: caption(comparison),
+                caption=lambda _: caption(comparison, wording.request_noun(new.manifest)),
                 look="main",
                 is_grouped=True,
             ),
+            *_request_tables(comparison),
             _curves(comparison),
             Chart(
                 heading=SPECTRA_TITLE,
@@ -94,6 +99,72 @@ def _runs(comparison: Comparison) -> Table:
     label = words("label", [literal(text) or ABSENT for text in run_labels])
     columns = [words("run", ["BASE", "NEW"], is_key=True), words("name", names)]
     return Table(columns=[*columns, *[label] * any(run_labels)], look="words")
+
+
+class _RequestRow(NamedTuple):
+    name: str
+    quorum: str
+    statistic: str
+    metric: MetricChange
+
+    @property
+    def is_notable(self) -> bool:
+        """Whether it changed, or only BASE has it."""
+        is_lost = self.metric.verdict == "unknown" and self.metric.base is not None
+        return is_lost or self.metric.verdict in WORSE + BETTER
+
+
+def _request_tables(comparison: Comparison) -> list[Table]:
+    """Return the mean and every change of each request name; of many names, only the changes."""
+    rows = [
+        _RequestRow(name, label, statistic, metric)
+        for configuration, label in zip(comparison.cells, labels(comparison.cells), strict=True)
+        for name, metrics in configuration.requests.items()
+        for statistic, metric in metrics.items()
+    ]
+    rows.sort(key=lambda row: row.name)
+    shown = [row for row in rows if row.is_notable or row.statistic == "mean"]
+    explanation = "The mean latency of each request name in ms, and each percentile that changed."
+    if len(shown) > MOST_REQUEST_ROWS:
+        notable = [row for row in rows if row.is_notable]
+        largest = sorted(
+            notable, key=lambda row: -abs((row.metric.change_percent or (0, math.inf))[1])
+        )
+        shown = sorted(largest[:MOST_REQUEST_ROWS], key=lambda row: row.name)
+        explanation = "The latencies of request names that changed, in ms."
+        if len(notable) > len(shown):
+            explanation += f" These are the largest {len(shown)} of {len(notable):,} changes."
+    return [
+        Table(
+            heading="Changes by request",
+            columns=_request_columns(shown),
+            caption=lambda _: explanation,
+            look="named",
+            is_grouped=True,
+        ),
+        Table(
+            heading="All metrics by request",
+            columns=_request_columns(rows),
+            look="named",
+            folded=f"Show {count(len(rows), 'row')}",
+        ),
+    ]
+
+
+def _request_columns(rows: Sequence[_RequestRow]) -> list[Column]:
+    values = [(row.metric.base, row.metric.new) for row in rows]
+    changes = [_change(row.metric) for row in rows]
+    return [
+        name_column("request", [row.name for row in rows]),
+        words("quorum", [row.quorum for row in rows]),
+        words("metric", [row.statistic for row in rows]),
+        Column("change", [change for change, _, _ in changes]),
+        Column("95% CI", [interval for _, interval, _ in changes], rank=1),
+        words("verdict", [row.metric.verdict for row in rows], tones=TONES),
+        Column("BASE", [fixed(pair[0], latency_decimals(pair)) for pair in values], rank=2),
+        Column("NEW", [fixed(pair[1], latency_decimals(pair)) for pair in values], rank=2),
+        Column("noise floor", [floor for _, _, floor in changes], rank=3),
+    ]
 
 
 def _curves(comparison: Comparison) -> Curves:
@@ -153,11 +224,11 @@ def columns(comparison: Comparison) -> list[Column]:
     ]
 
 
-def caption(comparison: Comparison) -> str:
+def caption(comparison: Comparison, noun: str = "request") -> str:
     has_shapes = any(name in SHAPES for _, name, _ in comparison.figures())
     return (
-        "Latencies are in ms and throughput is in requests/s. Each value is the geometric mean "
-        "over trials. "
+        f"Latencies are in ms and throughput is in {plural(noun)}/s. Each value is the geometric "
+        "mean over trials. "
         + "The spread is (p90 - p10) / p50. "
         * has_shapes
         + "The change is relative to BASE. The noise floor is the range within which identical "
@@ -180,6 +251,7 @@ def notes(comparison: Comparison) -> list[str]:
     return [
         *[advice] * has_few_trials,
         *_unknown(comparison),
+        *_one_sided_requests(comparison),
         *(
             f"Only {run} measured {listed(configurations, among=keys)}."
             for run, configurations in alone.items()
@@ -222,6 +294,23 @@ def _end(value: float) -> str:
     return percent(value) if value <= WIDE_PERCENT else f">{percent(WIDE_PERCENT)}"
 
 
+def _one_sided_requests(comparison: Comparison) -> Iterator[str]:
+    """Yield a sentence on the request names that have a valid latency in only one run."""
+    means = [
+        (name, metrics["mean"])
+        for configuration in comparison.cells
+        for name, metrics in configuration.requests.items()
+    ]
+    in_base = {name for name, mean in means if mean.base is not None}
+    in_new = {name for name, mean in means if mean.new is not None}
+    for run, names in (("BASE", in_base - in_new), ("NEW", in_new - in_base)):
+        shown = [literal(shortened(name)) for name in sorted(names)[:NAMES_IN_NOTE]]
+        if rest := len(names) - len(shown):
+            shown.append(count(rest, "other name"))
+        if shown:
+            yield f"Only {run} has a valid latency for {series(shown)}."
+
+
 def _unknown(comparison: Comparison) -> list[str]:
     """Return a sentence for each reason why metrics could not be compared."""
     affected: dict[tuple[str, str], list[ConfigurationComparison]] = {}
@@ -257,9 +346,11 @@ LOWEST_PERCENT = -100.0
 
 def draw_changes(comparison: Comparison, new: Run) -> Figure:
     """Return the chart, with a panel for each metric and a row for each configuration."""
+    overall = [replace(configuration, requests={}) for configuration in comparison.cells]
+    finding, _ = headline(overall, comparison.margin_percent)
     with report_charts.style():
         figure = report_charts.new_figure(
-            headline(comparison.cells, comparison.margin_percent)[0],
+            f"Over all requests: {finding}" if overall != comparison.cells else finding,
             "Each dot is the change from BASE to NEW in percent, with its 95% confidence interval. "
             "Gray bands show the noise floor. Orange is worse, blue is better, and a hollow dot "
             "is unclear.",

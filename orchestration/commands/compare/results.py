@@ -27,10 +27,11 @@ from orchestration.analysis.stats import (
     percentiles_ns,
 )
 from orchestration.compat import renamed
-from orchestration.findings.validity import RATE, metric_of, refusal, worst_status
-from orchestration.findings.wording import differing, labels
-from orchestration.report.markup import literal
-from orchestration.report.settings import label_of, value_text
+from orchestration.findings.validity import RATE, metric_of, refusal, with_headline, worst_status
+from orchestration.findings.wording import differing, labels, load_options
+from orchestration.report.markup import code, literal
+from orchestration.report.sections import shortened
+from orchestration.report.settings import flattened, label_of, value_text
 from orchestration.runs.folder import timestamp
 from orchestration.runs.records import (
     ConfigurationKey,
@@ -83,16 +84,24 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
 
 
-class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True):
+class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_defaults=True):
     """A configuration of both runs; `trials` and `stamps` are those of BASE, then of NEW."""
 
     trials: tuple[int, int]
     stamps: tuple[TrialStatus, TrialStatus]
     figures: dict[str, MetricChange]
+    requests: dict[str, dict[str, MetricChange]] = msgspec.field(default_factory=dict)
+    """The latencies of a custom workload, by request name and statistic."""
 
     @property
     def key(self) -> ConfigurationKey:
         return ConfigurationKey(self.scenario, self.ack, self.rate, self.users, self.k)
+
+    @property
+    def metrics(self) -> list[MetricChange]:
+        """The metrics of all requests together, and of each name."""
+        groups = (self.figures, *self.requests.values())
+        return [metric for group in groups for metric in group.values()]
 
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,8 +126,12 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
                 yield configuration, name, metric
 
     @property
+    def metrics(self) -> list[MetricChange]:
+        return [metric for configuration in self.cells for metric in configuration.metrics]
+
+    @property
     def has_regression(self) -> bool:
-        return any(metric.verdict in WORSE for _, _, metric in self.figures())
+        return any(metric.verdict in WORSE for metric in self.metrics)
 
     @property
     def has_uncompared_metrics(self) -> bool:
@@ -130,7 +143,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
             configuration.stamps[0] != "ok" for configuration in self.cells
         ):
             return True
-        metrics = [metric for _, _, metric in self.figures()]
+        metrics = self.metrics
         return all(metric.verdict == "unknown" for metric in metrics) or any(
             metric.base is not None and metric.verdict == "unknown" for metric in metrics
         )
@@ -160,12 +173,13 @@ def compare(
         _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
     ]
+    finding, details = headline(configurations, margin_percent)
     comparison = Comparison(
         base=base.manifest.run,
         new=new.manifest.run,
         base_label=base.manifest.label,
         new_label=new.manifest.label,
-        sentence="{}. {}".format(*headline(configurations, margin_percent)).rstrip(),
+        sentence=" ".join(filter(None, [f"{finding}.", details, _different_rates(base, new)])),
         margin_percent=margin_percent,
         differences=differences(base, new),
         notes=[],
@@ -197,6 +211,49 @@ def _compare_configuration(
         trials=(len(base), len(new)),
         stamps=(worst_status(base), worst_status(new)),
         figures=metrics,
+        requests=_compare_requests(base, new) if base[0].is_custom and new[0].is_custom else {},
+    )
+
+
+def _compare_requests(
+    base: Sequence[TrialRow], new: Sequence[TrialRow]
+) -> dict[str, dict[str, MetricChange]]:
+    """Compare each request name, without a calibration, which has measured other requests."""
+    trials = [*base, *new]
+    names = {name for row in trials for name in row.other_operations if row.operations[name].ok}
+    requests = {}
+    for name in sorted(names):
+        runs = [[with_headline(row, name) for row in rows] for rows in (base, new)]
+        metrics = {
+            statistic: _compare_metric(
+                statistic, values_of(runs[0], statistic), values_of(runs[1], statistic), None, None
+            )
+            for statistic in STATISTICS
+        }
+        requests[name] = {
+            statistic: metric
+            for statistic, metric in metrics.items()
+            if statistic == "mean" or metric.base is not None or metric.new is not None
+        }
+    return requests
+
+
+def _different_rates(base: Run, new: Run) -> str:
+    """Return what to do if the runs have different rates, of which a pilot chose at least one."""
+    runs = {"BASE": base.manifest, "NEW": new.manifest}
+    rates = [manifest.scenario.get("rate_per_s") for manifest in runs.values()]
+    piloted = [name for name, manifest in runs.items() if manifest.pilot]
+    if not piloted or not rates[0] or not rates[1] or rates[0] == rates[1]:
+        return ""
+    # The lower rate is the one that both can sustain.
+    lower, higher = ("BASE", "NEW") if rates[0] < rates[1] else ("NEW", "BASE")
+    options = " ".join(f"{name} {value}" for name, value in load_options(runs[lower]).items())
+    warning = " The lower rate of NEW may itself be a regression." * (
+        lower == "NEW" and "NEW" in piloted
+    )
+    return (
+        f"BASE ran at {exact(rates[0])} requests/s and NEW at {exact(rates[1])}, because a pilot "
+        f"chose the rate of {series(piloted)}.{warning} Repeat {higher} with {code(options)}."
     )
 
 
@@ -258,6 +315,11 @@ def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> l
     if comparison.margin_percent is not None and calibration is None:
         notes.append(
             "`--margin` has no effect without a calibration, so no metric is reported as unchanged."
+        )
+    if calibration and any(configuration.requests for configuration in comparison.cells):
+        notes.append(
+            "The calibration and `--margin` do not apply to single request names. Their noise "
+            f"floor assumes that identical runs differ by up to {exact(ASSUMED_PERCENT)}%."
         )
     if any(metric.floor_source == "assumed" for _, _, metric in comparison.figures()):
         notes.append(
@@ -509,7 +571,7 @@ def settings_that_differ(
 
 def _conditions(run: Run) -> dict[str, Any]:
     manifest = run.manifest
-    conditions: dict[str, Any] = dict(manifest.scenario)
+    conditions = flattened(manifest)
     if run.rows:
         conditions |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
     conditions |= _select(manifest.machine, MACHINE_PARTS)
@@ -543,9 +605,7 @@ def headline(
     configurations: Sequence[ConfigurationComparison], margin_percent: float | None
 ) -> tuple[str, str]:
     """Return the main finding without a period, as for a chart's title, and further sentences."""
-    metrics = [
-        metric for configuration in configurations for metric in configuration.figures.values()
-    ]
+    metrics = [metric for configuration in configurations for metric in configuration.metrics]
     comparable = [metric for metric in metrics if metric.verdict != "unknown"]
     if not configurations:
         return "BASE and NEW have no configuration in common", "Nothing was compared."
@@ -576,8 +636,10 @@ def _largest(
 ) -> tuple[str, str]:
     """Describe the largest change with one of these verdicts, in the form of `headline`.
 
-    Latencies come first, then shapes, then throughput.
+    Latencies come first, then shapes, then throughput. A request's latency comes before all.
     """
+    if by_request := _largest_request(configurations, verdicts):
+        return by_request, ""
     changes = [
         (
             name in STATISTICS,
@@ -598,11 +660,32 @@ def _largest(
         return f"Latency varies {'more' if is_worse else 'less'} in NEW at {label}", _shape(
             configuration, name
         )
-    low, estimate, high = configuration.figures[name].change_percent or (0.0, 0.0, 0.0)
-    interval = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
     subject = "Throughput" if name == RATE else f"The {name} latency"
+    return _describe_change(f"{subject} at {label}", configuration.figures[name]), ""
+
+
+def _largest_request(
+    configurations: Sequence[ConfigurationComparison], verdicts: Sequence[ChangeVerdict]
+) -> str:
+    changes = [
+        (
+            abs(metric.change_percent[1]),
+            f"The {statistic} latency of {code(shortened(name, 60))} at {label}",
+            metric,
+        )
+        for configuration, label in zip(configurations, labels(configurations), strict=True)
+        for name, metrics in configuration.requests.items()
+        for statistic, metric in metrics.items()
+        if metric.verdict in verdicts and metric.change_percent is not None
+    ]
+    return _describe_change(*max(changes, key=lambda change: change[0])[1:]) if changes else ""
+
+
+def _describe_change(subject: str, metric: MetricChange) -> str:
+    low, estimate, high = metric.change_percent or (0.0, 0.0, 0.0)
+    interval = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
     size = f"{percent(abs(estimate), sign=False)} {'higher' if estimate > 0 else 'lower'}"
-    return f"{subject} at {label} is {size} in NEW (95% CI: {interval})", ""
+    return f"{subject} is {size} in NEW (95% CI: {interval})"
 
 
 def _subject(

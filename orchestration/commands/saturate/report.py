@@ -17,11 +17,12 @@ from orchestration.report import charts as report_charts
 from orchestration.report import sections
 from orchestration.report.charts import GREY, MANY_KS
 from orchestration.report.document import Chart, Column, Document, Prose, Table, Terms, words
+from orchestration.report.markup import literal, printable
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
-from orchestration.text import ABSENT, count, exact, fixed, latency_decimals
+from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, plural
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -64,7 +65,7 @@ def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
         ),
         sections.over_time(search.run),
         sections.acknowledgment(search.run),
-        method(summary),
+        method(summary, search.goal.threshold),
         limits(search.run),
         Table(
             heading="All tested rates",
@@ -113,10 +114,12 @@ def caption(summary: SaturationSummary, shown: Sequence[Column]) -> str:
     """Explain the columns; a narrow terminal shows only those up to some rank."""
     of_operation = saturate_results.of_operation(summary.workload, summary.operation)
     objective = saturate_results.objective_of(summary.objective, summary.quantity, of_operation)
+    unit = f"{plural(summary.noun)}/s"
     rank = max((column.rank for column in shown), default=0)
     parts = [
-        f"The max rate is the highest offered rate, in requests/s, that met {objective}.",
+        f"The max rate is the highest offered rate, in {unit}, that met {objective}.",
         *["It counts all operations."] * bool(of_operation),
+        *[f"It counts the {plural(summary.noun)} of all names."] * (summary.workload == "custom"),
         '"SLO met" counts the confirmation trials at that rate.',
     ]
     if rank >= LATENCY_RANK:
@@ -161,7 +164,7 @@ def points(summary: SaturationSummary) -> list[Column]:
 
 def notes(summary: SaturationSummary) -> list[str]:
     return [
-        f"There is no result for k={result.k}, because {result.reason}."
+        f"There is no result for k={result.k}, because {literal(result.reason)}."
         for result in summary.results
         if result.reason
     ]
@@ -220,7 +223,7 @@ def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
         axes = figure.add_axes((0.1, 0.235, 0.7, 0.605))
         for result in tried:
             _draw_result(axes, run, summary, result)
-        _set_axes(axes)
+        _set_axes(axes, summary.noun)
         _draw_objective(axes, summary)
         _list_results(axes, summary, tried)
     return figure
@@ -298,10 +301,10 @@ def _draw_curve(axes: Axes, spots: Sequence[Spot], colour: str, *, is_thin: bool
         )
 
 
-def _set_axes(axes: Axes) -> None:
+def _set_axes(axes: Axes, noun: str) -> None:
     from matplotlib.ticker import LogLocator, NullLocator  # noqa: PLC0415 - see report/charts.py
 
-    axes.set_xlabel("throughput (requests/s)")
+    axes.set_xlabel(f"throughput ({plural(noun)}/s)")
     axes.set_ylabel("latency (ms)")
     axes.yaxis.set_label_coords(-0.09, 0.5)
     for axis, set_scale in ((axes.xaxis, axes.set_xscale), (axes.yaxis, axes.set_yscale)):
@@ -327,7 +330,7 @@ def _list_results(axes: Axes, summary: SaturationSummary, results: Sequence[Quor
     ]
     axes.legend(
         handles=handles,
-        title="max requests/s",
+        title=f"max {plural(summary.noun)}/s",
         loc="upper left",
         bbox_to_anchor=(1.01, 1),
         alignment="left",
@@ -343,7 +346,7 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
     axes.set_ylim(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM))
     axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls=(0, (6, 3)), zorder=1)
     axes.annotate(
-        f"SLO: {summary.objective}",
+        f"SLO: {printable(sections.shortened(summary.objective, 60))}",
         (0.01, summary.limit_ms),
         xycoords=("axes fraction", "data"),
         xytext=(0, 5),
@@ -359,11 +362,14 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
 # How the highest rates were measured, and what they do not show.
 
 
-def method(summary: SaturationSummary) -> Terms:
+def method(summary: SaturationSummary, objective: Threshold) -> Terms:
     operation = (summary.operation or "write").replace("_", "-")
+    if summary.workload == "custom":
+        operation = summary.noun + " of that name" * bool(objective.request)
     terms = {
         "SLO": (
-            f"The SLO is {summary.objective}. It applies to the latency of each {operation}, from "
+            f"The SLO is {literal(summary.objective)}. It applies to the latency of each "
+            f"{operation}, from "
             "the time at which the request was scheduled until its response arrived. A rate also "
             "misses the SLO if more than 1% of the requests fail, if requests are dropped, or if "
             "too few requests complete."

@@ -18,9 +18,11 @@ from orchestration.analysis.stats import FIGURES
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
-from orchestration.findings.validity import check_slo, refusal
+from orchestration.findings.threshold_results import why_no_request
+from orchestration.findings.validity import check_slo, for_slo, refusal
+from orchestration.report.markup import literal
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
-from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, series
+from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -97,6 +99,13 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     sentence: str
     headline: str
     results: list[QuorumResult]
+    unit: str | msgspec.UnsetType = msgspec.UNSET
+    """`noun`, which only the file of a custom workload has."""
+
+    @property
+    def noun(self) -> str:
+        """What the rates count: "request" or "transaction"."""
+        return "request" if self.unit is msgspec.UNSET else self.unit
 
 
 # --------------------------------------------------------------------------------------------------
@@ -133,6 +142,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         sentence="",
         headline="",
         results=results,
+        unit=wording.request_noun(manifest) if manifest.custom else msgspec.UNSET,
     )
     return replace(summary, sentence=_sentence(summary), headline=_headline(summary, manifest))
 
@@ -156,7 +166,9 @@ def _result(
         ended_by=ended_by(above, search_run.run.manifest) if above else "",
         confirmed=finding.votes,
         trials=len(trace.rows),
-        reason="" if trace.is_known else why_unknown(trace),
+        reason=""
+        if trace.is_known
+        else why_no_request(goal.threshold, search_run.run.rows) or why_unknown(trace),
         points=sorted(points.values(), key=lambda point: point.rate),
     )
 
@@ -293,7 +305,7 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
     Raises:
         UnreadableRunError: a trial is missing, or its rate is not one that the search tries.
     """
-    trials = [row for row in rows if row.k == k]
+    trials = [for_slo(row, goal.threshold) for row in rows if row.k == k]
     tried = [
         (_rung_of(row, number, goal), check_slo(row, goal.threshold))
         for number, row in enumerate(trials)
@@ -337,15 +349,15 @@ ANSWERS: Mapping[str, str] = {
 
 
 def of_operation(workload: str, operation: str) -> str:
-    """Return " of writes" for a mixed workload; empty if all requests are writes."""
-    if workload in {"", "writes"}:
+    """Return " of writes" for a mixed workload; empty if the SLO needs no explanation."""
+    if workload in {"", "writes", "custom"}:
         return ""
     return f" of {nouns_of(operation).plural.removeprefix('acknowledged ')}"
 
 
 def objective_of(objective: str, quantity: str, operation_suffix: str) -> str:
     """Return the objective with its operation: "p99 of writes < 50ms"."""
-    return objective.replace(quantity, f"{quantity}{operation_suffix}", 1)
+    return literal(objective.replace(quantity, f"{quantity}{operation_suffix}", 1))
 
 
 def _subject(summary: SaturationSummary) -> QuorumResult | None:
@@ -363,7 +375,7 @@ def title(summary: SaturationSummary) -> str:
     """Return the main finding without a period."""
     operation_suffix = of_operation(summary.workload, summary.operation)
     objective = objective_of(summary.objective, summary.quantity, operation_suffix)
-    noun = "writes" if summary.workload == "writes" else "requests"
+    noun = "writes" if summary.workload == "writes" else plural(summary.noun)
     result = _subject(summary)
     if result is None:
         return f"The highest rate that meets {objective} is unknown"
@@ -400,7 +412,8 @@ def _cpu_usage(result: QuorumResult, manifest: Manifest) -> list[str]:
     point = result.next_point
     if point is None or point.answer != "missed" or wording.is_attached(manifest):
         return []
-    request = "write" if manifest.scenario.get("workload") == "writes" else "request"
+    is_writes = manifest.scenario.get("workload") == "writes"
+    request = "write" if is_writes else wording.request_noun(manifest)
     facts = []
     if point.store_cpu_us is not None:
         facts.append(f"the store used {point.store_cpu_us:,.0f} µs of CPU time per {request}")
@@ -454,7 +467,8 @@ def ended_by(point: Point, manifest: Manifest) -> str:
         return ""
     if wording.is_attached(manifest):
         return "the store"
-    request = "write" if manifest.scenario.get("workload") == "writes" else "request"
+    is_writes = manifest.scenario.get("workload") == "writes"
+    request = "write" if is_writes else wording.request_noun(manifest)
     used = [
         "" if point.store_cpu_us is None else f"{point.store_cpu_us:,.0f} CPU-µs a {request}",
         "" if point.busy is None else _cores_in_use(point.busy, manifest.machine.get("cores")),

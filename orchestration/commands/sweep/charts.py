@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from orchestration.analysis.guarantees import guarantees
+from orchestration.analysis.stats import estimate
 from orchestration.analysis.wait import standard_errors, tail_of
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
 from orchestration.commands.sweep.protection import layout_in
-from orchestration.commands.sweep.tables import zone_waited_for
-from orchestration.config.thresholds import nouns_of
+from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.findings import wording
 from orchestration.findings.configurations import response_times
-from orchestration.findings.validity import model_of
+from orchestration.findings.validity import RATE, model_of, refusal
 from orchestration.report import charts as report_charts
 from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, PALE, TICK_PERCENTS, VERMILLION
-from orchestration.text import count, exact, fixed
+from orchestration.text import count, decimals_for, exact, fixed, plural
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -48,7 +48,7 @@ NAME_LINES = 4
 def draw_quorums(run: Run, summary: Summary) -> Figure:
     with report_charts.style():
         figure = report_charts.new_figure(
-            summary.title, _subtitle(summary.cells), wording.footnote(run)
+            summary.title, _subtitle(run, summary.cells), wording.footnote(run)
         )
         if not summary.cells:
             figure.text(0.5, 0.5, summary.missing or "No trials.", ha="center", color=GREY)
@@ -56,22 +56,24 @@ def draw_quorums(run: Run, summary: Summary) -> Figure:
         panels = _panels(summary.cells)
         place = {"left": 0.1, "right": 0.86, "top": 0.86}
         place |= {"bottom": 0.13, "hspace": 0.2, "wspace": 0.12}
+        # A custom workload has no overhead. In a closed loop, its throughput is shown instead.
+        heights = [3.2, 1.0]
+        if run.manifest.custom:
+            heights = [2.2, 1.0] if summary.cells[0].users else [1.0]
         grid = figure.subplots(
-            *(2, len(panels)),
+            *(len(heights), len(panels)),
             sharex="col",
             sharey="row",
             squeeze=False,
-            height_ratios=(3.2, 1),
+            height_ratios=heights,
             gridspec_kw=place,
         )
         for index, (title, configurations) in enumerate(panels):
-            main, below = grid[:, index]
+            main, below = grid[0, index], grid[-1, index]
             main.set_title(title, size=12, loc="left", pad=26)
             _set_ks(below, run, is_narrow=len(panels) > 1)
             _shade_zone(main, run, has_label=not index)
-            _draw_column(
-                main, below, configurations, run.rows, scale=summary.cells, panels=len(panels)
-            )
+            _draw_column(main, below, configurations, run, scale=summary.cells, panels=len(panels))
             for axes in (main, below) if index else ():
                 axes.set_ylabel("")
                 axes.tick_params(left=False, labelleft=False)
@@ -96,7 +98,7 @@ def _draw_column(
     main: Axes,
     below: Axes,
     configurations: Sequence[Configuration],
-    rows: Sequence[TrialRow],
+    run: Run,
     *,
     scale: Sequence[Configuration],
     panels: int,
@@ -104,12 +106,18 @@ def _draw_column(
     """Draw one ack; `scale` has the configurations of all panels, which share their y-axes."""
     _set_scale(main, [configuration for configuration in scale if configuration.is_quotable])
     decimals = page_decimals(scale)
-    _draw_response(main, configurations, rows, decimals)
-    bands = sum(1 for configuration in scale if configuration.theory_mean_error_ms)
-    errors = standard_errors(tail_of(max(1, bands), BAND_COVERAGE))
-    _draw_overhead(below, configurations, errors=errors, decimals=decimals)
+    _draw_response(main, configurations, run.rows, decimals)
     main.set_ylabel("latency (ms)")
-    below.set_ylabel("overhead\n(ms)")
+    if below is main:
+        return
+    if run.manifest.custom:
+        _draw_throughput(below, configurations, run.rows, scale=scale)
+        below.set_ylabel(f"{plural(wording.request_noun(run.manifest))}\nper second")
+    else:
+        bands = sum(1 for configuration in scale if configuration.theory_mean_error_ms)
+        errors = standard_errors(tail_of(max(1, bands), BAND_COVERAGE))
+        _draw_overhead(below, configurations, errors=errors, decimals=decimals)
+        below.set_ylabel("overhead\n(ms)")
     for axes in (main, below):
         # The unit is a panel's width: two panels are half as wide as one.
         axes.yaxis.set_label_coords(-0.075 * panels, 0.5)
@@ -130,8 +138,8 @@ def _label_series(main: Axes, configurations: Sequence[Configuration]) -> None:
     report_charts.label_line_ends(main, ends, size=13)
 
 
-def _subtitle(configurations: Sequence[Configuration]) -> str:
-    operations = nouns_of(configurations[0].operation).plural if configurations else "writes"
+def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
+    operations = samples_noun(run, configurations[:1])
     sentences = [f"Latency of {operations} at each write quorum k. Small dots are single trials."]
     if any(configuration.response_ms.ci95.get("mean") for configuration in configurations):
         sentences.append("Vertical bars are 95% confidence intervals.")
@@ -145,6 +153,8 @@ def _subtitle(configurations: Sequence[Configuration]) -> str:
             without_p99, among=[configuration.key for configuration in configurations]
         )
         sentences.append(f"At {where}, this run measured p99 too imprecisely to show it.")
+    if run.manifest.custom and any(configuration.users for configuration in configurations):
+        sentences.append("The lower panel shows the throughput.")
     if any(configuration.theory_ms.max for configuration in configurations):
         sentences.append("Dashed lines show the latency predicted from the link delays.")
     if any(configuration.residual_ms.mean is not None for configuration in configurations):
@@ -352,6 +362,38 @@ def _draw_overhead(
     )
 
 
+def _draw_throughput(
+    axes: Axes,
+    configurations: Sequence[Configuration],
+    rows: Sequence[TrialRow],
+    *,
+    scale: Sequence[Configuration],
+) -> None:
+    highest = max(configuration.achieved_rate or 0.0 for configuration in scale)
+    for configuration in configurations:
+        trials = [row for row in rows if configuration.has(row)]
+        if refusal(trials, RATE):
+            continue
+        rate = estimate([row.achieved_rate or 0.0 for row in trials]).not_below(0.0)
+        axes.bar(configuration.k, rate.value, width=0.3, color=PALE)
+        if rate.interval:
+            axes.plot([configuration.k] * 2, rate.interval, color=INK, lw=2, solid_capstyle="butt")
+        text = fixed(rate.value, decimals_for([highest]))
+        if len(text) <= _characters_per_k(axes):
+            top = min(max(rate.interval or [rate.value]), 1.1 * highest)
+            axes.annotate(
+                text,
+                (configuration.k, top),
+                ha="center",
+                va="bottom",
+                size=11,
+                xytext=(0, 3),
+                textcoords="offset points",
+            )
+    axes.set_ylim(0, 1.4 * highest or 1.0)
+    axes.set_yticks([])
+
+
 def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     """Label each k with its meaning, or with the zone that it waits for."""
     trials = {row.k: row for row in run.rows}
@@ -436,7 +478,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     configurations = [configuration for configuration in summary.cells if configuration.is_quotable]
     with report_charts.style():
         figure = report_charts.new_figure(
-            _title(run, summary), _spectrum_subtitle(configurations), wording.footnote(run)
+            _title(run, summary), _spectrum_subtitle(run, configurations), wording.footnote(run)
         )
         groups = _panels(configurations) or [("", [])]
         place = {"left": 0.1, "right": 0.895, "top": 0.84 if len(groups) == 1 else 0.81}
@@ -457,8 +499,8 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     return figure
 
 
-def _spectrum_subtitle(configurations: Sequence[Configuration]) -> str:
-    operations = nouns_of(configurations[0].operation).plural if configurations else "writes"
+def _spectrum_subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
+    operations = samples_noun(run, configurations[:1])
     subtitle = f"Latency percentiles of {operations}, over all trials."
     has_prediction = any(configuration.theory_ms.max for configuration in configurations)
     return f"{subtitle} Dashed lines show the predicted latency." if has_prediction else subtitle
@@ -479,8 +521,8 @@ def _title(run: Run, summary: Summary) -> str:
         for value in (configuration.response_ms.p50, configuration.response_ms.p95)
     )
     return (
-        f"At k={configuration.k}, half of the requests take at most {p50} ms, "
-        f"and 95% at most {p95} ms"
+        f"At k={configuration.k}, half of the {plural(wording.request_noun(run.manifest))} take at "
+        f"most {p50} ms, and 95% at most {p95} ms"
     )
 
 

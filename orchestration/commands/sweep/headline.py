@@ -6,7 +6,9 @@ import math
 from statistics import fmean
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from orchestration.commands.sweep.requests import most_affected
 from orchestration.findings import wording
+from orchestration.findings.configurations import throughput_change
 from orchestration.findings.notes import why_missing
 from orchestration.runs.records import WRITE
 from orchestration.text import count, fixed, latency_decimals, ms
@@ -98,14 +100,36 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> Headline:
         remedy = "Pass the run's folder to `quorumeter sweep --resume` to measure the rest."
         return Headline(title, f"{title}. {remedy}")
     result = _hidden_cost(run.rows, configurations, configuration) or _measured_cost(
-        configurations, configuration
+        run.manifest, configurations, configuration
     )
+    result = _with_throughput(result, run, configurations, configuration)
+    is_custom = run.manifest.custom is not None
     sentences = [
         result.text,
+        most_affected(configuration, wording.request_noun(run.manifest)) if is_custom else "",
         _why_this_k(run, configurations, configuration),
         _hint_at_delays(run, configurations),
     ]
     return result._replace(text=" ".join(filter(None, sentences)), about=configuration)
+
+
+def _with_throughput(
+    latency: Headline, run: Run, configurations: Sequence[Configuration], about: Configuration
+) -> Headline:
+    """Add how the throughput of a closed loop changed, which is valid even on a busy machine."""
+    baseline = same_except_k(configurations, about)[0]
+    change = throughput_change(
+        [row for row in run.rows if about.has(row)], [row for row in run.rows if baseline.has(row)]
+    )
+    is_custom = run.manifest.custom is not None
+    if change is None or not (is_custom or change.is_significant):
+        return latency
+    title, text = wording.throughput_effect(about.k, change, wording.request_noun(run.manifest))
+    # Users with a long wait time hardly slow down, so their latency is the main result.
+    has_cost = about.cost_ms is not None and about.cost_ms.mean is not None
+    if is_custom and (change.is_significant or change.ci95 is None or not has_cost):
+        return latency._replace(title=title, text=f"{text} {latency.text}")
+    return latency._replace(text=f"{latency.text} {text}")
 
 
 def why_not(configuration: Configuration) -> str:
@@ -114,7 +138,7 @@ def why_not(configuration: Configuration) -> str:
 
 
 def _measured_cost(
-    configurations: Sequence[Configuration], configuration: Configuration
+    manifest: Manifest, configurations: Sequence[Configuration], configuration: Configuration
 ) -> Headline:
     if not configuration.is_quotable:
         title = f"k={configuration.k} has no valid latency"
@@ -125,7 +149,8 @@ def _measured_cost(
         page_decimals(configurations),
         same_except_k(configurations, configuration)[0],
     )
-    metric = f"mean {configuration.operation.replace('_', '-')} latency"
+    noun = wording.request_noun(manifest) if manifest.custom else configuration.operation
+    metric = f"mean {noun.replace('_', '-')} latency"
     was_busy = False
     if configuration.cost_ms and (cost := configuration.cost_ms.estimate("mean")):
         title, interval = _effect(

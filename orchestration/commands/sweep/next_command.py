@@ -19,6 +19,7 @@ from orchestration.text import exact
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
+    from orchestration.config.custom_workload import CustomWorkload
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Run
 
@@ -33,7 +34,21 @@ LEAST_S: Final = 3
 IDLE_GENERATOR_SHARE: Final = 0.5
 WORKER_OPTIONS: Final = ("--workers", "--expect-workers")
 # The values of these options may look like options.
-FREE_TEXT_OPTIONS: Final = frozenset({"--label", "--out", "--scenario", "--password-file"})
+FREE_TEXT_OPTIONS: Final = frozenset(
+    {
+        "--label",
+        "--out",
+        "--scenario",
+        "--password-file",
+        "-f",
+        "--locustfile",
+        "--host",
+        "--init",
+        "--pgbench",
+        "--locust-options",
+        "--pgbench-options",
+    }
+)
 
 
 class Suggestion(NamedTuple):
@@ -66,6 +81,11 @@ def _change(
         has_workers = any(_values(run.manifest.command, name) for name in WORKER_OPTIONS)
         if processes > first.processes and not (has_workers or is_seed or os.name == "nt"):
             return "with more load processes", {"--processes": str(int(processes))}, set()
+    if (custom := run.manifest.custom) and custom.kind == "locust":
+        # These users cannot follow a fixed rate.
+        if (users := (first.users or 1) // 2) >= first.processes:
+            return "with fewer users", {"--users": str(users)}, set()
+        return "while the machine is otherwise idle", {}, set()
     is_only_lag = all(
         row.cause.code == Code.LAG_SHARE and (row.generator_cpu_share or 0) < IDLE_GENERATOR_SHARE
         for row in rejected
@@ -75,10 +95,16 @@ def _change(
         change = "at a low, fixed request rate instead of a fixed number of clients"
     else:
         # A lower rate does not reduce the lag of a load generator that is mostly idle.
-        rate = first.rate if rejected and is_only_lag else _quiet_rate(run, configurations)
+        # Nor does it help if a pilot has tried lower rates in vain.
+        is_futile = run.manifest.pilot is not None and not run.manifest.pilot.is_sustained
+        rate = (
+            first.rate
+            if is_futile or (rejected and is_only_lag)
+            else _quiet_rate(run, configurations)
+        )
         change = "at a lower rate" if rate < first.rate else "while the machine is otherwise idle"
     if rate == first.rate:
-        return change, {}, set()
+        return change, wording.piloted_options(run.manifest), set()
     duration_s = max(LEAST_S, math.ceil(WRITES / rate))
     return change, {"--rate": _number(rate), "--duration": str(duration_s)}, {"--users"}
 
@@ -152,7 +178,9 @@ def _cluster(run: Run, configurations: Sequence[Configuration]) -> Iterator[tupl
 def _load(run: Run) -> Iterator[tuple[str, str]]:
     """Yield the options for a load like the run's."""
     first, scenario = run.rows[0], run.manifest.scenario
-    if scenario.get("workload") not in {None, "writes", "seed"}:
+    if custom := run.manifest.custom:
+        yield from _custom_workload(custom)
+    elif scenario.get("workload") not in {None, "writes", "seed"}:
         yield "--workload", scenario["workload"]
     if scenario.get("record_count"):
         yield "--record-count", str(scenario["record_count"])
@@ -162,6 +190,17 @@ def _load(run: Run) -> Iterator[tuple[str, str]]:
         yield "--users", str(first.users)
     if first.duration_s:
         yield "--duration", _number(first.duration_s)
+
+
+def _custom_workload(custom: CustomWorkload) -> Iterator[tuple[str, str]]:
+    generator = "pgbench" if custom.kind == "pgbench" else "locust"
+    options = {
+        "--pgbench" if custom.kind == "pgbench" else "-f": custom.path,
+        "--host": custom.host,
+        "--init": custom.init,
+        f"--{generator}-options": shlex.join(custom.arguments),
+    }
+    return ((name, value) for name, value in options.items() if value)
 
 
 def _options(words: Sequence[str], names: Collection[str]) -> Iterator[tuple[range, str]]:

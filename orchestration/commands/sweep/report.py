@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from orchestration.commands.sweep import results, tables
+from orchestration.commands.sweep import requests, results, tables
 from orchestration.commands.sweep.charts import draw_quorums, draw_spectrum
-from orchestration.commands.sweep.headline import STATUS_MEANINGS, page_decimals
+from orchestration.commands.sweep.headline import STATUS_MEANINGS, main_configuration, page_decimals
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import usual_settings
 from orchestration.config.scenario import WORKLOADS
@@ -33,6 +33,8 @@ from orchestration.report.document import (
 )
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
+from orchestration.report.markup import literal
+from orchestration.report.settings import flattened
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import CHART_FILE, PERF_SUMMARY_FILE, to_json
 from orchestration.runs.reasons import Code, Reason
@@ -45,6 +47,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from orchestration.commands.sweep.results import Summary
+    from orchestration.config.custom_workload import CustomKind, CustomWorkload
     from orchestration.engines.replica_check import ReplicaParity
     from orchestration.findings.configurations import Configuration
     from orchestration.report.document import Block, Words
@@ -57,10 +60,25 @@ QUICK: Final = (
     "plus the time that k followers took to acknowledge them. This method cannot show the highest "
     "throughput at a k, or the behavior while followers are down."
 )
+GENERATORS: Final[Mapping[CustomKind, str]] = {
+    "locust": (
+        "Locust ran its users unchanged. Each request counts under the name, and with the "
+        "duration, that its client reported to Locust."
+    ),
+    "kv": "Its users sent their requests directly to the cluster.",
+    "sql": (
+        "Its users sent their statements directly to the database. A transaction counts as one "
+        "request, which ends when the commit returns."
+    ),
+    "pgbench": (
+        "pgbench generated the load, and the latencies come from its per-transaction log. One "
+        "execution of the script counts as one transaction."
+    ),
+}
 
 
 def document(run: Run, summary: Summary) -> Document:
-    judgements = [_measurement(summary)]
+    judgements, noun = [_measurement(summary)], wording.request_noun(run.manifest)
     if summary.result is not None:
         text, tone = result_line(summary.thresholds), sections.TONES[summary.result]
         judgements.insert(0, Judgement("Result", text, tone))
@@ -73,7 +91,9 @@ def document(run: Run, summary: Summary) -> Document:
         missing=summary.missing,
         notes=[
             *([QUICK] if _is_quick(run) else []),
+            *filter(None, [pilot.describe() if (pilot := run.manifest.pilot) else ""]),
             *tables.configuration_notes(run, summary.cells),
+            *(requests.notes(summary.cells, noun) if run.manifest.custom else []),
             *wording.repeat_notes(run),
         ],
         blocks=_blocks(run, summary),
@@ -95,11 +115,13 @@ def _measurement(summary: Summary) -> Judgement:
     ]
     if summary.verdict == "valid" and summary.status == "complete" and rejected and not invalid:
         return Judgement("Measurement", f"valid, except for {series(rejected)}", "good")
-    if summary.verdict == "violated" or len(invalid) in {0, len(keys)}:
+    has_throughput = any(configuration.throughput for configuration in summary.cells)
+    is_all_invalid = len(invalid) == len(keys) and not has_throughput
+    if summary.verdict == "violated" or not invalid or is_all_invalid:
         return sections.measured(summary.verdict, summary.status)
     extent = "unknown" if summary.verdict == "unknown" else "partial"
     text = f"{extent}, no valid latency at {wording.listed(invalid, among=keys)}"
-    if results.lacks_baseline(summary.cells):
+    if results.lacks_baseline(summary.cells) and not has_throughput:
         text = f"{extent}, no valid baseline at k={min(key.k for key in keys)}"
     stopped = "" if summary.status == "complete" else f" (run {summary.status})"
     return Judgement("Measurement", f"{text}{stopped}", "doubtful")
@@ -127,6 +149,8 @@ def _is_quick(run: Run) -> bool:
 
 def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
     configurations, engine = summary.cells, wording.engine_of(run.manifest)
+    is_custom = run.manifest.custom is not None
+    by_request = _request_tables(run, configurations) if is_custom else []
     guarantees = Section(
         heading=f"What k={summary.main_k} guarantees (this run tested no failures)",
         passages=[Passage(text) for text in summary.guarantees],
@@ -136,14 +160,15 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
         Table(columns=sections.threshold_columns(summary.thresholds), look="words", leads=True),
         Chart(
             name="quorum_vs_latency",
-            shows="Measured and predicted latency at each write quorum",
+            shows=f"Measured {'and predicted ' * (not is_custom)}latency at each write quorum",
             draw=lambda: draw_quorums(run, summary),
             is_empty=not configurations,
         ),
         tables.latency_table(run, configurations),
+        *by_request[:2],
         *([guarantees] if summary.guarantees else []),
         tables.added_latency_table(configurations),
-        tables.operations_table(configurations),
+        *(by_request[2:] or [tables.operations_table(configurations)]),
         Chart(
             heading="Latency distribution",
             name="percentile_spectrum",
@@ -166,9 +191,19 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
         method(run, configurations),
         limits(run),
         sections.settings(run),
-        tables.diagnostics_table(configurations),
+        tables.diagnostics_table(run, configurations),
         sections.every_trial(run),
     ]
+
+
+def _request_tables(run: Run, configurations: Sequence[Configuration]) -> list[Table]:
+    chosen, noun = (
+        main_configuration(configurations, run.manifest),
+        wording.request_noun(run.manifest),
+    )
+    main = None if isinstance(chosen, int) else chosen
+    makers = (requests.overview, requests.failures, requests.percentiles)
+    return [make_table(configurations, main, noun) for make_table in makers]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -178,7 +213,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 def method(run: Run, configurations: Sequence[Configuration]) -> Terms:
     has_model = any(configuration.theory_ms.mean is not None for configuration in configurations)
     order = "Each block ran one trial at every k, in random order."
-    terms: dict[str, Words] = {
+    timing: dict[str, Words] = {
         "Latency": (
             "Latency is the time from a request's scheduled start to its response. A stall of the "
             "cluster therefore counts in full, even for requests that it caused to be sent late."
@@ -199,6 +234,14 @@ def method(run: Run, configurations: Sequence[Configuration]) -> Terms:
             "more, because they would also send fewer requests."
         ),
         **_closed_loop(run.rows),
+    }
+    if custom := run.manifest.custom:
+        if any(row.users for row in run.rows):
+            timing = _custom_closed_loop(custom, wording.request_noun(run.manifest))
+        workload = f"The workload is {literal(wording.workload(run.manifest))}."
+        timing = {"Workload": f"{workload} {GENERATORS[custom.kind]}", **timing}
+    terms: dict[str, Words] = {
+        **timing,
         "Trials and intervals": (
             f"{QUICK if _is_quick(run) else order} Each result is the mean of its values in all "
             "trials. The 95% confidence interval is computed over trials, because the requests of "
@@ -217,6 +260,11 @@ def _replica_check(run: Run) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
     if run.rows and not any(row.parity.replicas for row in run.rows):
         return f"No {follower} was compared with the {leader}."
+    if manifest.custom and manifest.custom.kind != "kv":
+        return (
+            f"After each trial, the run checked that every {follower} had reached the {leader}'s "
+            "log position. The data was not compared, because it is the workload's own."
+        )
     if not wording.is_attached(manifest) or engine.discovers_followers:
         return f"After each trial, every {follower} was compared with the {leader}, key by key."
     if manifest.attach.get("reached_urls"):
@@ -244,6 +292,26 @@ def _closed_loop(rows: Sequence[TrialRow]) -> dict[str, Words]:
             "mean therefore reflects the throughput and not the latency that k adds. To measure "
             "that latency, use an open loop (--rate) at a rate that leaves cores idle."
         )
+    }
+
+
+def _custom_closed_loop(custom: CustomWorkload, noun: str) -> dict[str, Words]:
+    pause = ", and then for its wait time," if custom.kind == "locust" else ""
+    client = "user" if custom.kind == "locust" else "client"
+    return {
+        "Latency": f"Latency is the time from the start of a {noun} to its response.",
+        "Closed loop": (
+            f"Each {client} waited for a response{pause} before it began its next {noun}. A higher "
+            "k therefore lowers the request rate, so the values of k are compared with the same "
+            f"number of {plural(client)}, not at the same rate. A stall delays only one {noun} per "
+            f"{client}, so the high percentiles are lower than independent arrivals would see "
+            "(coordinated omission)."
+        ),
+        "Throughput": (
+            f"Throughput counts the successful {plural(noun)} of all names. Its change is computed "
+            "from the trials of the same blocks. It is also reported if the nodes had to wait for "
+            "a CPU, and then depends on this machine's cores."
+        ),
     }
 
 
@@ -278,7 +346,14 @@ def limits(run: Run) -> Prose:
         f"{wording.network(run)} {wording.cores(run.manifest)} No node was stopped during this "
         "run. Use `quorumeter chaos` to measure data loss and write downtime during failovers."
     )
-    return Prose(heading="Limitations", paragraphs=[text])
+    paragraphs = [text]
+    if (custom := run.manifest.custom) and custom.kind == "locust":
+        paragraphs.append(
+            "The latencies include the time in your application, whose CPU contention was not "
+            "measured. Quorumeter does not verify that the application uses this cluster. If k "
+            "adds nothing to any request, check that first."
+        )
+    return Prose(heading="Limitations", paragraphs=paragraphs)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -337,6 +412,7 @@ def perf_summary(run: Run, summary: Summary) -> dict[str, Any]:
 
 UNMEASURED: Final = "not measured"
 NOT_IN_CLASS_NAMES: Final = {"name", "quorums", "trials", "seed", "thresholds"}
+NO_CUSTOM_WORKLOAD: Final = {"workload_file": "", "workload_options": "", "host": ""}
 
 
 def suite(run: Run, summary: Summary) -> Suite:
@@ -359,12 +435,14 @@ def suite(run: Run, summary: Summary) -> Suite:
         },
         cases=list(_cases(run, summary)),
         sentence=summary.sentence,
-        settings=run.manifest.scenario | target,
-        usual=_default_settings(run.manifest.scenario),
+        settings=flattened(run.manifest) | target,
+        usual=_default_settings(run.manifest.scenario) | NO_CUSTOM_WORKLOAD,
     )
 
 
 def _default_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
+    if settings.get("custom"):
+        return {}
     name = settings.get("name")
     try:
         usual = usual_settings(*(settings.get(key) for key in ("workload", "engine", "place")))

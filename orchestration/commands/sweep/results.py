@@ -121,6 +121,8 @@ def _guarantees(run: Run, configuration: Configuration) -> list[str]:
 def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:
     if any(configuration.parity == "mismatch" for configuration in configurations):
         return "violated"
+    if any(configuration.throughput for configuration in configurations):
+        return "valid"
     # Thresholds ask about single values of k, which need no baseline.
     if not any(configuration.is_quotable for configuration in configurations) or (
         lacks_baseline(configurations) and not has_thresholds

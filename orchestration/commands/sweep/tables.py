@@ -33,11 +33,11 @@ SPARES_INTERVAL_AT: Final = {"p95": 1, "p99": 1, "p50": 1, "mean": 3}
 STALL_RATIO: Final = 2.0
 # These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
+THROUGHPUT_CHANGE: Final = "change"
 ZONES: Final = (
     " The k-th acknowledgment (ack) completes the quorum. If zones are equally far away, it can "
     "come from any of them."
 )
-MARGIN: Final = "The value after ± is the margin of the 95% confidence interval."
 
 
 def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
@@ -75,10 +75,12 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     ):
         columns.append(
             Column(
-                "requests/s",
+                f"{plural(wording.request_noun(run.manifest))}/s",
                 [fixed(configuration.achieved_rate, 0) for configuration in configurations],
             )
         )
+    if any(configuration.throughput for configuration in configurations):
+        columns.append(_throughput_changes(configurations))
     if any(configuration.parity not in {"match", "none"} for configuration in configurations):
         checks: list[str] = [configuration.parity for configuration in configurations]
         columns.append(words("replica check", checks, tones=sections.PARITY_TONES))
@@ -92,9 +94,32 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         )
     return Table(
         columns=columns,
-        caption=lambda shown: _caption(configurations, shown) + ZONES * (zone_column in shown),
+        caption=lambda shown: _caption(run, configurations, shown) + ZONES * (zone_column in shown),
         look="main",
     )
+
+
+def _throughput_changes(configurations: Sequence[Configuration]) -> Column:
+    changes = [
+        wording.percent_change(configuration.throughput)
+        if configuration.throughput
+        else (ABSENT, "")
+        for configuration in configurations
+    ]
+    return Column(
+        THROUGHPUT_CHANGE,
+        [f"{percent} ({interval})" if interval else percent for percent, interval in changes],
+        rank=1,
+        short=[percent for percent, _ in changes],
+    )
+
+
+def samples_noun(run: Run, configurations: Sequence[Configuration]) -> str:
+    """Return what the main latencies are of: "acknowledged writes", "all transactions"."""
+    if run.manifest.custom:
+        return f"all {plural(wording.request_noun(run.manifest))}"
+    nouns = (nouns_of(configuration.operation).plural for configuration in configurations)
+    return series(dict.fromkeys(nouns)) or "writes"
 
 
 def zone_waited_for(trial: TrialRow) -> str:
@@ -142,16 +167,16 @@ def _estimates(
     )
 
 
-def _caption(configurations: Sequence[Configuration], shown: Sequence[Column]) -> str:
-    operations = series(
-        dict.fromkeys(nouns_of(configuration.operation).plural for configuration in configurations)
-    )
+def _caption(run: Run, configurations: Sequence[Configuration], shown: Sequence[Column]) -> str:
+    operations = samples_noun(run, configurations)
     sentences = [f"Latency of {operations} in ms at each write quorum k, averaged over trials."]
     if any(configuration.cost_ms for configuration in configurations):
         sentences.append("The added latency is the difference between the means.")
+    if any(column.heading == THROUGHPUT_CHANGE for column in shown):
+        sentences.append("The change is that of the throughput, relative to the smallest k.")
     # A narrow terminal replaces a column with its short form, which has no interval.
     if any(column.short not in (None, column.texts) for column in shown):
-        sentences.append(MARGIN)
+        sentences.append(sections.MARGIN)
         estimates = (
             configuration.response_ms.estimate(n)
             for configuration in configurations
@@ -264,12 +289,12 @@ def operations_table(configurations: Sequence[Configuration]) -> Table:
     return Table(
         heading="Other operations",
         columns=columns,
-        caption=lambda _: f"Latency in ms, averaged over trials. {MARGIN}",
+        caption=lambda _: f"Latency in ms, averaged over trials. {sections.MARGIN}",
         brief="latency in ms",
     )
 
 
-def diagnostics_table(configurations: Sequence[Configuration]) -> Table:
+def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     """Return the checks of the measurement, which only a page shows if all is well."""
     decimals = page_decimals(configurations)
     latencies = {
@@ -279,6 +304,8 @@ def diagnostics_table(configurations: Sequence[Configuration]) -> Table:
             configuration.uncorrected_ms.p99 for configuration in configurations
         ],
     }
+    if run.manifest.custom and any(row.users for row in run.rows):
+        latencies = {}  # in a closed loop, every latency is uncorrected
     columns = [
         *_key_columns(configurations),
         words(
@@ -292,7 +319,7 @@ def diagnostics_table(configurations: Sequence[Configuration]) -> Table:
             if any(value is not None for value in values)
         ),
         Column(
-            "requests/s",
+            f"{plural(wording.request_noun(run.manifest))}/s",
             [fixed(configuration.achieved_rate, 1) for configuration in configurations],
         ),
         Column("samples", [f"{configuration.headline_ok:,}" for configuration in configurations]),
@@ -304,7 +331,7 @@ def diagnostics_table(configurations: Sequence[Configuration]) -> Table:
         words("errors", [sections.errors(configuration) for configuration in configurations]),
     ]
     sentences = ["The section on the method explains these columns."]
-    if any(configuration.uncorrected_ms.p99 is not None for configuration in configurations):
+    if any(value is not None for value in latencies.get("uncorrected p99 (ms)", ())):
         sentences.append(
             "The uncorrected p99 omits requests, so it is missing where too few of them remain."
         )
@@ -320,5 +347,7 @@ def diagnostics_table(configurations: Sequence[Configuration]) -> Table:
         heading="Diagnostics",
         columns=columns,
         caption=lambda _: " ".join(sentences),
-        folded="Show the predicted latency, the overhead and the checks",
+        folded="Show the checks"
+        if run.manifest.custom
+        else "Show the predicted latency, the overhead and the checks",
     )

@@ -26,7 +26,7 @@ from orchestration.report.media import print_document, render_markdown
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.records import read_run
 from tests.orchestration.engines.runbooks.memos import advice_for
-from tests.orchestration.report import simulated, simulated_search
+from tests.orchestration.report import simulated, simulated_custom, simulated_search
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -249,6 +249,18 @@ def _short(folder: Path) -> dict[str, str]:
     return _sweep(folder, rows, ack="fsync", planned_trials=6)
 
 
+def _custom(folder: Path) -> dict[str, str]:
+    """A user's transactions in a closed loop, one of them rare and with conflicts."""
+    requests = {
+        "browse": simulated_custom.Request(commits=0),
+        "add to cart": simulated_custom.Request(commits=1),
+        "checkout": simulated_custom.Request(5, 100, errors_per_k=("deadlock", "serialization")),
+    }
+    thresholds = ['p50 of "checkout" < 30ms at k=1', 'p99 of "checkout" < 1s']
+    manifest = simulated_custom.manifest(simulated_custom.SQL, thresholds=thresholds)
+    return _sweep(folder, simulated_custom.sweep(requests), engine="postgres", **manifest)
+
+
 def _quicker(folder: Path) -> dict[str, str]:
     """More configurations than fit, faster by varying amounts, with a calibration."""
     base, new = [], []
@@ -323,6 +335,7 @@ RUNS: Mapping[str, Callable[[Path], dict[str, str]]] = {
     "mixed": _mixed,
     "reads": _reads,
     "short": _short,
+    "custom": _custom,
     "quicker": _quicker,
     "same": _same,
     "unlike": _unlike,
