@@ -10,13 +10,16 @@ import sys
 import tempfile
 import time
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from typing import TYPE_CHECKING
 
 import psutil
 
+from orchestration.config.custom_workload import URL_VARIABLE
 from orchestration.errors import ClusterError, UsageError
 from orchestration.json_lines import ChannelError
+from orchestration.load.contract import user_folders
+from orchestration.load.contract.locustfile import PROGRAM
 from orchestration.system import processes
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note
@@ -29,6 +32,7 @@ from orchestration.trials.worker_protocol import (
     Ended,
     Hello,
     Refusal,
+    digest_of,
     open_channel,
     quorumeter_version,
 )
@@ -102,13 +106,29 @@ class _Worker:
             self._stop_locust(GRACE_S)
 
     def _begin(self, message: Begin) -> None:
+        if not message.digest:
+            program, path = (sys.executable, "-m", "locust"), locustfile_path(message.scenario)
+        elif copy := _own_copy(message):
+            program, path = PROGRAM, copy
+        else:
+            reason = (
+                f"its working directory has no identical copy of {_file_name(message)}. Start the "
+                "worker in a directory that has the locustfile and the files that it needs"
+            )
+            print_note(f"This worker cannot run the trial: {reason}.")
+            self._channel.send(Refusal(reason))
+            return
         command = [
-            *(sys.executable, "-m", "locust", "--worker", "--headless", "--only-summary"),
-            f"--locustfile={locustfile_path(message.scenario)}",
+            *(*program, "--worker", "--headless", "--only-summary"),
+            f"--locustfile={path}",
             f"--master-host={self._host}",
             f"--master-port={message.port}",
+            *(("--", *message.arguments) if message.digest else ()),
         ]
-        self._locust = self._spawn(command, locust_environment(self._folder), self._log_path, ())
+        variables = locust_environment(self._folder)
+        if message.database_url:
+            variables[URL_VARIABLE] = message.database_url
+        self._locust = self._spawn(command, variables, self._log_path, ())
         self._channel.send(Began(self._locust.pid))
 
     def _report_exit(self) -> None:
@@ -136,6 +156,23 @@ class _Worker:
     @property
     def _log_path(self) -> Path:
         return self._folder / "locust.log"
+
+
+def _file_name(message: Begin) -> str:
+    # The sweep may run on another system, and this class accepts both separators.
+    return PureWindowsPath(message.scenario).name
+
+
+def _own_copy(message: Begin) -> Path | None:
+    """Find the user's locustfile; a worker that the user started looks only below its directory."""
+    if user_folders.is_handed_over():
+        return Path(message.scenario)
+    folder, parts = Path.cwd().resolve(), PureWindowsPath(message.scenario).parts
+    for first in range(1, len(parts)):
+        path = folder.joinpath(*parts[first:]).resolve()
+        if path.is_relative_to(folder) and path.is_file() and digest_of(path) == message.digest:
+            return path
+    return None
 
 
 def _connect(sweep: Address) -> WorkerChannel:

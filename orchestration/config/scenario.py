@@ -145,9 +145,18 @@ class Scenario(LoadSettings):
                     f"The threshold {threshold.text!r} does not apply to any measured write quorum "
                     f"(--k is {limits.format_quorums(self.quorums)}). Change the threshold or --k."
                 )
+            if threshold.request and self.custom is None:
+                raise UsageError(
+                    f"The threshold {threshold.text!r} names a request, but only your own workload "
+                    "has named requests. Remove the name, or pass -f or --pgbench."
+                )
             if self.custom is not None:
-                continue  # its request names are not known before it runs
-            if threshold.operation and threshold.operation not in self.shares:
+                if threshold.operation and self.custom.kind != "kv":
+                    raise UsageError(
+                        f"The threshold {threshold.text!r} refers to an operation of the built-in "
+                        f"workloads. Put the name of a request of {self.custom.name} in quotes."
+                    )
+            elif threshold.operation and threshold.operation not in self.shares:
                 raise UsageError(
                     f"The threshold {threshold.text!r} refers to an operation that the "
                     f"{self.workload} workload does not have. Use "
@@ -227,6 +236,11 @@ class Scenario(LoadSettings):
     def headline(self) -> str:
         """The operation whose latencies are reported first."""
         return next(name for name in HEADLINES if name in self.shares)
+
+    @property
+    def has_plain_users(self) -> bool:
+        """Whether the load comes from Locust users that know nothing of Quorumeter."""
+        return self.custom is not None and self.custom.kind == "locust"
 
     @property
     def uses_locust(self) -> bool:

@@ -31,7 +31,7 @@ from orchestration.system.machine import usable_memory
 from orchestration.system.processes import Cores, divide_cores
 from orchestration.system.terminal import make_console, print_note, print_problem
 from orchestration.trials import pgbench
-from orchestration.trials.locust import SECRET_VARIABLE, make_runner
+from orchestration.trials.locust import make_runner, secret_variables
 from orchestration.trials.locust_process import locust_spawner
 from orchestration.trials.workers import Workers
 
@@ -241,7 +241,7 @@ def _workers(
         options,
         benchmark.run.folder.path,
         say=say,
-        environment={SECRET_VARIABLE: secret} if secret else None,
+        environment=secret_variables(benchmark.scenario, secret),
         cores=benchmark.cores.generator,
     )
 

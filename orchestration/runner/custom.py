@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 
+from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import (
     URL_VARIABLE,
     CustomRequest,
@@ -21,7 +22,7 @@ from orchestration.errors import UsageError
 from orchestration.system.network import HOST
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, series
-from orchestration.trials import pgbench
+from orchestration.trials import pgbench, sql
 from orchestration.trials.inspection import inspect_locustfile
 from orchestration.trials.locust import check_arguments
 
@@ -91,18 +92,29 @@ def _read_scripts(request: SweepRequest) -> CustomWorkload:
 
 
 def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
-    options, arguments = request.custom, request.custom.locust_options or ()
+    custom = read_locustfile(path, request.custom, request.cluster)
+    if custom.kind == "locust":
+        _check_target(path, request)
+    if custom.kind == "sql":
+        _require_sql(f"The SqlUser in {path}", request)
+    return custom
+
+
+def read_locustfile(path: Path, options: CustomRequest, cluster: ClusterRequest) -> CustomWorkload:
+    """Import a locustfile, check its options, and say how they were understood."""
+    arguments = options.locust_options or ()
     check_arguments(arguments)
     # A file may read the variable when it is imported, but a local cluster has no port yet.
-    scheme = next(iter(request.cluster.selected_engine.schemes), "http")
-    url = request.cluster.attach_url or f"{scheme}://{HOST}:0"
+    scheme = next(iter(cluster.selected_engine.schemes), "http")
+    url = cluster.attach_url or f"{scheme}://{HOST}:0"
     locustfile = inspect_locustfile(path, arguments, {URL_VARIABLE: url})
-    if locustfile.kind == "locust":
-        _check_target(path, request, has_host=locustfile.has_host)
-    else:
+    if locustfile.kind != "locust":
         _refuse_host(path, options)
-    if locustfile.kind == "sql":
-        _require_sql(f"The SqlUser in {path}", request)
+    elif options.host is None and not locustfile.has_host:
+        raise UsageError(
+            f"{path} does not say where to send its requests. Pass the address of your "
+            "application with --host."
+        )
     for note in locustfile.notes:
         print_problem(note)
     return CustomWorkload(
@@ -113,18 +125,13 @@ def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
     )
 
 
-def _check_target(path: Path, request: SweepRequest, *, has_host: bool) -> None:
+def _check_target(path: Path, request: SweepRequest) -> None:
     """Refuse plain Locust users whose requests cannot reach the cluster whose k is varied."""
     if request.cluster.attach_url is None and URL_VARIABLE.encode() not in path.read_bytes():
         raise UsageError(
             f"Without --attach, Quorumeter starts a new cluster, which the application behind "
             f"{path} does not use, so k would have no effect. Pass --attach with the URL of the "
             f"application's database. To use a new cluster, read {URL_VARIABLE} in the locustfile."
-        )
-    if request.custom.host is None and not has_host:
-        raise UsageError(
-            f"{path} does not say where to send its requests. Pass the address of your "
-            "application with --host."
         )
 
 
@@ -198,6 +205,4 @@ def prepare(scenario: Scenario, secret: str, cluster: Cluster, say: Callable[[st
     if custom.kind == "pgbench":
         pgbench.rehearse(scenario, cluster, secret)
     elif custom.kind == "sql":
-        from orchestration.trials import sql  # LAZY
-
         sql.rehearse(scenario, cluster, secret)

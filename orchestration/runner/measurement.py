@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -14,7 +14,7 @@ from orchestration.compat import renamed
 from orchestration.config.scenario import (
     BURN_IN,
 )
-from orchestration.engines.capabilities import ReportsWaits, SetsQuorum
+from orchestration.engines.capabilities import ReportsWaits, SetsQuorum, positions_of
 from orchestration.errors import ClusterError
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
@@ -233,6 +233,7 @@ class Measurement:
             watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
         started_at, failure = timestamp(now()), ""
         before = self._waits(cluster)
+        position = self._position(cluster)
         watch.begin()
         try:
             result = self._run_trial(
@@ -245,6 +246,8 @@ class Measurement:
         except LoadgenError as error:
             self.progress.say(str(error))
             result, failure = empty_result(), error.reason
+        if position is not None and result.ok_in_window and position == self._position(cluster):
+            self._warn_of_no_writes()
         self.progress.comparing()
         observed = watch.observations(result)  # once the followers have acknowledged all writes
         return _LoadRun(started_at, result, observed, self._waits(cluster) - before, failure)
@@ -255,6 +258,22 @@ class Measurement:
             return trial
         scenario = self.scenario
         return replace(trial, rate_per_s=scenario.rate_per_s, duration_s=scenario.duration_s)
+
+    def _position(self, cluster: Cluster) -> int | None:
+        """Return the leader's log position, if the load may not reach the cluster at all."""
+        with suppress(ClusterError):
+            if self.scenario.has_plain_users and (positions := positions_of(cluster)):
+                return positions.leader
+        return None
+
+    def _warn_of_no_writes(self) -> None:
+        warning = (
+            f"The {self._engine.leader_noun} logged no write during a trial, so k had no effect on "
+            "it. Check that your application writes to this cluster."
+        )
+        if warning not in self._run.warnings:
+            self._run.warnings.append(warning)
+            self.progress.say(warning)
 
     def _waits(self, cluster: Cluster) -> Counter[tuple[int, float]]:
         is_needed = self.scenario.is_quick

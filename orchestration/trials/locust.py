@@ -77,7 +77,9 @@ def make_runner(
         on_row: Callable[[TimelineRow], None],
         on_poll: OnPoll,
     ) -> TrialResult:
-        engine = scenario.engine
+        engine, variables = scenario.engine, secret_variables(scenario, secret)
+        if scenario.has_plain_users:
+            variables[URL_VARIABLE] = engine.sql_url(scenario.cluster, leader_url)
         locust_run = LocustRun(
             scenario=locustfile_of(scenario.workload),
             custom=scenario.custom,
@@ -88,7 +90,7 @@ def make_runner(
             users=scenario.users or 1,
             processes=scenario.processes,
             workers=workers,
-            environment=load_variables(scenario, leader_url, secret),
+            environment=variables,
             cores=cores.generator,
             has_html=has_html,
         )
@@ -107,15 +109,14 @@ def _host(scenario: Scenario, leader_url: str) -> str:
     return custom.host
 
 
-def load_variables(scenario: Scenario, leader_url: str, secret: str) -> dict[str, str]:
-    """Return the environment variables that tell load processes how to reach the cluster."""
-    if scenario.custom is None or scenario.custom.kind != "locust":
-        return {SECRET_VARIABLE: secret} if secret else {}
-    variables = {URL_VARIABLE: scenario.engine.sql_url(scenario.cluster, leader_url)}
+def secret_variables(scenario: Scenario, secret: str) -> dict[str, str]:
+    """Return the environment variables with which load processes log in to the cluster."""
+    if not secret:
+        return {}
+    if not scenario.has_plain_users:
+        return {SECRET_VARIABLE: secret}
     # Only a generated password is passed on. That of an existing cluster is an administrator's.
-    if secret and scenario.cluster.place == "local":
-        variables[PASSWORD_VARIABLE] = secret
-    return variables
+    return {PASSWORD_VARIABLE: secret} if scenario.cluster.place == "local" else {}
 
 
 def locustfile_of(workload: Workload) -> str:
@@ -260,8 +261,10 @@ def run_locust(
     running = LocustProcesses(locust)
     deadline_s = time.monotonic() + locust_run.longest_s
     try:
-        if workers is not None:
-            workers.begin(Path(custom.path) if custom else locust_run.scenario)
+        if workers is not None and custom is not None:
+            workers.begin(Path(custom.path), custom.arguments, variables.get(URL_VARIABLE, ""))
+        elif workers is not None:
+            workers.begin(locust_run.scenario)
         while not _has_exited(locust):
             problem = _loss_reason(locust_run, running)
             if time.monotonic() > deadline_s:

@@ -73,9 +73,7 @@ def trial_row(
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
     evidence = _evidence(result, observed, latencies, wait, main.ok if main else 0)
     if scenario.custom is not None:
-        evidence = replace(
-            evidence, is_custom=True, has_think_time=scenario.custom.kind == "locust"
-        )
+        evidence = replace(evidence, is_custom=True, has_think_time=scenario.has_plain_users)
     status, reason = audit(evidence)
     return {
         "scenario": scenario.name,

@@ -6,7 +6,9 @@ once, and no worker joins the Locust master of an earlier trial.
 Class and field names are the wire format. Different versions exchange `Hello` and `Refusal`.
 """
 
+import hashlib
 import socket
+from pathlib import Path
 
 import msgspec
 
@@ -28,16 +30,26 @@ class Hello(msgspec.Struct, frozen=True, tag=True):
 
 
 class Refusal(msgspec.Struct, frozen=True, tag=True):
-    """The sweep cannot use the worker."""
+    """The sweep cannot use the worker, or the worker cannot run the trial."""
 
     reason: str
 
 
 class Begin(msgspec.Struct, frozen=True, tag=True):
-    """A trial begins: the worker starts Locust, which joins the master at this port."""
+    """A trial begins: the worker starts Locust, which joins the master at this port.
+
+    Attributes:
+        scenario: the name of a built-in locustfile, or the path of the user's own.
+        digest: of the user's file. Its text is never sent: a worker runs only code that it has.
+        arguments: the user's options for Locust.
+        database_url: the value of `URL_VARIABLE` for the user's file; "" if it gets none.
+    """
 
     scenario: str
     port: int
+    digest: str = ""
+    arguments: tuple[str, ...] = ()
+    database_url: str = ""
 
 
 class Began(msgspec.Struct, frozen=True, tag=True):
@@ -70,3 +82,8 @@ def open_channel(connection: socket.socket) -> WorkerChannel:
 
 def quorumeter_version() -> str:
     return versions().get("quorumeter", "unknown")
+
+
+def digest_of(locustfile: Path) -> str:
+    """Line endings do not count, because Git changes them on Windows."""
+    return hashlib.sha256(locustfile.read_bytes().replace(b"\r\n", b"\n")).hexdigest()

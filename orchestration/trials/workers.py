@@ -24,6 +24,7 @@ from orchestration.trials.worker_protocol import (
     Hello,
     Refusal,
     WorkerChannel,
+    digest_of,
     open_channel,
     quorumeter_version,
 )
@@ -130,10 +131,21 @@ class Workers:
                     "in time. Start all workers, and check that they can reach this machine."
                 )
 
-    def begin(self, scenario: str) -> None:
-        """Have all workers join the Locust master that was just started."""
+    def begin(
+        self, scenario: str | Path, arguments: Sequence[str] = (), database_url: str = ""
+    ) -> None:
+        """Have all workers join the Locust master that was just started.
+
+        Args:
+            scenario: the name of a built-in locustfile, or the path of the user's own.
+            arguments: the user's options for Locust.
+            database_url: as in `Begin`.
+        """
+        digest = digest_of(scenario) if isinstance(scenario, Path) else ""
         for worker in self._joined:
-            worker.begin(Begin(scenario, self._locust_port))
+            worker.begin(
+                Begin(str(scenario), self._locust_port, digest, tuple(arguments), database_url)
+            )
 
     def loss_reason(self) -> str:
         """A sentence about the first worker that was lost in this trial; "" if none was."""
@@ -201,9 +213,11 @@ class _Worker:
         self._name = name
         self._is_lost = False
         self._exit_code: int | None = 0
+        self._refusal = ""
 
     def begin(self, message: Begin) -> None:
         self.pid = self._exit_code = None
+        self._refusal = ""
         self._send(message)
 
     def end(self) -> None:
@@ -229,6 +243,8 @@ class _Worker:
             return (
                 f"Worker {self._name} was lost: its process exited, or its machine is unreachable"
             )
+        if self._refusal:
+            return f"Worker {self._name} cannot run the trial: {self._refusal}"
         if self._exit_code:
             return f"Worker {self._name} was lost: {describe_exit(self.pid or 0, self._exit_code)}"
         return ""
@@ -252,6 +268,8 @@ class _Worker:
             self.pid = message.pid
         elif isinstance(message, Ended):
             self._exit_code = message.exit_code
+        elif isinstance(message, Refusal):
+            self._exit_code, self._refusal = 0, message.reason
         return True
 
     def _disconnect(self) -> None:

@@ -338,3 +338,13 @@ def test_one_error_in_forty_requests_is_not_surely_more_than_one_percent():
     """A store that fails one in a hundred has one or more of them in a third of such trials."""
     assert not has_many_errors(1, 39)
     assert has_many_errors(3, 37)
+
+
+def test_contention_of_a_custom_workload_does_not_depend_on_the_links():
+    """Its requests may never commit, so the wait for the links says nothing about them."""
+    custom = replace(CROWDED, is_custom=True, link_wait_ms=49.5)
+    assert core_wait_share(replace(custom, usually_open=2.0)) == pytest.approx(0.8 / 2)
+    assert core_wait_share(replace(custom, usually_open=8.0)) == pytest.approx(0.8 / 8)
+    # A wait of 1 may stand for any number of waiting threads.
+    overloaded = replace(custom, k=0, usually_open=16.0, machine=machine(waited=1.0, ran=1.5))
+    assert core_wait_share(overloaded) == pytest.approx(1 / 2.5)

@@ -1,0 +1,70 @@
+"""A user's own locustfile, from the command line to the report, on the built-in store."""
+
+import json
+
+from tests.cluster.tool import assert_told, rows_of, run_folder
+
+SHORT = ("--trials", "1", "--warmup", "0", "--duration", "700ms", "--no-locust-html")
+SHOP = """
+import os
+from locust import HttpUser, constant, tag, task
+
+class Shop(HttpUser):
+    host = os.environ["QUORUMETER_DATABASE_URL"]
+    wait_time = constant(0.01)
+
+    @task
+    def order(self):
+        self.client.put("/kv/order", json={"value": "tea"}, name="order")
+
+    @tag("admin")
+    @task
+    def dump(self):
+        self.client.get("/dump")
+"""
+ERASE = """
+from orchestration.load.drivers.base import Delete
+from orchestration.load.user import KvUser, Request
+
+class Erase(KvUser):
+    def next_request(self):
+        return Request("delete", Delete(self.next_key())) if self.next_is_read() else self.write()
+"""
+
+
+def test_workers_run_plain_users_against_a_local_cluster(tool, tmp_path):
+    (tmp_path / "shop.py").write_text(SHOP)
+    out = tmp_path / "out"
+    done = tool.run("sweep", "-f", tmp_path / "shop.py", "--locust-options", "--exclude-tags admin",
+                    "--users", "2", "--workers", "1", "--followers", "1", "--delay", "50",
+                    "--k", "1", *SHORT, "--out", out)  # fmt: skip
+    assert "closed loop" in done.stderr
+    assert_told(done.returncode, out)
+    assert run_folder(out).parent.name == "shop"
+    (row,) = rows_of(out)
+    assert row["operations"].keys() == {"all", "PUT order"}
+    assert (row["errors"], row["parity"]["status"]) == ({}, "match")
+    assert row["response_ms"]["p50"] >= 49
+
+
+def test_existing_cluster_needs_confirmation_before_it_gets_the_workload(tool, tmp_path, cluster):
+    (tmp_path / "erase.py").write_text(ERASE)
+    out = tmp_path / "out"
+    command = ("sweep", "-f", tmp_path / "erase.py", "--attach", cluster.leader.url, "--k", "1",
+               "--rate", "50", *SHORT, "--out", out)  # fmt: skip
+    refused = tool.run(*command)
+    assert (refused.returncode, out.exists()) == (64, False)
+    assert "erase.py changes your own tables" in refused.stderr
+    assert "cannot undo" in refused.stderr
+    assert_told(tool.run(*command, "--yes").returncode, out)
+    assert rows_of(out)[0]["operations"].keys() == {"all", "write", "delete"}
+    manifest = json.loads((run_folder(out) / "manifest.json").read_text())
+    assert manifest["scenario"]["custom"]["kind"] == "kv"
+
+
+def test_dry_run_names_the_line_of_an_import_error(tool, tmp_path):
+    (tmp_path / "shop.py").write_text("import locust\nimport no_such_module\n")
+    done = tool.run("saturate", "-f", tmp_path / "shop.py", "--dry-run")
+    assert done.returncode == 64
+    assert "no_such_module" in done.stderr
+    assert "shop.py, line 2" in done.stderr or "shop.py:2" in done.stderr

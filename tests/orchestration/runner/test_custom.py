@@ -1,0 +1,272 @@
+"""A user's own workload: which options combine, and what its trials record."""
+
+import hashlib
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from orchestration.commands.sweep.command import open_run
+from orchestration.commands.sweep.schedule import in_plan_order
+from orchestration.config.custom_workload import URL_VARIABLE, CustomWorkload, parse_arguments
+from orchestration.config.request import SweepRequest, to_scenario
+from orchestration.config.scenario import Scenario
+from orchestration.config.scenario_file import read_scenario
+from orchestration.engines.replica_check import compare_positions
+from orchestration.engines.status import FollowerPosition, Positions, Written
+from orchestration.errors import UsageError
+from orchestration.load.contract.locustfile import Locustfile
+from orchestration.load.contract.results import OperationResult
+from orchestration.runner import benchmark, custom
+from orchestration.runner.measurement import Measurement
+from orchestration.runner.progress import Progress
+from orchestration.trials.locust import secret_variables
+from tests.orchestration.commands.test_sweep import (
+    SCENARIO,
+    FakeCluster,
+    good_result,
+    new_run,
+    rows,
+)
+from tests.orchestration.stand_ins import group_of
+
+APPLICATION = "http://127.0.0.1:1"
+DATABASE = "postgresql://app@127.0.0.1:1/shop"
+
+
+@pytest.fixture
+def resolve(tmp_path, monkeypatch):
+    """Resolves options. A locustfile is not imported: its name says which kind of users it has."""
+    monkeypatch.chdir(tmp_path)
+    for name in ("locust.py", "hostless.py", "kv.py", "sql.py", "schema.sql"):
+        Path(name).write_text(f"# {URL_VARIABLE}\n")
+    Path("shop.py").write_text("")
+
+    def inspect(path, *_):
+        kind = path.stem if path.stem in {"kv", "sql"} else "locust"
+        return Locustfile(kind, has_host=path.stem != "hostless")
+
+    monkeypatch.setattr(custom, "inspect_locustfile", inspect)
+
+    def resolve(locustfile=None, *, needs_rate=False, **options):
+        request = SweepRequest.from_options(
+            {"locustfile": locustfile and Path(locustfile), **options}
+        )
+        return benchmark.resolve(request.without_unused()[0], fresh_seed=1, needs_rate=needs_rate)
+
+    return resolve
+
+
+@pytest.mark.parametrize(
+    ("locustfile", "options", "message"),
+    [
+        ("kv.py", {"workload": "mixed"}, "--workload and --locustfile each choose"),
+        ("kv.py", {"pgbench": ("tpcb-like",)}, "--locustfile and --pgbench each choose"),
+        ("kv.py", {"is_quick": True}, "--quick cannot be used with kv.py"),
+        ("kv.py", {"host": APPLICATION}, "--host cannot be used with kv.py"),
+        ("kv.py", {"scale": 2}, "--scale applies only to --pgbench"),
+        ("kv.py", {"init_file": Path("schema.sql")}, "--init requires a SQL database"),
+        ("sql.py", {"engine": "valkey"}, "SqlUser in sql.py requires a SQL database"),
+        ("sql.py", {"attach_url": DATABASE, "init_file": Path("schema.sql")}, "--init cannot"),
+        ("sql.py", {"engine": "postgres", "init_file": Path("no.sql")}, "Cannot read .*no.sql"),
+        ("locust.py", {"rate_per_s": 5.0}, "--rate cannot be used with locust.py"),
+        ("locust.py", {"needs_rate": True}, "closed loop, which has no rate"),
+        ("locust.py", {"engine": "mongodb"}, "each client chooses k"),
+        ("locust.py", {"engine": "valkey"}, "each client chooses k"),
+        ("locust.py", {"locust_options": ("-u5",)}, "cannot contain -u,.* Pass --users"),
+        ("locust.py", {"locust_options": ("--run-time=1m",)}, "Pass --duration"),
+        ("locust.py", {"thresholds": ("p99 of write < 1s",)}, "in quotes"),
+        ("hostless.py", {}, "Pass the address of your application with --host"),
+        ("shop.py", {"host": APPLICATION}, "k would have no effect. Pass --attach"),
+        (None, {"host": APPLICATION}, "--host applies only to --locustfile.*--attach"),
+        (None, {"init_file": Path("schema.sql")}, "--init applies only to"),
+        (None, {"thresholds": ('p99 of "pay" < 1s',)}, "only your own workload"),
+        (None, {"pgbench": ("tpcb-like",), "workers": 2}, "Use --processes"),
+        (None, {"pgbench": ("tpcb-like",), "arrivals": "constant"}, "Omit --arrivals"),
+        (None, {"pgbench": ("no.sql@2",), "engine": "postgres"}, "Cannot read .*no.sql:"),
+    ],
+)
+def test_options_that_do_not_fit_the_workload_are_refused(resolve, locustfile, options, message):
+    with pytest.raises(UsageError, match=message):
+        resolve(locustfile, **options)
+
+
+def test_plain_users_get_a_closed_loop_and_are_told_so(resolve, capsys):
+    scenario = resolve("locust.py", host=APPLICATION, record_count=5)
+    assert (scenario.name, scenario.workload, scenario.headline) == ("locust", "custom", "all")
+    assert (scenario.users, scenario.rate_per_s, scenario.record_count) == (10, None, None)
+    printed = capsys.readouterr().err
+    assert f"10 users of locust.py (set with --users) against {APPLICATION}" in printed
+    assert "closed loop" in printed
+    assert "--record-count is ignored" in printed
+
+
+def test_key_value_users_keep_the_key_value_options(resolve):
+    scenario = resolve("kv.py", record_count=5, read_share=0.9)
+    assert (scenario.record_count, scenario.read_share, scenario.users) == (5, 0.9, None)
+
+
+def test_manifest_stores_the_workload_with_its_digests(resolve, tmp_path):
+    scenario = resolve(
+        "sql.py", engine="postgres", init_file=Path("schema.sql"), locust_options=("--tags", "a")
+    )
+    stored = json.loads(json.dumps(scenario.as_dict()))
+    digest = hashlib.sha256(Path("sql.py").read_bytes()).hexdigest()
+    assert stored["custom"]["path"] == str(tmp_path / "sql.py")
+    assert stored["custom"]["digest"] == stored["custom"]["init_digest"] == digest
+    assert Scenario.from_dict(stored, scenario.cluster) == scenario
+    assert "custom" not in SCENARIO.as_dict()
+
+
+@pytest.mark.parametrize("name", ["sql.py", "schema.sql"])
+def test_run_is_resumed_only_with_unchanged_files(resolve, tmp_path, name):
+    scenario = resolve("sql.py", engine="postgres", init_file=Path("schema.sql"))
+    run = new_run(tmp_path / "out", scenario)
+    run.record(status="interrupted")
+    original = Path(name).read_text()
+    Path(name).write_text("# another workload")
+    with pytest.raises(UsageError, match=f"{name} has changed"):
+        open_run(run.folder.path)
+    Path(name).write_text(original)
+    assert open_run(run.folder.path).scenario == scenario
+
+
+def test_paths_of_a_scenario_file_are_relative_to_it(tmp_path):
+    path = tmp_path / "shop.toml"
+    path.write_text('[load]\nlocustfile = "a.py"\ninit = "a.sql"\nlocust_options = "--tags a"')
+    in_file = read_scenario(str(path))
+    assert (in_file.custom.locustfile, in_file.custom.init_file) == (
+        tmp_path / "a.py",
+        tmp_path / "a.sql",
+    )
+    assert in_file.custom.locust_options == ("--tags", "a")
+    assert not SweepRequest(workload="mixed").over(in_file).custom.option
+    attached = SweepRequest.from_options({"attach_url": DATABASE, "pgbench": ("select-only",)})
+    assert attached.over(in_file).custom == attached.custom
+    path.write_text('[load]\npgbench = ["a.sql@3", "tpcb-like"]')
+    assert read_scenario(str(path)).custom.pgbench == (f"{tmp_path / 'a.sql'}@3", "tpcb-like")
+
+
+@pytest.mark.parametrize(
+    "line", ['host = "http://me:hunter2@127.0.0.1"', 'locust_options = "--api-key hunter2"']
+)
+def test_secrets_in_a_scenario_file_are_refused_and_not_repeated(tmp_path, line):
+    path = tmp_path / "shop.toml"
+    path.write_text(f"[load]\n{line}")
+    with pytest.raises(UsageError, match=r"line 2.*environment variable") as raised:
+        read_scenario(str(path))
+    assert "hunter2" not in str(raised.value)
+
+
+def test_options_are_split_at_spaces_and_keep_backslashes():
+    words = parse_arguments(r'--data "C:\my data\a.csv" --tags a#b', "--locust-options")
+    assert words == ("--data", r"C:\my data\a.csv", "--tags", "a#b")
+    with pytest.raises(UsageError, match="not closed"):
+        parse_arguments("--tags 'a", "--locust-options")
+
+
+@pytest.mark.parametrize(
+    ("path", "name"),
+    [
+        (r"C:\tests\My Shop (2).py", "my-shop-2"),
+        ("/tests/latest.py", "custom-latest"),
+        ("/tests/....py", "custom"),
+    ],
+)
+def test_run_is_named_after_the_file(path, name):
+    workload = CustomWorkload(kind="kv", path=path)
+    assert to_scenario(SweepRequest(), fresh_seed=1, custom=workload).name == name
+
+
+def test_plain_users_get_only_a_generated_password(resolve):
+    scenario = resolve("locust.py", engine="postgres")
+    assert secret_variables(scenario, "generated") == {"QUORUMETER_PASSWORD": "generated"}
+    existing = SweepRequest.from_options({"attach_url": DATABASE}).cluster.to_spec()
+    assert secret_variables(replace(scenario, cluster=existing, quorums=(0,)), "admin") == {}
+
+
+# --------------------------------------------------------------------------------------------------
+# Trials
+
+
+class ApplicationDatabase(FakeCluster):
+    """Its log grows while it is `in_use`, and it counts more writes than there are requests."""
+
+    is_in_use = True
+    position = 0
+
+    def positions(self):
+        self.position += self.is_in_use
+        return Positions(self.position, (FollowerPosition("follower", self.position),))
+
+    def written(self):
+        return Written("start", 1_000_000 * self.position)
+
+    def compare(self, *_):
+        raise AssertionError("the user's tables must not be read")
+
+
+def measure(resolve, tmp_path, result, cluster=None):
+    scenario = resolve("locust.py", followers=1, trials=1)
+    run = new_run(tmp_path / "out", scenario)
+    outcome = Measurement(
+        scenario,
+        run,
+        group_of({scenario.clusters()[0]: cluster or ApplicationDatabase()}),
+        run_trial=lambda *_: result() if callable(result) else result,
+        progress=Progress(),
+    ).execute(in_plan_order)
+    return outcome, rows(run.folder)
+
+
+def test_row_has_each_request_and_one_operation_that_merges_them(resolve, tmp_path):
+    requests = good_result().operations["write"]
+    operations = {"POST /pay": replace(requests, errors={"http_500": 1}), "all": requests}
+    # The users think for a second between requests, and all have one open at the end.
+    result = replace(
+        good_result(), operations=operations, written=5, pause_ms=1_000.0, open_at_end=500
+    )
+    outcome, (row, _) = measure(resolve, tmp_path, result)
+    assert (outcome.status, outcome.message) == ("complete", "")
+    assert {name: part["ok"] for name, part in row["operations"].items()} == {
+        "all": 2_000,
+        "POST /pay": 1_000,
+        "all (request)": 1_000,
+    }
+    assert (row["operation"], row["samples"], row["errors"]) == ("all", 2_000, {"http_500": 1})
+    assert (row["stamp"], row["parity"]["status"]) == ("ok", "match")
+
+
+def test_sweep_stops_if_every_request_of_the_burn_in_fails(resolve, tmp_path):
+    failed = replace(OperationResult.merged([]), errors={"refused": 1_000})
+    outcome, measured = measure(resolve, tmp_path, replace(good_result(), operations={"a": failed}))
+    assert (outcome.status, measured) == ("failed", [])
+    assert "every request of locust.py failed in the burn-in trial: refused" in outcome.message
+
+
+def test_sweep_warns_once_if_the_application_does_not_write_to_the_cluster(resolve, tmp_path):
+    cluster = ApplicationDatabase()
+    cluster.is_in_use = False
+    outcome, _ = measure(resolve, tmp_path, good_result(), cluster)
+    assert (outcome.status, outcome.message.count("logged no write")) == ("complete", 1)
+
+
+def test_sweep_stops_if_the_file_changes(resolve, tmp_path):
+    def edit():
+        Path("locust.py").write_text("# another workload")
+        return good_result()
+
+    outcome, measured = measure(resolve, tmp_path, edit)
+    assert (outcome.status, measured) == ("failed", [])
+    assert "locust.py has changed" in outcome.message
+
+
+def test_follower_that_does_not_reach_the_leaders_position_is_not_a_match():
+    class Lagging(FakeCluster):
+        def positions(self):
+            followers = {"current": 7, "late": 6, "gone": None}
+            return Positions(7, tuple(FollowerPosition(*pair) for pair in followers.items()))
+
+    parity = compare_positions(Lagging(), timeout_s=0.0)
+    assert [replica.status for replica in parity.replicas] == ["match", "error", "error"]
