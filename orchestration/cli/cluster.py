@@ -380,6 +380,12 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
             )
         ),
         "Existing cluster": cluster_options.EXISTING_CLUSTER,
+        "Your own workload": (
+            options.locustfile,
+            options.host,
+            options.locust_options,
+            options.init,
+        ),
         "Web server": (
             Option(
                 "--web-port",
@@ -398,17 +404,23 @@ def watch(urls: tuple[str, ...], after_s: float, *, is_once: bool) -> int:
 )
 @cluster_options.with_cluster
 def web(
-    cluster: ClusterRequest, web_host: str | None, web_port: int | None, quorum: int | None
+    cluster: ClusterRequest,
+    web_host: str | None,
+    web_port: int | None,
+    quorum: int | None,
+    **workload: Any,
 ) -> int:
     """Watch a cluster under load in the browser.
 
     The command serves a live page on which you can change k, inject faults and promote followers.
-    The page is part of Locust's web UI, and is available until you press Ctrl-C.
+    The page is part of Locust's web UI, and is available until you press Ctrl-C. With -f, the load
+    comes from your own locustfile, and the page has a row for each request name.
 
     If `quorumeter up` has started a background cluster, the page uses it, unless you pass
     --followers or --delay-model, or your other options describe a different cluster.
     """
     from orchestration.commands.web.command import serve
+    from orchestration.config.custom_workload import CustomRequest
 
     narrowed = one_cluster(warned(*cluster.without_unused()))
     typed = click.get_current_context().params
@@ -418,4 +430,5 @@ def web(
         web_port,
         quorum=quorum,
         may_borrow=typed["followers"] is None and typed["delay_model"] is None,
+        workload=CustomRequest(**workload),
     )

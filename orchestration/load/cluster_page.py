@@ -15,21 +15,27 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
+import flask
 import msgspec
 from werkzeug.wrappers import Request
 
 from orchestration import json_lines
 from orchestration.load.contract import live
+from orchestration.load.contract.results import LatencyCounts
 from orchestration.load.options import own_names, why_foreign
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+
+    from locust.web import WebUI
 
     from orchestration.load.contract.results import TimelineRow
     from orchestration.load.recorder import Ended
 
 IS_WANTED = live.KEY_VARIABLE in os.environ
 MAX_BODY_BYTES = 4_096
+# The launcher redirects `sys.stdout`.
+_TO_COMMAND = sys.stdout
 # Absolute, because the process changes to the user's working directory once Locust has started.
 FILES = {
     live.PAGE_PATH: (Path(live.PAGE_FILE).absolute(), "text/html; charset=utf-8"),
@@ -46,6 +52,25 @@ READ_ONLY = (
 )
 
 Answer = tuple[HTTPStatus, bytes, dict[str, str]]
+
+
+def serve(web_ui: WebUI, steer: Callable[[live.Steering], None]) -> None:
+    """Adds the page to Locust's web UI, if ``quorumeter web`` has started this process."""
+    if not IS_WANTED:
+        return
+    app: Any = web_ui.app
+    app.wsgi_app = ClusterPage(app.wsgi_app, web_ui.host, steer)
+    tabs: Any = web_ui.template_args.setdefault("extended_tabs", [])
+    tabs.append({"title": "Cluster", "key": "cluster"})
+    tab = Path(__file__).with_name("tab.html").read_text(encoding="utf-8")
+
+    def add_tab(response: flask.Response) -> flask.Response:
+        if flask.request.endpoint == "locust.index":
+            page = response.get_data(as_text=True)
+            response.set_data(page.replace("</body>", f"{tab}</body>", 1))
+        return response
+
+    app.after_request(add_tab)
 
 
 class ClusterPage:
@@ -112,21 +137,28 @@ def _is_same(candidate: str | None, secret: str) -> bool:
 def send(message: live.Message) -> None:
     """Passes a message on to ``quorumeter web``."""
     with suppress(OSError):  # it has exited
-        sys.stdout.buffer.write(json_lines.encode(message))
-        sys.stdout.buffer.flush()
+        _TO_COMMAND.buffer.write(json_lines.encode(message))
+        _TO_COMMAND.buffer.flush()
 
 
 def second_of(row: TimelineRow, ended: Mapping[str, Ended], *, is_last: bool) -> live.Second:
-    """The outcome of writes that are open when the load stops is unknown."""
-    writes = ended.get("write")
-    times, errors = (dict(writes.response.items()), writes.errors) if writes else ({}, {})
-    refused = sum(failed.total for (_, is_definite), failed in errors.items() if is_definite)
+    """The outcome of requests that are open when the load stops is unknown."""
+    times = LatencyCounts()
+    for part in ended.values():
+        times.add_all(part.response)
+    errors = [error for part in ended.values() for error in part.errors.items()]
+    refused = sum(failed.total for (_, is_definite), failed in errors if is_definite)
+    every_time = [times, *(failed for _, failed in errors)]
     return live.Second(
-        acknowledged=times,
+        acknowledged=dict(times.items()),
         unknown=row.errors - refused + row.in_flight * is_last,
         refused=refused + row.dropped,
         waiting=row.in_flight * (not is_last),
-        longest_ns=max(
-            [0, *times, *(ns for failed in errors.values() for ns, _ in failed.items())]
-        ),
+        longest_ns=max((ns for counts in every_time for ns, _ in counts.items()), default=0),
+        by_name={name: _named(part) for name, part in ended.items()},
     )
+
+
+def _named(part: Ended) -> live.Named:
+    errors = {code: failed.total for (code, _), failed in part.errors.items()}
+    return live.Named(dict(part.response.items()), errors)

@@ -1,8 +1,4 @@
-"""Starts and stops the load on Locust's events, collects results, and feeds Locust's statistics.
-
-Each load process sends its results to Locust's master, which writes the files. Without a master,
-the only process sends them to itself.
-"""
+"""Starts and stops Quorumeter's own load on Locust's events, and feeds Locust's statistics."""
 # mypy: disable-error-code="no-untyped-call, assignment"
 # Locust's event hooks are not typed. It declares milliseconds as int, but accepts fractions.
 
@@ -21,19 +17,24 @@ from typing import TYPE_CHECKING, Any
 import gevent
 from flask import Response, jsonify, request
 from flask_login import current_user
-from gevent.event import Event
 from gevent.pool import Group
 from locust.argument_parser import ui_extra_args_dict
-from locust.runners import MasterRunner, Runner, WorkerRunner
+from locust.runners import Runner, WorkerRunner
 from locust.stats import StatsEntry, StatsError, bucket_response_time
 from werkzeug.datastructures import ImmutableMultiDict
 
 from orchestration.compat import renamed
 from orchestration.load import cluster_page
-from orchestration.load.client import NS_PER_MS, now_ns
+from orchestration.load.client import NS_PER_MS
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan, Share, sizes_text
+from orchestration.load.coordination import (
+    FAILED_EXIT_CODE,
+    STOP_TIMEOUT_S,
+    USAGE_EXIT_CODE,
+    Coordinator,
+)
 from orchestration.load.drivers.base import DriverError
 from orchestration.load.loops import Run, load_records
 from orchestration.load.options import (
@@ -46,11 +47,11 @@ from orchestration.load.options import (
     plan_from,
     why_foreign,
 )
-from orchestration.load.recorder import ResultFiles
 from orchestration.load.sockets import open_client
+from orchestration.load.source_lines import location
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from flask import Flask
     from locust import User
@@ -65,17 +66,7 @@ if TYPE_CHECKING:
     from orchestration.load.recorder import Ended, OnRequests
 
 
-USAGE_EXIT_CODE = 2
-FAILED_EXIT_CODE = 1
 FORBIDDEN = 403
-# Messages from a load process: the counts of one second; its result; why it failed.
-_SECOND_MESSAGE = "load_second"
-_FINISHED_MESSAGE = "load_finished"
-_REFUSED_MESSAGE = "load_refused"
-# From the master to its workers: end the run now, and send the result.
-_STOP_MESSAGE = "load_stop"
-# ``trials/locust.py`` kills Locust 3 s after it has asked it to stop.
-STOP_TIMEOUT_S = 1.5
 # How long a node may take to report whether it is the leader.
 PROBE_TIMEOUT_S = 1.0
 # Errors that keep a run from starting; their text is shown to the user.
@@ -90,9 +81,6 @@ class _State:
 
     Attributes:
         run: the current run of this process.
-        finished: the indexes of the load processes that have sent their result.
-        has_all: set once all of them have.
-        is_stopping: whether Locust is already ending the run.
         nodes: the addresses of the leader and, if the engine reports them, of its followers.
         is_finding_leader: whether `_follow_leader` is running.
         has_listeners: whether a user's program listens to Locust's `request` event.
@@ -101,11 +89,8 @@ class _State:
             its followers get the cluster's token, since the web form can name any server.
     """
 
+    coordinator: Coordinator
     run: Run | None = None
-    files: ResultFiles = field(default_factory=lambda: ResultFiles(None))
-    finished: set[int] = field(default_factory=set)
-    has_all: Event = field(default_factory=Event)
-    is_stopping: bool = False
     nodes: tuple[str, ...] = ()
     is_finding_leader: bool = False
     has_listeners: bool = False
@@ -133,6 +118,14 @@ def install(events: Events, scenario_base: type[User]) -> None:
     events.quitting.add_listener(_on_test_stop)
 
 
+def uninstall(events: Events) -> None:
+    """Removes the hooks, which the mere import of `KvUser` installs."""
+    for event in vars(events).values():
+        for listener in [*event._handlers]:  # noqa: SLF001 - there is no public list
+            if getattr(listener, "__module__", None) == __name__:
+                event.remove_listener(listener)
+
+
 def current_run(environment: Environment) -> Run | None:
     """The current run; None if it could not start."""
     return _state(environment).run
@@ -141,7 +134,7 @@ def current_run(environment: Environment) -> Run | None:
 def _state(environment: Environment) -> _State:
     state = getattr(environment, "quorumeter", None)
     if not isinstance(state, _State):
-        state = _State()
+        state = _State(Coordinator(environment, partial(_submit_result, environment)))
         environment.quorumeter = state  # type: ignore[attr-defined]
     return state
 
@@ -151,22 +144,13 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
     if runner is None:
         return
     user_folders.restore()
-    if isinstance(runner, WorkerRunner):
-        runner.register_message(_STOP_MESSAGE, _on_stop)
+    if _state(environment).coordinator.is_worker:
         return
     if OLD_WORDS:
         logger.warning("%s", renamed.warning(OLD_WORDS))
     _state(environment).origin = origin_of(environment.host)
-    runner.register_message(_SECOND_MESSAGE, _on_second)
-    runner.register_message(_FINISHED_MESSAGE, _on_finished)
-    runner.register_message(_REFUSED_MESSAGE, _on_refused)
     if web_ui is not None and web_ui.app is not None:
-        if cluster_page.IS_WANTED:
-            app: Any = web_ui.app
-            app.wsgi_app = cluster_page.ClusterPage(
-                app.wsgi_app, web_ui.host, partial(_steer, environment)
-            )
-            web_ui.template_args["extended_tabs"] = [{"title": "Cluster", "key": "cluster"}]
+        cluster_page.serve(web_ui, partial(_steer, environment))
         check = partial(_check_request, environment, web_ui)
         web_ui.app.before_request(check)
         web_ui.app.context_processor(partial(_fill_form, environment, web_ui))
@@ -175,7 +159,7 @@ def _on_init(environment: Environment, web_ui: WebUI | None, **_: object) -> Non
             web_ui.userclass_picker_is_active = True
     elif options is not None:
         try:
-            _checked_plan(vars(options), environment.host)
+            _checked_plan(environment, vars(options), environment.host)
         except ValueError as error:
             logger.error("%s", error)  # noqa: TRY400 - a sentence for the user, no traceback
             sys.exit(USAGE_EXIT_CODE)
@@ -193,12 +177,11 @@ def _lay_out_form(app: Flask) -> None:
     """Groups the options in Locust's web form, in the order of `add_options`."""
     app.jinja_env.policies["json.dumps_kwargs"] = {"sort_keys": False}
     style = Path(__file__).with_name("form.css").read_text(encoding="utf-8")
-    tab = Path(__file__).with_name("tab.html").read_text(encoding="utf-8") * cluster_page.IS_WANTED
 
     @app.after_request
     def add_style(response: Response) -> Response:
         if request.endpoint == "locust.index":
-            page = response.get_data(as_text=True).replace("</body>", f"{tab}</body>", 1)
+            page = response.get_data(as_text=True)
             response.set_data(page.replace("</head>", f"<style>{style}</style></head>", 1))
         return response
 
@@ -243,19 +226,28 @@ def _check_form(environment: Environment, web_ui: WebUI) -> Any:
             msg = f"{', '.join(hidden)} can only be set on the command line, not in the web form."
             raise ValueError(msg)
         values = {**options, **request.form.to_dict()}
-        plan, host = _checked_plan(values, request.form.get("host") or environment.host)
+        host = request.form.get("host") or environment.host
+        plan, host = _checked_plan(environment, values, host)
         _prepared_client(environment, plan, host).close()
     except _REFUSALS as error:
         return jsonify({"success": False, "message": _reason(error), "host": environment.host})
     return None
 
 
-def _checked_plan(values: dict[str, Any], host: str | None) -> tuple[LoadPlan, str]:
+def _checked_plan(
+    environment: Environment, values: dict[str, Any], host: str | None
+) -> tuple[LoadPlan, str]:
     if not host:
         msg = "No host was specified. Pass the leader's URL, such as --host http://127.0.0.1:8000."
         raise ValueError(msg)
-    open_client(values.get("engine", DEFAULT_ENGINE), host)
+    _client_opener(environment)(values.get("engine", DEFAULT_ENGINE), host)
     return plan_from(values), host
+
+
+def _client_opener(environment: Environment) -> Callable[..., Client]:
+    """`open_client`, unless the users have a client of their own, as a `SqlUser` does."""
+    users = environment.user_classes
+    return next(filter(None, (getattr(user, "_open_client", None) for user in users)), open_client)
 
 
 def _on_test_start(environment: Environment, **_: object) -> None:
@@ -265,58 +257,30 @@ def _on_test_start(environment: Environment, **_: object) -> None:
     if is_worker:
         state.origin = getattr(options, "store_origin", None)
     else:
-        # The workers get these options with the start message. Without a share they do not start.
-        options.load_shares = {}
+        # The workers get the options with the start message.
         options.store_origin = state.origin
     try:
         if not is_worker:
-            _expect_results(state, options.results_dir)
-        plan, host = _checked_plan(vars(options), environment.host)
+            state.coordinator.expect_results(options.results_dir)
+        plan, host = _checked_plan(environment, vars(options), environment.host)
         if is_worker and not options.load_shares:
             return
         with ExitStack() as opened:
             client = opened.enter_context(closing(_prepared_client(environment, plan, host)))
             if not is_worker:
                 _prepare_records(environment, plan, client)
-                options.load_shares = _shares(runner)
-            if not isinstance(runner, MasterRunner):
+                state.coordinator.assign_shares()
+            if share := state.coordinator.share:
                 state.nodes = (host,)
                 with suppress(DriverError):  # without followers, the load stays with this leader
                     state.nodes += tuple(client.followers())
-                state.run = _new_run(environment, plan, client)
+                state.run = _new_run(environment, plan, share, client)
                 opened.pop_all()  # the run closes its client
     except _REFUSALS as error:
-        _abort(environment, _reason(error))
+        state.coordinator.abort(_reason(error))
 
 
-def _expect_results(state: _State, folder: str) -> None:
-    state.files.close()
-    state.files = ResultFiles(Path(folder) if folder else None)
-    state.finished.clear()
-    state.has_all.clear()
-    state.is_stopping = False
-
-
-def _shares(runner: Runner | None) -> dict[str, int]:
-    """The index of each load process, by Locust's name for it.
-
-    Locust's own indexes have gaps if a worker has left before the start: 0, 2, 3.
-    """
-    if not isinstance(runner, MasterRunner):
-        return {getattr(runner, "client_id", ""): 0}
-    clients = [*runner.clients.ready, *runner.clients.spawning, *runner.clients.running]
-    names = sorted((client.id for client in clients), key=runner.get_worker_index)
-    if runner.target_user_count < len(names):
-        msg = f"Each load process needs at least one user. Pass --users {len(names)} or more."
-        raise ValueError(msg)
-    return {name: index for index, name in enumerate(names)}
-
-
-def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
-    runner: Any = environment.runner
-    shares: dict[str, int] = environment.parsed_options.load_shares  # type: ignore[union-attr]
-    share = Share(shares[runner.client_id], len(shares))
-
+def _new_run(environment: Environment, plan: LoadPlan, share: Share, client: Client) -> Run:
     state = _state(environment)
 
     def find_listener() -> OnRequests | None:
@@ -327,7 +291,7 @@ def _new_run(environment: Environment, plan: LoadPlan, client: Client) -> Run:
     def on_second(row: TimelineRow, ended: Mapping[str, Ended]) -> None:
         if not state.has_listeners:
             update_locust_stats(environment, ended)
-        runner.send_message(_SECOND_MESSAGE, {"process": share.index, "row": list(row)})
+        state.coordinator.send_second(share, row)
         if cluster_page.IS_WANTED:
             _send_offered(environment)
             cluster_page.send(cluster_page.second_of(row, ended, is_last=state.run is None))
@@ -385,13 +349,13 @@ def _follow_leader(environment: Environment, run: Run) -> None:
     """Finds the current leader and sends the load there."""
     state = _state(environment)
     engine = getattr(environment.parsed_options, "engine", DEFAULT_ENGINE)
-    token = _token_for(environment, state.nodes[0])
+    token, open_node = _token_for(environment, state.nodes[0]), _client_opener(environment)
     try:
         # The old leader may not know yet that it was replaced, so it is asked last.
         for target in sorted(state.nodes, key=lambda node: node == run.target):
             with (
                 suppress(*_REFUSALS),
-                closing(open_client(engine, target, token, PROBE_TIMEOUT_S)) as client,
+                closing(open_node(engine, target, token, PROBE_TIMEOUT_S)) as client,
             ):
                 client.prepare(None)  # raises an error if this node is a follower
                 run.lead(target)
@@ -404,13 +368,15 @@ def _on_done(environment: Environment, error: Exception | None) -> None:
     if error is None:
         gevent.spawn(_submit_result, environment)
         return
-    _abort(environment, f"The locustfile raised an exception: {error!r}", FAILED_EXIT_CODE, error)
+    where = location(error, Path((environment.parsed_locustfiles or [""])[0]))
+    message = f"The locustfile raised an exception: {error!r}, at {where}"
+    _state(environment).coordinator.abort(message, FAILED_EXIT_CODE, error)
 
 
 def _prepared_client(environment: Environment, plan: LoadPlan, target: str) -> Client:
     """Connects to the leader at `target`, and sets the plan's write quorum there."""
     engine = getattr(environment.parsed_options, "engine", DEFAULT_ENGINE)
-    client = open_client(engine, target, _token_for(environment, target))
+    client = _client_opener(environment)(engine, target, _token_for(environment, target))
     try:
         client.prepare(plan.write_quorum)
     except DriverError as error:
@@ -449,80 +415,12 @@ def _token_for(environment: Environment, url: str) -> str | None:
 
 def _submit_result(environment: Environment) -> None:
     """Ends the run of this process, if there is one, and sends its result."""
-    state, runner = _state(environment), environment.runner
+    state = _state(environment)
     run, state.run = state.run, None
-    if run is None or runner is None:
-        return
-    result = run.close()
-    state.listener_calls.join(STOP_TIMEOUT_S)
-    data: dict[str, Any] = {"process": run.share.index}
-    if result is not None:
-        data["result"] = result.to_json()
-        if isinstance(runner, WorkerRunner):
-            # The clocks of two machines differ, so the master gets the window's age, not its start.
-            # That neglects the time that the message takes.
-            data["window_age_ns"] = now_ns() - result.window_start_ns
-    runner.send_message(_FINISHED_MESSAGE, data)
-
-
-def _on_second(environment: Environment, msg: Any, **_: object) -> None:
-    """Adds one second of a load process to its timeline."""
-    _state(environment).files.add_second(msg.data["process"], msg.data["row"])
-
-
-def _on_finished(environment: Environment, msg: Any, **_: object) -> None:
-    """Keeps the result of a load process; the last one ends the test."""
-    state, data, options = _state(environment), msg.data, environment.parsed_options
-    if "result" in data:
-        result = data["result"]
-        if "window_age_ns" in data:
-            result["window_start_ns"] = now_ns() - data["window_age_ns"]
-        state.files.add_result(data["process"], result)
-    state.finished.add(data["process"])
-    if len(state.finished) >= len(getattr(options, "load_shares", ())):
-        state.has_all.set()
-        if not state.is_stopping:
-            gevent.spawn(_end, environment)
-
-
-def _on_stop(environment: Environment, **_: object) -> None:
-    """Ends this worker's run, since the master ends the test early."""
-    _submit_result(environment)
-
-
-def _on_refused(environment: Environment, msg: Any, **_: object) -> None:
-    """Ends the test if a worker cannot start or continue: its part of the load would be missing."""
-    machine = msg.node_id.rpartition("_")[0]
-    message, exit_code = msg.data
-    failure = "did not start" if exit_code == USAGE_EXIT_CODE else "failed"
-    _abort(environment, f"The worker on {machine} {failure}: {message}", exit_code)
-
-
-def _end(environment: Environment) -> None:
-    runner, options = environment.runner, environment.parsed_options
-    if runner is None:
-        return
-    if options is not None and options.headless:
-        runner.quit()
-    else:
-        runner.stop()
-
-
-def _abort(
-    environment: Environment,
-    message: str,
-    exit_code: int = USAGE_EXIT_CODE,
-    error: Exception | None = None,
-) -> None:
-    """Logs why the run cannot start or continue, and ends the test; a worker asks its master to."""
-    logger.error("%s", message, exc_info=error)
-    runner = environment.runner
-    if isinstance(runner, WorkerRunner):
-        data: Any = (message, exit_code)
-        runner.send_message(_REFUSED_MESSAGE, data)
-        return
-    environment.process_exit_code = exit_code
-    gevent.spawn(_end, environment)
+    if run is not None:
+        result = run.close()
+        state.listener_calls.join(STOP_TIMEOUT_S)
+        state.coordinator.send_result(run.share, result)
 
 
 def _reason(error: Exception) -> str:
@@ -530,15 +428,7 @@ def _reason(error: Exception) -> str:
 
 
 def _on_test_stop(environment: Environment, **_: object) -> None:
-    """Collects all results before Locust ends the load processes."""
-    state, runner = _state(environment), environment.runner
-    state.is_stopping = True
-    if not isinstance(runner, MasterRunner):
-        _submit_result(environment)
-    elif getattr(environment.parsed_options, "load_shares", None) and not state.has_all.is_set():
-        runner.send_message(_STOP_MESSAGE)
-        state.has_all.wait(STOP_TIMEOUT_S)
-    state.files.close()
+    _state(environment).coordinator.collect()
 
 
 # --------------------------------------------------------------------------------------------------

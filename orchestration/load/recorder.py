@@ -7,16 +7,19 @@ HdrHistogram.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from orchestration.load.client import NS_PER_MS, NS_PER_S
 from orchestration.load.contract.results import (
+    OTHER_REQUESTS,
     QUANTITIES,
     LatencyCounts,
     OperationResult,
     TimelineRow,
     TimelineWriter,
     TrialResult,
+    pooled_names,
     timeline_path,
     write_process,
 )
@@ -32,6 +35,9 @@ if TYPE_CHECKING:
 
 # Operations that change the store.
 WRITING = ("write", "read_modify_write", "delete")
+# Which names are frequent is known only at the end, so more are counted than a result keeps.
+MAX_COUNTED_NAMES = 2_000
+MAX_NAME_LENGTH = 200
 
 
 class Ended:
@@ -58,9 +64,17 @@ class _Measured:
         self.send_delay = LatencyCounts()
         self.uncorrected = LatencyCounts()
 
-    def result(self) -> OperationResult:
-        histograms = {name: getattr(self, name).to_histogram() for name in QUANTITIES}
-        return OperationResult(ok=self.ok, errors=self.errors, histograms=histograms)
+
+def _result_of(parts: Sequence[_Measured]) -> OperationResult:
+    errors = Counter[str]()
+    latencies = {name: LatencyCounts() for name in QUANTITIES}
+    for part in parts:
+        errors.update(part.errors)
+        for name, counts in latencies.items():
+            counts.add_all(getattr(part, name))
+    histograms = {name: counts.to_histogram() for name, counts in latencies.items()}
+    ok = sum(part.ok for part in parts)
+    return OperationResult(ok=ok, errors=dict(errors), histograms=histograms)
 
 
 class Recorder:
@@ -89,6 +103,7 @@ class Recorder:
         self._dropped = self._completed = self._written = self.recorded = 0
         self._open_at_start = self._open_at_end = self._ok_in_window = 0
         self._last_end_ns = start_ns
+        self._names: set[str] = set()
         self._second: dict[str, Ended] = {}
         self._second_dropped = self._was_in_flight = 0
 
@@ -108,7 +123,8 @@ class Recorder:
             self.recorded += 1
             second = seconds.get(operation)
             if second is None:
-                second = seconds[operation] = Ended()
+                operation = self._counted_name(operation)
+                second = seconds.get(operation) or seconds.setdefault(operation, Ended())
             response_ns = end_ns - intended_ns
             if error is None:
                 second.response.add(response_ns)
@@ -137,6 +153,12 @@ class Recorder:
             measured.send_delay.add(exchange.start_ns - intended_ns)
             if exchange.is_uncorrected:
                 measured.uncorrected.add(service_ns)
+
+    def _counted_name(self, name: str) -> str:
+        name = name[:MAX_NAME_LENGTH].encode(errors="replace").decode()
+        if len(self._names) < MAX_COUNTED_NAMES:
+            self._names.add(name)
+        return name if name in self._names else OTHER_REQUESTS
 
     def take_second(self, at_ns: int, in_flight: int) -> tuple[TimelineRow, Mapping[str, Ended]]:
         """The requests since the last call: all in a row, and those of each operation."""
@@ -177,8 +199,14 @@ class Recorder:
             stopped_ns: when the run was stopped; None if it has ended as planned.
         """
         still_open = [exchange.intended_ns >= self._window_start_ns for exchange in unfinished]
+        counts = {
+            name: part.ok + sum(part.errors.values()) for name, part in self._measured.items()
+        }
         return TrialResult(
-            operations={name: part.result() for name, part in self._measured.items()},
+            operations={
+                kept: _result_of([self._measured[name] for name in names])
+                for kept, names in pooled_names(counts).items()
+            },
             offered=self._completed + self._dropped + sum(still_open),
             dropped=self._dropped,
             unfinished=sum(still_open),

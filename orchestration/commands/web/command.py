@@ -7,9 +7,10 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from queue import Empty, Full, Queue
 
@@ -17,13 +18,21 @@ import httpx
 import msgspec
 
 from orchestration.commands.web.controller import Controller
-from orchestration.commands.web.page import GENTLE_RATE, PageModel
-from orchestration.commands.web.suggestion import Sweep, as_typed, sweep_options
+from orchestration.commands.web.page import PageModel
+from orchestration.commands.web.suggestion import Sweep, as_typed, custom_options, sweep_options
 from orchestration.commands.web.target import Target, open_target
 from orchestration.commands.web.view import View
 from orchestration.commands.web.wording import template_values
+from orchestration.commands.web.workload import (
+    leader_address,
+    load_variables,
+    locust_command,
+    prepare,
+    read_workload,
+)
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.custom_workload import CustomRequest
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import Engine
 from orchestration.engines.polling import wait_until
@@ -38,7 +47,7 @@ from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.network import HOST
 from orchestration.system.terminal import make_console, print_note
-from orchestration.trials.locust import SECRET_VARIABLE, locust_environment, locustfile_path
+from orchestration.trials.locust import locust_environment
 
 UI_TIMEOUT_S = 60.0  # as for nodes: a busy machine may take half of that
 STEER_TIMEOUT_S = 15.0
@@ -56,11 +65,13 @@ def serve(
     *,
     quorum: int | None = None,
     may_borrow: bool = True,
+    workload: CustomRequest | None = None,
 ) -> int:
     """Serve until Ctrl-C, then stop everything; always raises an exception.
 
     Args:
         may_borrow: whether to use the background cluster if it fits the request.
+        workload: the user's locustfile, which replaces the built-in writes.
 
     Raises:
         ClusterError: the cluster or Locust did not start, or Locust exited unexpectedly.
@@ -68,13 +79,21 @@ def serve(
     """
     host = web_host or HOST
     _free_port(host, web_port)
+    workload = workload or CustomRequest()
+    custom = read_workload(workload, request)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorumeter-web-")))
         guard = stack.enter_context(SignalGuard(watch_parent=True))
         context = ClusterContext(
             log_dir=folder, data_dir=folder / "data", held=guard.held, say=print_note
         )
-        target = stack.enter_context(open_target(request, context, may_borrow=may_borrow))
+        target = stack.enter_context(
+            open_target(
+                request, context, may_borrow=may_borrow, own_workload=custom.name if custom else ""
+            )
+        )
+        if custom is not None:
+            prepare(custom, workload.init_file, target)
         cluster, controller, engine = target.cluster, target.controller, find(target.spec.engine)
         port, secret = _free_port(host, web_port), secrets.token_urlsafe(16) if web_host else ""
         key, url = secrets.token_hex(16), f"http://{HOST if host == EVERYWHERE else host}:{port}"
@@ -84,21 +103,21 @@ def serve(
         view = controller.poll()
         _check_quorum(quorum, view)
         ack = target.spec.ack or cluster.info().ack
-        options = sweep_options(target.spec, ack, request.password_file)
+        options = sweep_options(target.spec, ack, request.password_file) + custom_options(
+            custom, workload.init_file
+        )
         delay_option = as_typed("--delay", sys.argv[1:])
-        model = PageModel(engine, Sweep(options, delay_option, view.delays, engine.delay_models[0]))
+        sweep = Sweep(options, delay_option, view.delays, engine.delay_models[0])
+        model = PageModel(engine, sweep, custom.kind if custom else None)
         coordinator = PageCoordinator(
             controller, model, engine, stack.enter_context(client), folder
         )
         # A cluster of --attach gets no load until the user clicks.
         coordinator.may_start_load = request.attach_url is None
-        command = [
-            *(sys.executable, "-m", "locust", "-f", str(locustfile_path("writes"))),
-            *("--host", cluster.leader_url, "--web-host", host, "--web-port", str(port)),
-            *("--engine", engine.driver),
-        ]
+        coordinator.address_of = partial(leader_address, custom, target)
+        command = locust_command(custom, target, host, port)
         variables = {live.KEY_VARIABLE: key, live.SECRET_VARIABLE: secret}
-        variables |= {SECRET_VARIABLE: target.secret} if target.secret else {}
+        variables |= load_variables(custom, target)
         log_path, threads = folder / "locust.log", stack.enter_context(ThreadPoolExecutor())
         with guard.held():
             locust = processes.spawn(
@@ -215,13 +234,13 @@ class PageCoordinator:
         self.clicks: Queue[Click] = Queue(MOST_WAITING_CLICKS)
         self.is_stopping = threading.Event()
         self.may_start_load = False
+        self.address_of: Callable[[str], str] = lambda leader_url: leader_url
         self._polling, self._writing = threading.Lock(), threading.Lock()
         self._start_s = time.monotonic()
         self._problem = self._ignored = ""
         self._current_click: Click | None = None
-        page = render_template(
-            "cluster", **template_values(engine, promotes_by_name=controller.promotes_by_name)
-        )
+        values = template_values(engine, promotes_by_name=controller.promotes_by_name)
+        page = render_template("cluster", **values, workload=model.kind)
         replace_file(folder / live.PAGE_FILE, page.encode())
         self._poll()
         self._target = model.view.leader_url
@@ -260,7 +279,7 @@ class PageCoordinator:
                     self._problem, self._current_click = "", click
                 self._carry_out(click)
             elif self.may_start_load:
-                self._steer(float(GENTLE_RATE))
+                self._steer(float(self._model.gentle_load))
         except Empty:
             return
         except QuorumeterError as problem:
@@ -290,13 +309,16 @@ class PageCoordinator:
         if click.action == "k" and self._engine.quorum_is_of == "client":
             self._steer(k=int(click.value))
 
-    def _steer(self, rate_per_s: float | None = None, k: int | None = None) -> None:
+    def _steer(self, load: float | None = None, k: int | None = None) -> None:
+        """Send the load, which is a rate or a number of users, to the current leader."""
         self._target = self._model.view.leader_url or self._target
         if k is None and self._engine.quorum_is_of == "client":
             k = self._model.view.k
-        self.may_start_load &= rate_per_s is None
-        steering = msgspec.json.encode(Steering(self._target, rate_per_s, k))
-        self._locust.post(live.STEER_PATH, content=steering).raise_for_status()
+        self.may_start_load &= load is None
+        steering = Steering(self.address_of(self._target), load, k)
+        if self._model.counts_users:
+            steering = Steering(self._target, users=None if load is None else int(load))
+        self._locust.post(live.STEER_PATH, content=msgspec.json.encode(steering)).raise_for_status()
 
     def _poll(self) -> None:
         with self._polling:

@@ -1,6 +1,6 @@
 """Builds the live page's state from polls of the cluster and from the load's results; pure."""
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -12,18 +12,23 @@ from orchestration.commands.web import wording
 from orchestration.commands.web.losses import Ledger, Loss
 from orchestration.commands.web.suggestion import Sweep
 from orchestration.commands.web.view import Card, Failover, View
+from orchestration.config.custom_workload import CustomKind
 from orchestration.engines.engine import Engine
 from orchestration.engines.status import NodeState
-from orchestration.load.contract.live import Offered, Second
+from orchestration.load.contract.live import Named, Offered, Second
 from orchestration.load.contract.plan import NS_PER_S
-from orchestration.load.contract.results import LatencyCounts
+from orchestration.load.contract.results import OTHER_REQUESTS, LatencyCounts
 from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, ms
 
 GENTLE_RATE = "50"
 RATES = ["0", "10", GENTLE_RATE, "200", "1000"]
+GENTLE_USERS = "5"
+USERS = ["0", "1", GENTLE_USERS, "20", "50", "200"]
 SHOWN_S = 120
 MOST_ROWS = 40
 MOST_MARKS = 200
+# Request names in the table; those that first appear later are pooled.
+MOST_NAMES = 20
 # The page reports overload after this many seconds with a p50 above twice what the link delays
 # explain, plus this margin.
 OVERLOAD_S, OVERLOAD_MARGIN_MS = 3, 20.0
@@ -53,6 +58,8 @@ class Row:
     Attributes:
         lost: a lower bound; None if no failover was checked for this configuration.
         is_at_risk: whether a forced promotion may have lost writes that were not counted.
+        by_name: the results of each request name, for a user's locustfile.
+        errors: the failures of a request name, by their code.
     """
 
     acknowledged: LatencyCounts = field(default_factory=LatencyCounts)
@@ -62,6 +69,14 @@ class Row:
     refused: int = 0
     lost: int | None = None
     is_at_risk: bool = False
+    by_name: dict[str, "Row"] = field(default_factory=dict)
+    errors: Counter[str] = field(default_factory=Counter)
+
+    def add_named(self, name: str, named: Named) -> None:
+        row = self.by_name.setdefault(name, Row())
+        row.add(Second(named.succeeded, unknown=0, refused=0, waiting=0, longest_ns=0))
+        row.errors.update(named.errors)
+        self.errors.update(named.errors)
 
     def add(self, second: Second) -> None:
         self.acknowledged.add_all(LatencyCounts(second.acknowledged))
@@ -112,10 +127,15 @@ def _delays_text(delays: str) -> str:
 
 
 class PageModel:
-    """Collects everything that the page shows. Times are in seconds since the start."""
+    """Collects everything that the page shows. Times are in seconds since the start.
 
-    def __init__(self, engine: Engine, sweep: Sweep) -> None:
-        self._engine, self._sweep = engine, sweep
+    Args:
+        kind: that of the user's locustfile; None for the built-in writes.
+    """
+
+    def __init__(self, engine: Engine, sweep: Sweep, kind: CustomKind | None = None) -> None:
+        self._engine, self._sweep, self.kind = engine, sweep, kind
+        self._names: set[str] = set()
         self.view, self.offered = View(), Offered()
         self._leader_name = ""  # of the last known leader
         self._facts: dict[str, tuple[str, Rank]] = {}
@@ -124,7 +144,9 @@ class PageModel:
         self._seconds: deque[list[float | None]] = deque(maxlen=SHOWN_S)
         self._marks: deque[tuple[float, str, Rank]] = deque(maxlen=MOST_MARKS)
         self._rows: dict[Configuration, Row] = {}
-        self._measured = Offered(float(GENTLE_RATE))
+        self._measured = (
+            Offered(users=int(GENTLE_USERS)) if self.counts_users else Offered(float(GENTLE_RATE))
+        )
         self._slow_seconds = 0
         self._ledger: Ledger[Configuration] = Ledger()
         self._failovers: list[tuple[float, wording.Tone, str]] = []
@@ -133,12 +155,23 @@ class PageModel:
 
     @property
     def choices(self) -> dict[str, list[str]]:
-        return self.view.choices | {"load": RATES}
+        return self.view.choices | {"load": USERS if self.counts_users else RATES}
+
+    @property
+    def counts_users(self) -> bool:
+        """Whether the load is a number of Locust users, and not a rate."""
+        return self.kind == "locust"
+
+    @property
+    def gentle_load(self) -> str:
+        return GENTLE_USERS if self.counts_users else GENTLE_RATE
 
     @property
     def _configuration(self) -> Configuration:
         view, offered, leader = self.view, self.offered, self._engine.leader_noun
-        load = f"{exact(offered.rate_per_s)} writes/s" if offered.rate_per_s else "load off"
+        unit = "requests/s" if self.kind else "writes/s"
+        client = "user" if self.counts_users else "client"
+        load = f"{exact(offered.rate_per_s)} {unit}" if offered.rate_per_s else "load off"
         faults = [
             f"{self._title(card)}{f' ({leader})' * self._is_promoted(card)} {card.state}"
             for card in view.cards
@@ -147,7 +180,7 @@ class PageModel:
         return Configuration(
             view.k,
             view.delays,
-            count(offered.users, "client") if offered.users else load,
+            count(offered.users, client) if offered.users else load,
             ", ".join(faults + [f"no {leader}"] * (not view.leader)),
         )
 
@@ -195,7 +228,9 @@ class PageModel:
     def add(self, second: Second, at_s: float) -> None:
         times = LatencyCounts(second.acknowledged)
         p50, p99 = _percentiles_ms(times, (50, 99))
-        predicted = predicted_ms(self.view, self.offered.rate_per_s) if times.total else None
+        # How often a request of the user waits for the quorum is unknown.
+        has_model = times.total and not self.kind
+        predicted = predicted_ms(self.view, self.offered.rate_per_s) if has_model else None
         outcomes = times.total, second.unknown, second.refused, second.waiting
         self._seconds.append([round(at_s, 1), p50, p99, predicted, *outcomes])
         self._slow_seconds = self._slow_seconds + 1 if self._is_too_slow(p50, predicted) else 0
@@ -203,12 +238,19 @@ class PageModel:
         # Polls see a change late, so each second is counted when the next one ends.
         previous, self._previous = self._previous, (at_s - 1 - second.longest_ns / NS_PER_S, second)
         if previous and previous[0] >= self._changed_s:
-            self._row(self._configuration).add(previous[1])
+            row = self._row(self._configuration)
+            row.add(previous[1])
+            for name, named in previous[1].by_name.items() if self.kind else ():
+                if len(self._names) < MOST_NAMES:
+                    self._names.add(name)
+                row.add_named(name if name in self._names else OTHER_REQUESTS, named)
             self._measured = self.offered
 
     def _is_too_slow(self, p50_ms: float | None, predicted_ms: float | None) -> bool:
         """Whether the link delays cannot explain a second's latency."""
         view = self.view
+        if self.kind:
+            return False
         if p50_ms is None or view.longest_delay_ms is None or len(view.reachable) < view.k:
             return False
         expected_ms = predicted_ms or (view.longest_delay_ms if view.k else 0)
@@ -246,7 +288,9 @@ class PageModel:
         view, offered = self.view, self.offered
         headline, notes = wording.status_of(view, self._engine)
         if not (offered.rate_per_s or offered.users):
-            notes["Load"] = "The load is off. Choose a rate to send writes."
+            control = "a number of users" if self.counts_users else "a rate"
+            advice = f"Choose {control} to send {'requests' if self.kind else 'writes'}."
+            notes["Load"] = f"The load is off. {offered.problem or advice}"
         elif self._slow_seconds >= OVERLOAD_S and "--attach" not in self._sweep.options:
             notes["Overload"] = (
                 "Latency is far higher than the link delays explain. This machine is probably "
@@ -255,6 +299,8 @@ class PageModel:
         from_s = max(at_s - SHOWN_S, 0)
         suggestion = self._sweep.suggest(view, {key.k for key in self._rows}, self._measured)
         load = count(offered.users, "client") if offered.users else f"{offered.rate_per_s:.12g}"
+        if self.counts_users:
+            load = str(offered.users)
         return {
             "headline": headline,
             "notes": notes,
@@ -309,29 +355,37 @@ class PageModel:
         """Return the table, newest row first, and the conditions that all its rows share."""
         shared = _shared(_delays_text(key.delays) for key in self._rows)
         shared += _shared(key.load for key in self._rows)
-        columns = zip(*(row.latencies_ms for row in self._rows.values()), strict=True)
+        parts = [part for row in self._rows.values() for part in (row, *row.by_name.values())]
+        columns = zip(*(part.latencies_ms for part in parts), strict=True)
         decimals = [latency_decimals(column) for column in columns]
         rows = []
         for key, row in reversed(self._rows.items()):
             conditions = f"k={key.k}", key.faults, _delays_text(key.delays), key.load
-            p50, p99, longest = map(fixed, row.latencies_ms, decimals)
-            counts = {
-                "acknowledged": row.acknowledged.total,
-                "unknown": row.unknown,
-                "refused": row.refused,
-            }
-            rows.append(
-                {
-                    "name": ", ".join(text for text in conditions if text and text not in shared),
-                    "has_loss": row.has_loss,
-                    "lost": row.lost_text,
-                    "p50": p50,
-                    "p99": p99,
-                    "max": longest,
-                }
-                | {name: f"{total:,}" if row.seconds else ABSENT for name, total in counts.items()}
-            )
+            name = ", ".join(text for text in conditions if text and text not in shared)
+            requests = [
+                _cells(request, part, decimals) for request, part in sorted(row.by_name.items())
+            ]
+            rows.append(_cells(name, row, decimals) | {"requests": requests})
         return {"rows": rows, "shared": ", ".join(shared)}
+
+
+def _cells(name: str, row: Row, decimals: Iterable[int]) -> dict[str, Any]:
+    p50, p99, longest = map(fixed, row.latencies_ms, decimals)
+    counts = {
+        "acknowledged": row.acknowledged.total,
+        "unknown": row.unknown,
+        "refused": row.refused,
+        "failed": row.errors.total(),
+    }
+    return {
+        "name": name,
+        "has_loss": row.has_loss,
+        "lost": row.lost_text,
+        "p50": p50,
+        "p99": p99,
+        "max": longest,
+        "error": next((code for code, _ in row.errors.most_common(1)), ""),
+    } | {column: f"{total:,}" if row.seconds else ABSENT for column, total in counts.items()}
 
 
 def _shared(texts: Iterable[str]) -> list[str]:

@@ -9,10 +9,12 @@ from typing import NamedTuple
 
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.web.view import View
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.request import DEFAULT_DURATION_S, DEFAULT_TRIALS
 from orchestration.engines.registry import find
 from orchestration.engines.spec import ClusterSpec
 from orchestration.load.contract.live import Offered
+from orchestration.load.contract.passwords import has_password
 from orchestration.text import count, exact
 
 S_PER_MINUTE = 60
@@ -63,6 +65,23 @@ def sweep_options(spec: ClusterSpec, ack: str, password_file: Path | None) -> li
     return [
         word for name, values in options.items() for value in values for word in (name, str(value))
     ]
+
+
+def custom_options(custom: CustomWorkload | None, init_file: Path | None) -> list[str]:
+    """Return the options that describe the user's locustfile.
+
+    Viewers see them, so a host with a password is not shown.
+    """
+    if custom is None:
+        return []
+    path, folder = Path(custom.path), Path.cwd()
+    options = {
+        "-f": str(path.relative_to(folder) if path.is_relative_to(folder) else path),
+        "--host": "URL" if has_password(custom.host) else custom.host,
+        "--init": str(init_file or ""),
+        "--locust-options": shlex.join(custom.arguments),
+    }
+    return [word for name, value in options.items() if value for word in (name, value)]
 
 
 @dataclass(frozen=True, slots=True)

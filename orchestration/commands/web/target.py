@@ -43,20 +43,22 @@ class Target(NamedTuple):
 
 @contextmanager
 def open_target(
-    request: ClusterRequest, context: ClusterContext, *, may_borrow: bool
+    request: ClusterRequest, context: ClusterContext, *, may_borrow: bool, own_workload: str = ""
 ) -> Iterator[Target]:
     """On exit, stop a new cluster, or restore any other."""
     with ExitStack() as stack:
         borrowed = _borrow_background(request, context, stack) if may_borrow else None
-        yield borrowed or _open(request, context, stack)
+        yield borrowed or _open(request, context, stack, own_workload)
 
 
-def _open(request: ClusterRequest, context: ClusterContext, stack: ExitStack) -> Target:
+def _open(
+    request: ClusterRequest, context: ClusterContext, stack: ExitStack, own_workload: str
+) -> Target:
     spec, _ = resolve_cluster(request)
     engine, is_attached = find(spec.engine), spec.attached is not None
     if not is_attached and (why_not := availability(engine).why_not):
         raise ClusterError(why_not)
-    ask_consent(spec, request)
+    ask_consent(spec, request, own_workload=own_workload)
     context = replace(
         context,
         data_dir=context.data_dir if engine.uses_disk(spec.ack) else None,

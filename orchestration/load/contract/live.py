@@ -21,11 +21,13 @@ class Steering(msgspec.Struct, frozen=True):
     Attributes:
         rate_per_s: 0 stops the load; None leaves it as it is.
         write_quorum: for engines whose clients send k.
+        users: for ordinary Locust users, in place of the rate.
     """
 
     leader_url: str
     rate_per_s: float | None = None
     write_quorum: int | None = None
+    users: int | None = None
 
 
 class Click(msgspec.Struct, frozen=True, tag=True):
@@ -35,13 +37,20 @@ class Click(msgspec.Struct, frozen=True, tag=True):
     value: str = ""
 
 
+class Named(msgspec.Struct, frozen=True):
+    """The requests of one name: successes by their response time in ns, failures by their code."""
+
+    succeeded: dict[int, int]
+    errors: dict[str, int]
+
+
 class Second(msgspec.Struct, frozen=True, tag=True):
-    """The writes that ended in one second.
+    """The requests that ended in one second.
 
     Attributes:
-        acknowledged: the number of writes by their response time in ns.
+        acknowledged: the number of successes by their response time in ns.
         waiting: how many were in flight at its end.
-        longest_ns: the longest response time, including that of failed writes.
+        longest_ns: the longest response time, including that of failed requests.
     """
 
     acknowledged: dict[int, int]
@@ -49,6 +58,7 @@ class Second(msgspec.Struct, frozen=True, tag=True):
     refused: int
     waiting: int
     longest_ns: int
+    by_name: dict[str, Named] = {}
 
 
 class Offered(msgspec.Struct, frozen=True, tag=True):
@@ -57,6 +67,7 @@ class Offered(msgspec.Struct, frozen=True, tag=True):
     rate_per_s: float = 0
     users: int = 0  # of a closed loop
     write_quorum: int | None = None
+    problem: str = ""  # why the load has stopped by itself
 
 
 Message = Click | Second | Offered

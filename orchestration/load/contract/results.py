@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 import os
+from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
@@ -22,10 +23,23 @@ if TYPE_CHECKING:
 
 SCHEMA = 2
 QUANTITIES = ("response", "service", "send_delay", "uncorrected")
+# A trial keeps this many names of requests, the most frequent ones, and pools all others.
+MAX_REQUEST_NAMES = 50
+OTHER_REQUESTS = "(other requests)"
 
 
 class ResultsError(Exception):
     """A result file is missing or damaged; the message names it."""
+
+
+def pooled_names(counts: Mapping[str, int]) -> dict[str, list[str]]:
+    """For each name that a result keeps, the names that it stands for."""
+    by_frequency = sorted(counts.keys() - {OTHER_REQUESTS}, key=lambda name: (-counts[name], name))
+    kept = set(by_frequency[:MAX_REQUEST_NAMES])
+    pools: dict[str, list[str]] = {}
+    for name in counts:
+        pools.setdefault(name if name in kept else OTHER_REQUESTS, []).append(name)
+    return pools
 
 
 def new_histogram() -> HdrHistogram:
@@ -126,13 +140,18 @@ class TrialResult:
     @classmethod
     def merged(cls, parts: Iterable[Self]) -> Self:
         parts = list(parts)
-        names = sorted({name for part in parts for name in part.operations})
+        counts = Counter[str]()
+        for part in parts:
+            counts.update({name: result.completed for name, result in part.operations.items()})
         return cls(
             operations={
-                name: OperationResult.merged(
-                    part.operations[name] for part in parts if name in part.operations
+                kept: OperationResult.merged(
+                    part.operations[name]
+                    for part in parts
+                    for name in names
+                    if name in part.operations
                 )
-                for name in names
+                for kept, names in sorted(pooled_names(counts).items())
             },
             offered=sum(part.offered for part in parts),
             dropped=sum(part.dropped for part in parts),

@@ -11,6 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 VARIABLE = "QUORUMETER_USER_FOLDERS"
+# The user's LOCUST_ variables, which only a user's own locustfile gets to see.
+LOCUST_VARIABLE = "QUORUMETER_USER_LOCUST"
 _HOME_VARIABLES = ("HOME", "USERPROFILE")
 
 
@@ -23,7 +25,15 @@ def as_variables() -> dict[str, str]:
         directory = str(Path.cwd())
     except OSError:  # it has been deleted
         directory = "."
-    return {VARIABLE: json.dumps([directory, homes])}
+    variables = {VARIABLE: json.dumps([directory, homes])}
+    locust = {name: value for name, value in os.environ.items() if name.startswith("LOCUST_")}
+    return variables | ({LOCUST_VARIABLE: json.dumps(locust)} if locust else {})
+
+
+def locust_variables() -> dict[str, str]:
+    """Return the LOCUST_ variables that the user had set."""
+    variables: dict[str, str] = json.loads(os.environ.get(LOCUST_VARIABLE, "{}"))
+    return variables
 
 
 def is_handed_over() -> bool:

@@ -1,11 +1,15 @@
 // Draws the state that `quorumeter web` writes (commands/web/page.py), and sends it the clicks.
 
 const POLL_MS = 300, PENDING_POLL_MS = 100;
-const SETTINGS = { k: 'Write quorum k', delays: 'Link delay', load: 'Writes/s' };
+// The kind of the user's locustfile; empty for the built-in writes.
+const WORKLOAD = $('#settings').dataset.workload;
+const SETTINGS = { k: 'Write quorum k', delays: 'Link delay',
+  load: { '': 'Writes/s', locust: 'Users' }[WORKLOAD] ?? 'Requests/s' };
 const ACTIONS = { freeze: 'Freeze', thaw: 'Resume', kill: 'Kill', start: 'Start',
   isolate: 'Partition', reconnect: 'Reconnect', lead: 'Promote', force: 'Force promotion',
   replace: 'Fail over', override: 'Force failover' };
-const COLUMNS = ['p50', 'lost', 'p99', 'max', 'acknowledged', 'unknown', 'refused'];
+const COLUMNS = WORKLOAD ? ['p50', 'lost', 'p99', 'max', 'acknowledged', 'failed', 'error'] :
+  ['p50', 'lost', 'p99', 'max', 'acknowledged', 'unknown', 'refused'];
 const blank = document.documentElement.cloneNode(true), peers = [];
 const [drawTimes, drawOutcomes] = [$('#times'), $('#outcomes')].map(
   host => plot(host, { heading: host.textContent, x_label: 'seconds', labelRows: 4 },
@@ -75,9 +79,12 @@ function wait({ ms, text, blocked }, k) {
 }
 
 function result(row) {
-  return html('tr', { class: row.has_loss ? 'lost' : '' }, html('td', {}, row.name),
+  const isRequest = !row.requests;
+  const style = row.has_loss ? 'lost' : isRequest ? 'request' : WORKLOAD && 'total';
+  return html('tr', { class: style }, html('td', {}, row.name),
     ...COLUMNS.map(column => html('td',
-      { class: column === 'lost' && row.has_loss ? 'number bad' : 'number' }, row[column])));
+      { class: column === 'lost' && row.has_loss ? 'number bad' : 'number' },
+      isRequest && column === 'lost' ? '' : row[column])));
 }
 
 function drawCharts({ range, marks, losses, seconds: all }) {
@@ -92,8 +99,11 @@ function drawCharts({ range, marks, losses, seconds: all }) {
   const predicted = seconds.some(row => row[3]) ? [line('predicted p50', 3, 'ink', true)] : [];
   drawTimes({ range, marks, shades, losses, unit: 'ms', isLog: true, format: milliseconds,
     lines: [line('p50', 1, 'c0'), line('p99', 2, 'c1'), ...predicted] });
-  drawOutcomes({ range, marks, shades, losses, unit: 'writes/s', lines: [
-    line('acknowledged', 4, 'c2'), line('unknown', 5, 'c4'), line('refused', 6, 'c3'),
+  const [unit, ok, failed] = WORKLOAD ? ['requests/s', 'succeeded', 'failed'] :
+    ['writes/s', 'acknowledged', 'unknown'];
+  drawOutcomes({ range, marks, shades, losses, unit, lines: [
+    line(ok, 4, 'c2'), line(failed, 5, 'c4'),
+    ...WORKLOAD === 'locust' ? [] : [line('refused', 6, 'c3')],
     { ...line('in flight', 7, 'soft'), isLegendOnly: true }] });
 }
 
@@ -113,7 +123,7 @@ function show(mode) {
   patch($('#waits'), ...state.waits.map(wait));
   $('#waits').parentNode.hidden = !state.waits.length;
   patch($('#shared'), state.shared && `In all rows: ${state.shared}.`);
-  patch($('tbody'), ...state.rows.map(result));
+  patch($('tbody'), ...state.rows.flatMap(row => [row, ...row.requests]).map(result));
   patch($('#least-time'), state.least_time);
   patch($('pre'), state.command);
   drawCharts(state);

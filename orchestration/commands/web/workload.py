@@ -1,0 +1,79 @@
+"""The load of the live page: the built-in writes, or a user's locustfile."""
+
+import sys
+from pathlib import Path
+
+from orchestration.commands.web.target import Target
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.custom_workload import URL_VARIABLE, CustomRequest, CustomWorkload
+from orchestration.config.target import PASSWORD_VARIABLE
+from orchestration.engines.capabilities import RunsScripts
+from orchestration.engines.registry import find
+from orchestration.errors import UsageError
+from orchestration.load.contract.locustfile import PROGRAM
+from orchestration.runner.custom import read_locustfile
+from orchestration.trials.locust import SECRET_VARIABLE, locustfile_path
+
+
+def read_workload(options: CustomRequest, request: ClusterRequest) -> CustomWorkload | None:
+    """Return the user's locustfile, if there is one. No cluster is contacted."""
+    options.check()
+    if options.locustfile is None:
+        return None
+    if options.init_file is not None and request.attach_url is not None:
+        raise UsageError("--init cannot be used with --attach. Run the file yourself.")
+    return read_locustfile(options.locustfile, options, request)
+
+
+def prepare(custom: CustomWorkload, init_file: Path | None, target: Target) -> None:
+    """Check that the workload fits the cluster, and create its tables."""
+    engine = find(target.spec.engine)
+    if custom.kind == "sql" and not engine.has_sql:
+        raise UsageError(
+            f"The SqlUser in {custom.name} requires a SQL database, which {engine.display_name} "
+            "is not. Choose one with --engine."
+        )
+    finds_cluster = (
+        custom.kind != "locust" or URL_VARIABLE.encode() in Path(custom.path).read_bytes()
+    )
+    if not (target.keeps_running or finds_cluster):
+        raise UsageError(
+            f"The application behind {custom.name} does not use the new cluster, so k would have "
+            "no effect. Pass --attach with the URL of its database, or start a cluster for it "
+            "with `quorumeter up`."
+        )
+    if init_file is not None:
+        if not isinstance(target.cluster, RunsScripts):
+            raise UsageError("This cluster cannot run SQL scripts. Omit --init.")
+        target.cluster.run_script(init_file)
+
+
+def leader_address(custom: CustomWorkload | None, target: Target, leader_url: str) -> str:
+    """Return the leader's address in the form that the workload's users need."""
+    if custom is None or custom.kind == "kv":
+        return leader_url
+    return find(target.spec.engine).sql_url(target.spec, leader_url)
+
+
+def locust_command(
+    custom: CustomWorkload | None, target: Target, web_host: str, port: int
+) -> list[str]:
+    driver = find(target.spec.engine).driver
+    options = [f"--web-host={web_host}", f"--web-port={port}", f"--engine={driver}"]
+    host = leader_address(custom, target, target.cluster.leader_url)
+    if custom is not None and custom.kind == "locust":
+        host = custom.host
+    options += [f"--host={host}"] if host else []
+    if custom is None:
+        return [sys.executable, "-m", "locust", "-f", str(locustfile_path("writes")), *options]
+    return [*PROGRAM, f"--locustfile={custom.path}", *options, "--", *custom.arguments]
+
+
+def load_variables(custom: CustomWorkload | None, target: Target) -> dict[str, str]:
+    """Return the environment variables that tell Locust how to reach the cluster."""
+    if custom is None or custom.kind != "locust":
+        return {SECRET_VARIABLE: target.secret} if target.secret else {}
+    variables = {URL_VARIABLE: leader_address(custom, target, target.cluster.leader_url)}
+    if target.secret and target.spec.place == "local":
+        variables[PASSWORD_VARIABLE] = target.secret
+    return variables

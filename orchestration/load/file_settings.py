@@ -1,0 +1,94 @@
+"""Which of a user's Locust settings apply when Quorumeter runs the user's locustfile.
+
+Those that choose what the users do apply: tags, user classes, and the options that the file
+defines. Quorumeter decides how many users run, for how long, and in which processes.
+"""
+# mypy: disable-error-code="no-untyped-call"
+# Locust's parser is not typed.
+
+from __future__ import annotations
+
+import os
+from functools import cache
+from typing import TYPE_CHECKING, Any
+
+from locust.argument_parser import (
+    LocustConfigParser,
+    get_empty_argument_parser,
+    get_parser,
+    setup_parser_arguments,
+)
+
+from orchestration.load.contract import user_folders
+
+if TYPE_CHECKING:
+    from argparse import Action
+    from collections.abc import Sequence
+
+    from locust.argument_parser import LocustArgumentParser
+
+# Locust's own options that a user may set.
+ALLOWED = frozenset(
+    {"tags", "exclude_tags", "user_classes", "equal_weights", "config_users", "loglevel"}
+)
+
+
+@cache
+def _reserved() -> list[Action]:
+    parser = get_empty_argument_parser(default_config_files=())
+    setup_parser_arguments(parser)
+    return [action for action in parser._actions if action.dest not in ALLOWED]  # noqa: SLF001
+
+
+def restore_variables() -> None:
+    """Sets the user's LOCUST_ variables, except those of reserved options."""
+    reserved = {getattr(action, "env_var", None) for action in _reserved()}
+    for name, value in user_folders.locust_variables().items():
+        if name not in reserved:
+            os.environ[name] = value
+
+
+def check_arguments(arguments: Sequence[str]) -> None:
+    """Raises a ValueError if the words of --locust-options set a reserved option."""
+    known = {name for action in get_parser(())._actions for name in action.option_strings}  # noqa: SLF001
+    reserved = {name for action in _reserved() for name in action.option_strings}
+    for word in arguments:
+        option = word.partition("=")[0]
+        if option not in known and not option.startswith("--"):
+            option = option[:2]  # as in -u10
+        if option in reserved:
+            raise ValueError(
+                f"--locust-options cannot set {option}, because Quorumeter controls how Locust "
+                "runs. It accepts --tags, --exclude-tags, --equal-weights, --config-users, "
+                "--loglevel, names of user classes, and the options that the locustfile defines."
+            )
+
+
+class ConfigFiles(LocustConfigParser):
+    """Reads ``locust.conf`` and Locust's other configuration files, without reserved options.
+
+    Attributes:
+        notes: for each file that has settings, a sentence on which of them apply.
+    """
+
+    def __init__(self) -> None:
+        self.notes: dict[str, str] = {}
+
+    def apply_to(self, parser: LocustArgumentParser, **_: object) -> None:
+        parser._config_file_parser = self  # noqa: SLF001 - Locust creates the parser
+        parser.allow_abbrev = False  # or "--user 5" would get past `check_arguments`
+
+    def parse(self, stream: Any) -> Any:
+        reserved = {name.lstrip("-") for action in _reserved() for name in action.option_strings}
+        settings = super().parse(stream)
+        ignored = [key for key in settings if key.lstrip("-") in reserved]
+        for key in ignored:
+            del settings[key]
+        parts = [
+            f"{verb} {', '.join(keys)}"
+            for verb, keys in (("using", settings), ("ignoring", ignored))
+            if keys
+        ]
+        if parts:
+            self.notes[stream.name] = f"Locust settings in {stream.name}: {'; '.join(parts)}."
+        return settings

@@ -1,0 +1,181 @@
+"""A program that runs Locust with a user's locustfile, in the user's working directory.
+
+Usage: ``python -m orchestration.load.launcher OPTIONS [-- USER_OPTIONS]``. OPTIONS are those of
+Locust and of `LoadPlan`, each as ``--name=value``. `trials/inspection.py` uses it to check a file.
+"""
+# mypy: disable-error-code="no-untyped-call"
+# Locust's event hooks are not typed.
+
+from __future__ import annotations
+
+import locust.main  # first, because it applies gevent's patches
+
+# isort: split
+import os
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from locust.argument_parser import get_parser
+from locust.contrib.fasthttp import FastHttpUser
+from locust.user.task import filter_tasks_by_tags
+from locust.user.users import PytestUser
+
+from orchestration.load import file_settings, hooks
+from orchestration.load.contract import user_folders
+from orchestration.load.contract.locustfile import (
+    INSPECTION_VARIABLE,
+    Inspection,
+    Kind,
+    Locustfile,
+    Unusable,
+)
+from orchestration.load.coordination import USAGE_EXIT_CODE
+from orchestration.load.observer_hooks import ObserverHooks
+from orchestration.load.options import SETTINGS
+from orchestration.load.source_lines import describe
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    UserClasses = Mapping[str, type[locust.User]]
+
+_LOAD_OPTIONS = {
+    f"--{name.replace('_', '-')}": name for name in (*SETTINGS, "engine", "results_dir")
+}
+_KIND_OF_BASE: dict[str, Kind] = {"SqlUser": "sql", "KvUser": "kv"}
+_load_locustfiles = locust.main.merge_locustfiles_content
+
+
+class Launch:
+    """Loads the file in Locust's place, and prepares Locust for the kind of its users."""
+
+    def __init__(self, words: Sequence[str]) -> None:
+        split = words.index("--") if "--" in words else len(words)
+        self._options, self._user_options = [*words[:split]], [*words[split + 1 :]]
+        self._answer_path = os.environ.pop(INSPECTION_VARIABLE, "")
+        self._config_files = file_settings.ConfigFiles()
+
+    def run(self) -> None:
+        sys.argv = ["locust", *self._options]
+        # Locust has no event between reading its first options and importing the file.
+        locust.main.merge_locustfiles_content = self._load  # type: ignore[assignment]
+        locust.main.main()
+
+    def _load(self, locustfiles: list[str]) -> Any:
+        path = Path(locustfiles[0])
+        user_folders.restore()
+        file_settings.restore_variables()
+        # What the file prints must not get between the messages for the live page.
+        sys.stdout = sys.stderr
+        try:
+            users, shapes, tasks = self._import(path)
+            kind = _kind_of_file(users.values(), path)
+            self._prepare(kind, path)
+            if self._answer_path:
+                self._answer(self._inspect(kind, users, shapes, path))
+        except ValueError as error:
+            if self._answer_path:
+                self._answer(Unusable(str(error)))
+            sys.stderr.write(f"{error}\n")
+            sys.exit(USAGE_EXIT_CODE)
+        # A shape would change the number of users during a trial.
+        return users, {}, tasks, None
+
+    def _import(self, path: Path) -> tuple[UserClasses, Collection[str], Any]:
+        if find_spec("pytest") is None:
+            # Locust looks for pytest tests in a file without users.
+            vars(locust.main)["load_locustfile_pytest"] = lambda _: {}
+        try:
+            users, shapes, tasks, _ = _load_locustfiles([str(path)])
+        except (Exception, SystemExit) as error:
+            advice = ""
+            if isinstance(error, ModuleNotFoundError):
+                advice = f". Install it for the Python that runs Quorumeter, {sys.executable}"
+            raise ValueError(f"Cannot import {path}. {describe(error, path)}{advice}") from error
+        return users, shapes, tasks
+
+    def _prepare(self, kind: Kind, path: Path) -> None:
+        options = self._options
+        if kind == "locust":
+            # The file may define options with the same names, such as --duration.
+            pairs = [word.partition("=")[::2] for word in options]
+            settings = {
+                _LOAD_OPTIONS[name]: value for name, value in pairs if name in _LOAD_OPTIONS
+            }
+            options = [word for word in options if word.partition("=")[0] not in _LOAD_OPTIONS]
+            hooks.uninstall(locust.events)
+            ObserverHooks(path, settings).install(locust.events)
+        locust.events.init_command_line_parser.add_listener(self._config_files.apply_to)
+        file_settings.check_arguments(self._user_options)
+        sys.argv = ["locust", *options, *self._user_options]
+
+    def _inspect(
+        self, kind: Kind, users: UserClasses, shapes: Collection[str], path: Path
+    ) -> Locustfile:
+        options = get_parser().parse_args()
+        if unknown := [name for name in options.user_classes if name not in users]:
+            raise ValueError(f"{path} has no user class {unknown[0]}. It has: {', '.join(users)}.")
+        chosen = [users[name] for name in options.user_classes or users]
+        running = [user for user in chosen if user.weight or user.fixed_count]
+        if not running:
+            raise ValueError(f"All user classes of {path} have the weight 0, so none would run.")
+        for user in running:
+            _check_tasks(user, options.tags, options.exclude_tags, path)
+        notes = [*self._config_files.notes.values()]
+        notes += [
+            f"The load shape {name} is ignored, because each trial needs a constant load."
+            for name in shapes
+        ]
+        notes += [
+            f"Tasks with these tags {verb}: {', '.join(tags)}."
+            for verb, tags in (("run", options.tags), ("are skipped", options.exclude_tags))
+            if tags
+        ]
+        http_users = [user for user in running if issubclass(user, locust.HttpUser | FastHttpUser)]
+        return Locustfile(kind, all(user.host for user in http_users), tuple(notes))
+
+    def _answer(self, inspection: Inspection) -> None:
+        Path(self._answer_path).write_bytes(msgspec.json.encode(inspection))
+        os._exit(0)  # the file may have started threads
+
+
+def _kind_of_file(users: Collection[type[locust.User]], path: Path) -> Kind:
+    kinds = {_kind_of_user(user): user.__name__ for user in users}
+    if not kinds:
+        raise ValueError(f"{path} has no user class. Define a subclass of HttpUser or User in it.")
+    if len(kinds) > 1:
+        raise ValueError(
+            f"{' and '.join(kinds.values())} in {path} cannot run together, because SqlUser, "
+            "KvUser and Locust's own users are measured differently. Put them in separate files."
+        )
+    return next(iter(kinds))
+
+
+def _kind_of_user(user: type[locust.User]) -> Kind:
+    bases = {base.__name__ for base in user.__mro__ if base.__module__.startswith("orchestration.")}
+    return next((kind for name, kind in _KIND_OF_BASE.items() if name in bases), "locust")
+
+
+def _check_tasks(
+    user: type[locust.User], tags: list[str] | None, excluded: list[str] | None, path: Path
+) -> None:
+    if issubclass(user, PytestUser):
+        return
+    if not user.tasks:
+        raise ValueError(
+            f"{user.__name__} in {path} has no tasks. Add a @task, or set `abstract = True` if it "
+            "is only a base class."
+        )
+    filter_tasks_by_tags(user, set(tags) if tags else None, set(excluded) if excluded else None)
+    if not user.tasks:
+        raise ValueError(
+            f"The tags leave no task for {user.__name__} in {path}. Change the tags, or name the "
+            "user classes to run in --locust-options."
+        )
+
+
+if __name__ == "__main__":
+    Launch(sys.argv[1:]).run()
