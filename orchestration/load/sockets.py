@@ -11,6 +11,7 @@ import struct
 import sys
 import time
 from collections import deque
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -612,6 +613,8 @@ class GreenletClient(Client):
 # `select` takes at most 512 sockets on Windows, and elsewhere only those with small numbers.
 MAX_POLLED = 500
 MAX_POLLED_FD = sys.maxsize if sys.platform == "win32" else 1023
+# A plain number, since combining flags takes a microsecond. Only Linux uses it.
+_PEEK = int(socket.MSG_PEEK | getattr(socket, "MSG_DONTWAIT", 0))
 
 
 class PollingClient(GreenletClient):
@@ -628,15 +631,21 @@ class PollingClient(GreenletClient):
         # Operations that wait for a connection, in order. No queue is empty.
         self._waiting: dict[PollableDriver[Any], deque[tuple[Exchange, Any]]] = {}
         self._timeout_ns = driver.response_timeout_s * NS_PER_S
+        self._arrivals = ArrivalTimes()
+        self.has_arrival_times = self._arrivals.are_recorded
+        # No response may stay unread: the pool is small, and some responses have no arrival time.
+        self._urgent_steps = 1
 
     def close(self) -> None:
         self._polled.clear()
         self._waiting.clear()
+        self._arrivals.close()
         super().close()
 
     def send(self, exchange: Exchange) -> None:
         if exchange.asks_leader:  # such a function must stay in the greenlet that began it
             self._others.turn_ns = DRIVER_TURN_NS
+            self.without_arrival_time += 1
             super().send(exchange)
             return
         self.in_flight += 1
@@ -644,11 +653,11 @@ class PollingClient(GreenletClient):
         exchange.start_ns = now_ns()
         self._continue(exchange, exchange.begin())
 
-    def _continue(self, exchange: Exchange, operation: Any) -> None:
+    def _continue(self, exchange: Exchange, operation: Any, arrived_ns: int = 0) -> None:
         """Sends the next operation of a request, or ends it if there is none."""
         if operation is None:
             self._open.remove(exchange)
-            self._end(exchange, now_ns())
+            self._end(exchange, arrived_ns or now_ns())
             return
         try:
             driver = self._driver_of(operation)
@@ -661,30 +670,50 @@ class PollingClient(GreenletClient):
             self._ask(exchange, operation, driver)
 
     def _ask(self, exchange: Exchange, operation: Any, driver: PollableDriver[Any]) -> None:
-        connection = driver.take_idle()
-        if connection is None:
-            self._ask_in_worker(exchange, partial(driver.ask, operation))
-            return
+        if (connection := driver.take_idle()) is not None:
+            self._ask_on(exchange, operation, driver, connection)
+        else:
+            self._in_worker(partial(self._connect_and_ask, exchange, operation, driver))
+
+    def _connect_and_ask(
+        self, exchange: Exchange, operation: Any, driver: PollableDriver[Any]
+    ) -> None:
         try:
-            fd = driver.fileno(connection)
-            is_polled = fd <= MAX_POLLED_FD and len(self._polled) < MAX_POLLED
-            if is_polled and driver.can_poll(operation):
-                driver.send(connection, operation)
-                self._polled[fd] = exchange, operation, driver, connection, now_ns()
-            else:
-                self._ask_in_worker(exchange, partial(driver.ask_on, connection, operation))
+            connection = driver.take()
         except Exception as error:  # noqa: BLE001 - the recorder counts it
             self._continue(exchange, exchange.advance(error))
+        else:
+            self._ask_on(exchange, operation, driver, connection)
+        self._send_waiting()
 
-    def _ask_in_worker(self, exchange: Exchange, ask: Callable[[], Any]) -> None:
-        def task() -> None:
-            try:
-                outcome = ask()
-            except Exception as error:  # noqa: BLE001 - as above
-                outcome = error
-            self._continue(exchange, exchange.advance(outcome))
-            self._send_waiting()
+    def _ask_on(
+        self, exchange: Exchange, operation: Any, driver: PollableDriver[Any], connection: Any
+    ) -> None:
+        fd = driver.fileno(connection)
+        if fd > MAX_POLLED_FD or len(self._polled) >= MAX_POLLED or not driver.can_poll(operation):
+            self._in_worker(partial(self._ask_and_block, exchange, operation, driver, connection))
+            return
+        try:
+            self._arrivals.watch(fd, connection)
+            sent_ns = now_ns()
+            driver.send(connection, operation)
+        except Exception as error:  # noqa: BLE001 - as above
+            self._continue(exchange, exchange.advance(error))
+        else:
+            self._polled[fd] = exchange, operation, driver, connection, sent_ns
 
+    def _ask_and_block(
+        self, exchange: Exchange, operation: Any, driver: PollableDriver[Any], connection: Any
+    ) -> None:
+        try:
+            outcome = driver.ask_on(connection, operation)
+        except Exception as error:  # noqa: BLE001 - as above
+            outcome = error
+        self.without_arrival_time += 1
+        self._continue(exchange, exchange.advance(outcome))
+        self._send_waiting()
+
+    def _in_worker(self, task: Callable[[], None]) -> None:
         self._hand_over(task)
         self._others.turn_ns = DRIVER_TURN_NS
         self._others.next_turn_ns = min(self._others.next_turn_ns, now_ns())
@@ -718,7 +747,8 @@ class PollingClient(GreenletClient):
             # Removed first: if the driver does block, another greenlet may call this method.
             if (sent := polled.pop(fd, None)) is None:
                 continue
-            exchange, operation, driver, connection, _ = sent
+            exchange, operation, driver, connection, sent_ns = sent
+            arrived_ns = self._arrivals.of_unread(fd, sent_ns)
             try:
                 outcome = driver.poll(connection, operation)
             except Exception as error:  # noqa: BLE001 - as above
@@ -726,7 +756,8 @@ class PollingClient(GreenletClient):
             if outcome is PENDING:
                 polled[fd] = sent
             else:
-                self._continue(exchange, exchange.advance(outcome))
+                self.without_arrival_time += not arrived_ns
+                self._continue(exchange, exchange.advance(outcome), arrived_ns)
         if self._waiting:
             self._send_waiting()
 
@@ -740,6 +771,56 @@ class PollingClient(GreenletClient):
             exchange, _, driver, connection, _ = self._polled.pop(fd)
             self._continue(exchange, exchange.advance(driver.time_out(connection)))
         self._send_waiting()
+
+
+class _BorrowedSocket(_Socket):  # type: ignore[misc]
+    """Another object's socket, which this one never closes."""
+
+    def __del__(self) -> None:
+        self.detach()
+
+
+class ArrivalTimes:
+    """Tells when data arrived at sockets that a client library reads."""
+
+    def __init__(self) -> None:
+        self._timestamp_socket = _open_timestamp_socket()
+        self.are_recorded = self._timestamp_socket is not None
+        self._sockets: dict[int, Any] = {}
+        self._owners: dict[int, object] = {}
+
+    def watch(self, fd: int, owner: object) -> None:
+        """Must be called before a request is sent. A new owner means that `fd` is a new socket."""
+        if self._owners.get(fd) is owner or not self.are_recorded:
+            return
+        self._owners[fd] = owner
+        self._sockets.pop(fd, None)
+        with suppress(OSError):
+            borrowed = _BorrowedSocket(fileno=fd)
+            borrowed.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+            self._sockets[fd] = borrowed
+
+    def of_unread(self, fd: int, sent_ns: int) -> int:
+        """When the last unread data arrived; 0 if that is unknown, as on a Unix socket."""
+        if (borrowed := self._sockets.get(fd)) is None:
+            return 0
+        try:
+            _, messages, _, _ = borrowed.recvmsg(_READ_BYTES, TIME_BYTES, _PEEK)
+        except OSError:
+            return 0  # the library finds the connection closed
+        if not messages:
+            return 0
+        seconds, rest_ns = _unpack_time(messages[0][2])
+        age_ns: int = time.time_ns() - seconds * NS_PER_S - rest_ns
+        arrived_ns = now_ns() - age_ns
+        # The arrival time is wrong if the system's clock was set just now.
+        return arrived_ns if age_ns >= 0 and arrived_ns >= sent_ns else 0
+
+    def close(self) -> None:
+        self._sockets.clear()
+        self._owners.clear()
+        if self._timestamp_socket is not None:
+            self._timestamp_socket.close()
 
 
 def open_client(

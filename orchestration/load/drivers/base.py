@@ -462,7 +462,7 @@ class PollableDriver(PooledDriver[C]):
     """A pool whose library can send an operation in one call, and read its response in another.
 
     The load generator then waits for all connections at once, and needs no greenlet per request.
-    It calls `take_idle`, then `send`, and then `poll` whenever the connection's socket is readable.
+    It takes a connection, calls `send`, and then `poll` whenever the socket is readable.
     Both raise if the connection is lost, and remove it from the pool.
     """
 
@@ -485,6 +485,10 @@ class PollableDriver(PooledDriver[C]):
     def is_exhausted(self) -> bool:
         """Whether an operation would have to wait for another one's connection."""
         return self._idle.empty() and self._is_full()
+
+    def take(self) -> C:
+        """An idle connection or a new one; blocks until it has one."""
+        return self._take()
 
     def take_idle(self) -> C | None:
         try:

@@ -66,7 +66,7 @@ WARNING = "01000"
 GOING_AWAY = ("57P", "08")
 
 
-class _Connection:
+class Login:
     def __init__(self, target: str, password: str | None) -> None:
         self.has_warned = False  # since the last operation began
         self.busy_since_s = math.inf
@@ -90,7 +90,7 @@ class _Connection:
         self.has_warned |= notice.sqlstate == WARNING
 
 
-class PostgresDriver(PollableDriver[_Connection]):
+class PostgresDriver(PollableDriver[Login]):
     """One server, at a libpq address. Of several hosts, libpq chooses the primary."""
 
     follower_noun = "standby"
@@ -151,30 +151,30 @@ class PostgresDriver(PollableDriver[_Connection]):
                 with suppress(psycopg.Error):
                     connection.client.cancel_safe(timeout=CONNECT_TIMEOUT_S)
 
-    def _connect(self) -> _Connection:
+    def _connect(self) -> Login:
         try:
-            connection = _Connection(self._target, self._password)
+            connection = Login(self._target, self._password)
             (self._free,) = connection.client.execute(FREE).fetchone() or (0,)
         except psycopg.Error as error:
-            code = "refused" if _is_refusal(error) else "unreachable"
+            code = "refused" if is_refusal(error) else "unreachable"
             raise DriverError(code, definite=True, detail=str(error)) from error
         return connection
 
-    def _disconnect(self, connection: _Connection) -> None:
+    def _disconnect(self, connection: Login) -> None:
         connection.client.close()
 
-    def _is_replica(self, connection: _Connection) -> bool:
+    def _is_replica(self, connection: Login) -> bool:
         (is_standby,) = connection.client.execute("SELECT pg_is_in_recovery()").fetchone() or (0,)
         return bool(is_standby)
 
-    def fileno(self, connection: _Connection) -> int:
+    def fileno(self, connection: Login) -> int:
         return connection.statements.fd
 
-    def _carry_out(self, connection: _Connection, operation: Any) -> Any:
+    def _carry_out(self, connection: Login, operation: Any) -> Any:
         self._send(connection, operation)
         return _outcome(connection, operation, connection.statements.wait)
 
-    def _send(self, connection: _Connection, operation: Any) -> None:
+    def _send(self, connection: Login, operation: Any) -> None:
         connection.busy_since_s, connection.has_warned = time.monotonic(), False
         try:
             match operation:
@@ -189,12 +189,12 @@ class PostgresDriver(PollableDriver[_Connection]):
         except psycopg.Error as error:
             raise _driver_error(connection, error) from error
 
-    def _receive(self, connection: _Connection, operation: Any) -> Any:
+    def _receive(self, connection: Login, operation: Any) -> Any:
         return _outcome(connection, operation, connection.statements.receive)
 
 
 def _outcome(
-    connection: _Connection, operation: Any, receive: Callable[[], PGresult | None]
+    connection: Login, operation: Any, receive: Callable[[], PGresult | None]
 ) -> Any:
     try:
         result = receive()
@@ -211,14 +211,14 @@ def _outcome(
     return UnderAcknowledgedError() if connection.has_warned else _COMMITTED
 
 
-def _driver_error(connection: _Connection, error: psycopg.Error) -> DriverError:
+def _driver_error(connection: Login, error: psycopg.Error) -> DriverError:
     code = error.sqlstate or "connection_lost"
     # A server that keeps running has rolled back the failed statement.
     is_definite = not connection.client.broken and not code.startswith(GOING_AWAY)
     return DriverError(code.lower(), definite=is_definite, detail=str(error))
 
 
-def _is_refusal(error: psycopg.Error) -> bool:
+def is_refusal(error: psycopg.Error) -> bool:
     """Whether the server responded. libpq gives a failed login no SQLSTATE, only a severity."""
     needs_password = error.pgconn is not None and error.pgconn.needs_password
     return bool(error.sqlstate or needs_password or "FATAL:" in str(error))

@@ -165,6 +165,16 @@ def test_what_is_written_is_counted_and_on_every_node(engine, cluster):
     assert written_since(cluster, before, writes) == writes
 
 
+@pytest.mark.engines("postgres", "mariadb", "mysql")
+def test_values_of_any_length_are_quoted_and_read_back(engine, cluster):
+    """Short and long values take different paths through the client."""
+    with client_of(engine, cluster.leader_url) as client:
+        for length in (0, 1, 150, 40_000, 1):
+            value = "'\\%s$1ü\"" * length
+            assert "committed" in client.ask("write", "it's", value)
+            assert client.ask("read", "it's") == {"value": value}
+
+
 def test_target_can_be_checked_without_the_password(engine, cluster):
     """Locust does that when it reads its options."""
     with pytest.raises(ValueError, match="Use the form"):

@@ -3,6 +3,7 @@
 import html
 import json
 import re
+import secrets
 import shutil
 import socket
 import subprocess
@@ -12,6 +13,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
+import psycopg
 import pytest
 
 from orchestration.config.target import parse_target
@@ -21,6 +23,7 @@ from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.local import PostgresCluster
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.drivers.base import DriverError, Read, Write, client_of
+from orchestration.load.drivers.libpq import MAX_PREPARED, Statements
 from tests.certificates import WRONG_NAME, temporary_certificates
 from tests.cluster.tool import ROOT, Tool, run_folder
 from tests.orchestration.clusters import described
@@ -182,6 +185,37 @@ def test_driver_alone_finds_the_primary(words):
     address = "host={hosts} port={ports} ".format(**words) + LOGIN
     with driver_of(address) as driver, closing(driver._connect().client) as client:
         assert client.info.port == words["primary"]
+
+
+def test_driver_tells_a_failed_statement_from_a_lost_session(servers):
+    with open_cluster(*existing(servers.leader_url)), driver_of(servers.leader_url) as driver:
+        driver.ask(Write("key", "value"))
+        (connection,) = driver._open
+        with pytest.raises(DriverError) as too_long:
+            driver.ask(Write(secrets.token_hex(10_000), "value"))
+        assert (too_long.value.code, too_long.value.definite) == ("54000", True)
+        assert driver._open == {connection}
+        pid = connection.client.info.backend_pid
+        servers._ask(servers.leader_url, f"SELECT pg_terminate_backend({pid}, 10000)")
+        with pytest.raises(DriverError) as lost:
+            driver.ask(Write("key", "lost"))
+        assert (lost.value.code, lost.value.definite) == ("57p01", False)
+        assert driver.ask(Read("key")) == "value"
+
+
+def test_statements_survive_errors_and_prepare_a_limited_number(servers):
+    with psycopg.connect(servers.leader_url, password=SECRET, autocommit=True) as client:
+        statements = Statements(client)
+        for _ in range(2):
+            with pytest.raises(psycopg.errors.UndefinedTable):
+                statements.execute(b"SELECT * FROM missing")
+        for number in range(MAX_PREPARED + 2):
+            result = statements.execute(b"SELECT $1 + %d" % number, [1])
+            assert statements.rows(result) == [(number + 1,)]
+        prepared = statements.execute(b"SELECT count(*) FROM pg_prepared_statements")
+        assert statements.rows(prepared) == [(MAX_PREPARED,)]
+        with pytest.raises(psycopg.NotSupportedError, match="COPY"):
+            statements.execute(b"COPY (SELECT 1) TO STDOUT")
 
 
 def test_follower_address_means_all_its_hosts_but_the_primary(servers, words, home):
