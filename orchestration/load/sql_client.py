@@ -188,13 +188,14 @@ class Transaction:
         if error is None and exception is not None:
             error = DriverError(ROLLED_BACK, definite=True, detail=repr(exception))
         # After an exception such as GreenletExit, a statement may still be running.
-        is_usable = exception is None or isinstance(exception, Exception)
+        is_idle, is_usable = exception is None or isinstance(exception, Exception), False
         try:
-            if session is not None and is_usable:
-                # In case an exception such as gevent's Timeout interrupts the commit.
-                failure, is_usable = error, False
-                error = error or DriverError(COMMIT_UNKNOWN, definite=False)
-                error, is_usable = self._finish(session, failure)
+            if error is not None:
+                error.definite = True  # nothing was committed
+                is_usable = session is not None and is_idle and self._roll_back(session)
+            elif session is not None:
+                error = DriverError(COMMIT_UNKNOWN, definite=False)  # if the task is interrupted
+                error, is_usable = self._commit(session)
         finally:
             self._session = None
             self._client.end(self._exchange, error)
@@ -207,28 +208,27 @@ class Transaction:
         if exception is None and error is not None:
             raise error
 
-    def _finish(
-        self, session: Session, error: DriverError | None
-    ) -> tuple[DriverError | None, bool]:
-        """Commits or rolls back; returns the outcome, and whether the session is still usable."""
-        if error is not None:
-            error.definite = True  # nothing was committed
-            if error.code == CONNECTION_LOST or self._cancellation is not None:
-                return error, False
-            try:
-                session.rollback()
-            except DriverError:
-                return error, False
-            return error, True
+    def _commit(self, session: Session) -> tuple[DriverError | None, bool]:
+        """Returns the failure, if any, and whether the session is still usable."""
         try:
             session.commit()
         except DriverError as failure:
             if failure.code == CONNECTION_LOST:
                 return DriverError(COMMIT_UNKNOWN, definite=False, detail=failure.detail), False
-            if failure.definite:
-                return self._finish(session, failure if self._cancellation is None else _timeout())
-            return failure, False
+            if not failure.definite:
+                return failure, False
+            return failure if self._cancellation is None else _timeout(), self._roll_back(session)
         return None, True
+
+    def _roll_back(self, session: Session) -> bool:
+        """Returns whether the session is still usable."""
+        if self._cancellation is not None:
+            return False
+        try:
+            session.rollback()
+        except DriverError:
+            return False
+        return True
 
     def _check_time(self, at_ns: int) -> None:
         age_ns, session = at_ns - self._exchange.start_ns, self._session
@@ -274,6 +274,7 @@ class SqlClient(Client):
         self._ended: list[tuple[Exchange, Exchange]] = []
         self._has_ended_task = Event()
         self._watchdog: Greenlet | None = None
+        self._is_closed = False
 
     def prepare(self, write_quorum: int | None) -> None:
         if write_quorum is not None:
@@ -291,6 +292,8 @@ class SqlClient(Client):
 
     def send(self, exchange: Exchange) -> None:
         self.in_flight += 1
+        if self._is_closed:  # on a signal, Locust collects the results before it stops its users
+            return
         if self._idle:
             worker = self._idle.pop()
         else:
@@ -317,6 +320,7 @@ class SqlClient(Client):
         return [worker.task for worker in self._workers.values() if worker.task is not None]
 
     def close(self) -> None:
+        self._is_closed = True
         # First, so that no task starts a statement when the cancellations release its locks.
         workers, self._workers = [*self._workers], {}
         gevent.killall(workers, block=False)

@@ -41,9 +41,7 @@ def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
             plan=LoadPlan(),  # in an open loop, one user has the tasks of all classes
             engine=scenario.engine.driver,
         )
-        variables = locust_environment(folder) | secret_variables(
-            scenario, cluster.leader_url, secret
-        )
+        variables = locust_environment(folder) | secret_variables(scenario, secret)
         variables[REHEARSAL_VARIABLE] = str(outcome_path)
         locust = processes.spawn(command_line(locust_run), variables, log_path)
         running = LocustProcesses(locust)

@@ -1,4 +1,5 @@
 """`SqlUser` and `--init`, on real PostgreSQL, MariaDB and MySQL."""
+# ruff: noqa: S608 - the statements contain only the tests' own text
 
 import os
 import subprocess
@@ -48,7 +49,7 @@ class Database:
         return name if self.name == "postgres" else f"quorumeter.{name}"
 
     def items(self):
-        return sorted(item for (item,) in self.query(f"SELECT item FROM {self.table('orders')}"))  # noqa: S608
+        return sorted(item for (item,) in self.query(f"SELECT item FROM {self.table('orders')}"))
 
     def run_script(self, text):
         path = self.folder / "schema.sql"
@@ -89,8 +90,15 @@ class Database:
 
     def rehearse(self, path):
         custom = CustomWorkload(kind="sql", path=str(path))
+        load = {"trials": 1, "warmup_s": 0.0, "duration_s": 1.0, "rate_per_s": 1.0, "seed": 1}
         scenario = Scenario(
-            cluster=self.cluster.spec, workload="custom", custom=custom, quorums=(0,)
+            cluster=self.cluster.spec,
+            workload="custom",
+            custom=custom,
+            quorums=(0,),
+            users=None,
+            total_requests=None,
+            **load,
         )
         rehearse(scenario, self.cluster, SECRET)
 
@@ -118,7 +126,7 @@ def started(tmp_path_factory, require_server):
 @pytest.fixture
 def database(request, started, tmp_path):
     database = Database(started(request.param), tmp_path)
-    database.query(f"DELETE FROM {database.table('orders')}")  # noqa: S608
+    database.query(f"DELETE FROM {database.table('orders')}")
     return database
 
 
@@ -175,15 +183,20 @@ def test_a_stopped_run_leaves_no_locks(database):
 
     limit = "lock_timeout = '2s'" if is_postgres else "innodb_lock_wait_timeout = 2"
     database.run_script(f"SET {limit}; UPDATE stock SET n = n - 1 WHERE id = 9;")
-    assert database.query(f"SELECT n FROM {database.table('stock')} WHERE id = 9")[0][0] > 0  # noqa: S608
+    assert database.query(f"SELECT n FROM {database.table('stock')} WHERE id = 9")[0][0] > 0
 
 
 @POSTGRES
 def test_a_commit_that_no_standby_acknowledges_is_not_a_success(database):
     path = database.locustfile("""
-        from locustfiles.checkout import Shop
         from orchestration.load import sql_client
-        sql_client.CANCEL_AFTER_NS = 500_000_000
+
+        class Shop(SqlUser):
+            @task
+            def checkout(self):
+                with self.transaction("checkout") as db:
+                    db.execute("INSERT INTO orders (item) VALUES ('tea')")
+                    sql_client.CANCEL_AFTER_NS = 1_000_000_000
     """)
     database.cluster.apply_quorum("ANY 1 (absent)")
     try:
@@ -192,25 +205,27 @@ def test_a_commit_that_no_standby_acknowledges_is_not_a_success(database):
         database.cluster.set_quorum(0)
 
     assert outcomes_of(result) == {"checkout": (0, {"under_acknowledged": 1})}
+    assert database.items() == ["tea"]
 
 
 @POSTGRES
-def test_waiting_for_a_connection_counts_but_only_for_the_first_transaction_of_a_task(database):
+def test_tasks_share_the_connections_and_only_their_first_transaction_has_a_schedule(database):
     path = database.locustfile("""
         from orchestration.load import sql_client
         sql_client.MAX_CONNECTIONS = 1
+        SESSIONS = set()
 
         class Shop(SqlUser):
             @task
             def twice(self):
                 gevent.sleep(0.5)
                 with self.transaction("first") as db:
-                    (sessions,), = db.execute("SELECT count(*) FROM pg_stat_activity WHERE xact_start IS NOT NULL AND backend_type = 'client backend' AND pg_sleep(0.01) IS NOT NULL")
-                assert sessions == 1
+                    SESSIONS.update(db.execute("SELECT pg_backend_pid(), pg_sleep(0.05)"))
+                assert len(SESSIONS) == 1
                 gevent.sleep(0.5)
                 with self.transaction("second"):
                     pass
-    """)  # noqa: E501
+    """)
 
     result = database.measure(path, "--rate=1000", "--total-requests=5")
 
