@@ -24,6 +24,7 @@ from tests.bench.generator import measure_generator
 from tests.bench.growth import measure_growth
 from tests.bench.histories import measure_histories
 from tests.bench.part import Bench, describe_machine, disk_folder, require
+from tests.bench.peers import measure_peers
 from tests.bench.predictions import DELAYED_ENGINES, measure_links, measure_theory
 from tests.bench.reads import measure_reads
 from tests.bench.recorder import measure_recorder
@@ -80,6 +81,7 @@ PARTS = {
     "damage": Part(measure_damage),
     "generator": Part(measure_generator, ("wrk",)),
     "drivers": Part(measure_drivers, ("wrk",)),
+    "peers": Part(measure_peers, ("wrk",)),
     "recorder": Part(measure_recorder),
     "theory": Part(measure_theory),
     "links": Part(measure_links, engines=DELAYED_ENGINES),

@@ -103,7 +103,7 @@ def _compare(bench: Bench, engine: Engine, write_quorum: int) -> None:
         target = Target(cluster.leader_url, write_quorum, secret, folder, bench.seconds)
         candidates = {
             yardstick.name: partial(yardstick.run, target),
-            OURS: partial(_run_trial, engine, target),
+            OURS: partial(run_trial, engine, target),
         }
         results = take_turns(candidates, bench.rounds)
     title = f"{engine.name}, k={write_quorum}, one client"
@@ -112,7 +112,7 @@ def _compare(bench: Bench, engine: Engine, write_quorum: int) -> None:
     bench.print_maximum("Load generator's p50 (ms)", median_p50_ms(results[OURS]), most_ms, 3)
 
 
-def _run_trial(engine: Engine, target: Target) -> LoadResult:
+def run_trial(engine: Engine, target: Target, users: int = 1) -> LoadResult:
     """Run one trial exactly as a sweep does, and return the latencies that it would report."""
     plan = LoadPlan(
         rate_per_s=0,
@@ -128,6 +128,7 @@ def _run_trial(engine: Engine, target: Target) -> LoadResult:
             url=target.url,
             folder=target.folder / "trial",
             plan=plan,
+            users=users,
             engine=engine.client or engine.name,
             environment={"CLUSTER_TOKEN": target.secret} if target.secret else None,
         )

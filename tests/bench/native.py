@@ -13,6 +13,7 @@ import socket
 import statistics
 import time
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
@@ -66,10 +67,10 @@ class Target(NamedTuple):
         return self.parts.hostname or "", self.parts.port or 0
 
 
-def wrk_kv(target: Target) -> LoadResult:
+def wrk_kv(target: Target, clients: int = 1) -> LoadResult:
     """Write to the built-in store with wrk."""
     requests = write_requests(target.folder / "puts", puts())
-    return run_wrk(target.url, requests, connections=1, duration_s=target.seconds)
+    return run_wrk(target.url, requests, connections=clients, duration_s=target.seconds)
 
 
 def wrk_etcd(target: Target) -> LoadResult:
@@ -155,24 +156,26 @@ def _receive(connection: socket.socket) -> bytes:
     raise SystemExit("The measurement failed, because the server closed the connection.")
 
 
-def pgbench(target: Target) -> LoadResult:
+def pgbench(target: Target, clients: int = 1) -> LoadResult:
     """The same upsert as a prepared statement, by the tool that comes with PostgreSQL."""
     script, log = target.folder / "upsert.sql", target.folder / "latencies"
     upsert = postgres.UPSERT % (":number", ":value")
     script.write_text(f"\\set number random(1, {KEYS})\n{upsert};\n", encoding="ascii")
     program = find_program(POSTGRES.program).resolve().with_name("pgbench")
     host, port = target.address
-    command = [str(program), "--no-vacuum", "--protocol=prepared", "--client=1", "--log"]
+    command = [str(program), "--no-vacuum", "--protocol=prepared", f"--client={clients}", "--log"]
     command += [f"--time={target.seconds}", f"--file={script}", f"--log-prefix={log}"]
     command += [f"--define=value={value()}", f"--host={host}", f"--port={port}"]
     command += [f"--username={target.parts.username}", target.parts.path.removeprefix("/")]
-    _, cpu_s = run_timed(command, os.environ | {"PGPASSWORD": target.secret})
+    output, cpu_s = run_timed(command, os.environ | {"PGPASSWORD": target.secret})
     (written,) = target.folder.glob("latencies.*")
     # The third column is the transaction's time in microseconds.
     rows = written.read_text(encoding="ascii").splitlines()
     latencies_ns = [int(row.split()[2]) * 1_000 for row in rows]
     written.unlink()
-    return _summary(latencies_ns, 0, target.seconds, cpu_s)
+    # pgbench's own figure excludes the logins, which are part of --time.
+    (rate_per_s,) = re.findall(r"^tps = ([\d.]+)", output, re.MULTILINE)
+    return replace(_summary(latencies_ns, 0, target.seconds, cpu_s), rate_per_s=float(rate_per_s))
 
 
 def raw_nats(target: Target) -> LoadResult:

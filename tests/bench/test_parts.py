@@ -7,7 +7,7 @@ import pytest
 from rich.console import Console
 
 from tests.bench import __main__ as main
-from tests.bench import recorder
+from tests.bench import peers, recorder, turns
 from tests.bench.part import Bench
 from tests.docs.pages import ROOT, table_after
 
@@ -60,6 +60,16 @@ def test_start_reports_both_times(tmp_path):
     output = run_part("start", tmp_path)
     assert re.search(r"Startup\D+\d+\.\d\d", output)
     assert re.search(r"Shutdown\D+\d+\.\d\d", output)
+
+
+def test_peers_prints_a_ratio_for_each_peer(tmp_path, monkeypatch, require_server, require_program):
+    require_server("postgres")
+    require_program("wrk")
+    monkeypatch.setattr(peers, "CLIENTS", (16,))
+    monkeypatch.setattr(turns, "LONGEST_REST_S", 0)
+    output = run_part("peers", tmp_path)
+    assert re.search(r"relative to pgbench, 16 clients .*: \d\.\d\d\. Target .* 0\.75", output)
+    assert re.search(r"relative to wrk, 16 clients .*: \d\.\d\d\.\n", output)
 
 
 @pytest.mark.parametrize(("factor", "verdict"), [(1, "met"), (1.01, "missed")])
