@@ -9,7 +9,7 @@ from typing import Final, Literal, Self
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import series
 
-CustomKind = Literal["locust", "kv", "sql", "pgbench"]
+CustomKind = Literal["locust", "key-value", "sql", "pgbench"]
 
 ALL_REQUESTS: Final = "all"
 """The operation of a custom workload's row that merges all of its requests."""
@@ -28,8 +28,8 @@ class CustomWorkload:
     """A user's workload, as the manifest stores it.
 
     Attributes:
-        kind: "locust" for any Locust users, which form a closed loop; "kv" for subclasses of
-            `KvUser`; "sql" for subclasses of `SqlUser`; "pgbench" for a script of pgbench.
+        kind: "locust" for any Locust users, which form a closed loop; "key-value" for subclasses of
+            `KvUser`; "sql" for subclasses of `SqlUser`; "pgbench" for scripts of pgbench.
         path: the absolute path of the file, or the name of a script that is built into pgbench.
             Of several scripts it is the first.
         digest: the SHA-256 of the workload's files, in hexadecimal; "" if it has none.

@@ -156,7 +156,7 @@ class SweepRequest:
         """
         workload: Workload = "custom" if self.custom.option else self.workload or "writes"
         ignored = _ignored(workload, is_closed=self.users is not None or kind == "locust")
-        if kind not in {None, "kv"}:
+        if kind not in {None, "key-value"}:
             reason = "your workload chooses its own data and requests"
             ignored |= dict.fromkeys(limits.LOAD.keys() - {"arrivals"}, reason)
         warnings = [

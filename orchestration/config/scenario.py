@@ -151,7 +151,7 @@ class Scenario(LoadSettings):
                     "has named requests. Remove the name, or pass -f or --pgbench."
                 )
             if self.custom is not None:
-                if threshold.operation and self.custom.kind != "kv":
+                if threshold.operation and self.custom.kind != "key-value":
                     raise UsageError(
                         f"The threshold {threshold.text!r} refers to an operation of the built-in "
                         f"workloads. Put the name of a request of {self.custom.name} in quotes."
@@ -209,8 +209,7 @@ class Scenario(LoadSettings):
         """Return the settings as they are stored in the manifest."""
         values = {field.name: getattr(self, field.name) for field in fields(self)}
         values |= manifests.scenario_fields(values.pop("cluster"))
-        if custom := values.pop("custom"):
-            values["custom"] = msgspec.json.decode(msgspec.json.encode(custom))
+        values["custom"] = msgspec.json.decode(msgspec.json.encode(self.custom))
         plain = {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
         return renamed.with_old_settings(plain)
 
@@ -379,7 +378,7 @@ def written_bytes(scenario: Scenario) -> int:
     Writes of a closed loop are left out, since their number is not known. So are those of a user's
     own transactions, whose size is not known.
     """
-    if scenario.custom is not None and scenario.custom.kind != "kv":
+    if scenario.custom is not None and scenario.custom.kind != "key-value":
         return 0
     in_trial = scenario.total_requests or (scenario.rate_per_s or 0) * expected_trial_s(scenario, 0)
     writes = in_trial * len(runs(scenario)) + records_of(scenario)[0]

@@ -24,7 +24,6 @@ from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, series
 from orchestration.trials import pgbench, sql
 from orchestration.trials.inspection import inspect_locustfile
-from orchestration.trials.locust import check_arguments
 
 
 def read_workload(request: SweepRequest) -> CustomWorkload | None:
@@ -103,7 +102,6 @@ def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
 def read_locustfile(path: Path, options: CustomRequest, cluster: ClusterRequest) -> CustomWorkload:
     """Import a locustfile, check its options, and say how they were understood."""
     arguments = options.locust_options or ()
-    check_arguments(arguments)
     # A file may read the variable when it is imported, but a local cluster has no port yet.
     scheme = next(iter(cluster.selected_engine.schemes), "http")
     url = cluster.attach_url or f"{scheme}://{HOST}:0"

@@ -229,7 +229,7 @@ class Measurement:
         watch = self._watches.get(spec)
         if watch is None:
             attached = self._engine if self.scenario.cluster.place == "attached" else None
-            has_own_data = custom is not None and custom.kind != "kv"
+            has_own_data = custom is not None and custom.kind != "key-value"
             watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
         started_at, failure = timestamp(now()), ""
         before = self._waits(cluster)

@@ -16,7 +16,7 @@ from pathlib import Path
 from orchestration.config.custom_workload import URL_VARIABLE, CustomWorkload
 from orchestration.config.scenario import PlannedTrial, Scenario, Workload
 from orchestration.config.target import PASSWORD_VARIABLE
-from orchestration.errors import QuorumeterError, UsageError
+from orchestration.errors import QuorumeterError
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.locustfile import PROGRAM
 from orchestration.load.contract.plan import (
@@ -102,7 +102,7 @@ def make_runner(
 def _host(scenario: Scenario, leader_url: str) -> str:
     """Return where the users send their requests; "" if their locustfile says so itself."""
     custom = scenario.custom
-    if custom is None or custom.kind == "kv":
+    if custom is None or custom.kind == "key-value":
         return leader_url
     if custom.kind == "sql":
         return scenario.engine.sql_url(scenario.cluster, leader_url)
@@ -159,17 +159,6 @@ RESULT_PATTERN = "process-*.json"
 _REFUSAL = re.compile(r"/ERROR/orchestration\S*: (.*?)\.?$", re.MULTILINE)
 # Locust appends ".json".
 LOCUST_STATS_NAME = "locust_stats"
-# Options of Locust that define a trial, each with Quorumeter's option for the same purpose, if any.
-_OWN_OPTIONS = {
-    **dict.fromkeys(("-f", "--locustfile"), "-f"),
-    **dict.fromkeys(("-H", "--host"), "--host"),
-    **dict.fromkeys(("-u", "--users"), "--users"),
-    **dict.fromkeys(("-t", "--run-time"), "--duration"),
-    "--processes": "--processes",
-    "--worker": "--workers",
-    **dict.fromkeys(("-r", "--spawn-rate", "--headless", "--headful", "--autostart"), ""),
-    **dict.fromkeys(("--csv", "--html", "--json-file", "--exit-code-on-error"), ""),
-}
 
 
 class LoadgenError(QuorumeterError):
@@ -365,18 +354,6 @@ def command_line(locust_run: LocustRun) -> list[str]:
         *(f"{option}={value}" for option, value in plan.options.items()),
         *(("--", *custom.arguments) if custom else ()),
     ]
-
-
-def check_arguments(arguments: Sequence[str]) -> None:
-    """Refuse a user's options for Locust that would contradict those of `command_line`."""
-    for argument in arguments:
-        option = argument.partition("=")[0] if argument.startswith("--") else argument[:2]
-        if option in _OWN_OPTIONS or option.startswith(("--master", "--expect-workers")):
-            advice = _OWN_OPTIONS.get(option)
-            raise UsageError(
-                f"--locust-options cannot contain {option}, because Quorumeter starts and stops "
-                f"each trial. {f'Pass {advice} to Quorumeter instead' if advice else 'Remove it'}."
-            )
 
 
 def locust_environment(folder: Path) -> dict[str, str]:

@@ -59,7 +59,7 @@ def test_existing_cluster_needs_confirmation_before_it_gets_the_workload(tool, t
     assert_told(tool.run(*command, "--yes").returncode, out)
     assert rows_of(out)[0]["operations"].keys() == {"all", "write", "delete"}
     manifest = json.loads((run_folder(out) / "manifest.json").read_text())
-    assert manifest["scenario"]["custom"]["kind"] == "kv"
+    assert manifest["scenario"]["custom"]["kind"] == "key-value"
 
 
 def test_dry_run_names_the_line_of_an_import_error(tool, tmp_path):

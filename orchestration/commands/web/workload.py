@@ -50,7 +50,7 @@ def prepare(custom: CustomWorkload, init_file: Path | None, target: Target) -> N
 
 def leader_address(custom: CustomWorkload | None, target: Target, leader_url: str) -> str:
     """Return the leader's address in the form that the workload's users need."""
-    if custom is None or custom.kind == "kv":
+    if custom is None or custom.kind == "key-value":
         return leader_url
     return find(target.spec.engine).sql_url(target.spec, leader_url)
 

@@ -11,7 +11,7 @@ PROGRAM = (sys.executable, "-m", "orchestration.load.launcher")
 # With this variable the program only loads the file, and writes an `Inspection` to the given path.
 INSPECTION_VARIABLE = "QUORUMETER_INSPECTION"
 
-Kind = Literal["locust", "kv", "sql"]
+Kind = Literal["locust", "key-value", "sql"]
 
 
 class Locustfile(msgspec.Struct, frozen=True, tag=True):

@@ -44,7 +44,7 @@ def resolve(tmp_path, monkeypatch):
     Path("shop.py").write_text("")
 
     def inspect(path, *_):
-        kind = path.stem if path.stem in {"kv", "sql"} else "locust"
+        kind = {"kv": "key-value", "sql": "sql"}.get(path.stem, "locust")
         return Locustfile(kind, has_host=path.stem != "hostless")
 
     monkeypatch.setattr(custom, "inspect_locustfile", inspect)
@@ -74,8 +74,6 @@ def resolve(tmp_path, monkeypatch):
         ("locust.py", {"needs_rate": True}, "closed loop, which has no rate"),
         ("locust.py", {"engine": "mongodb"}, "each client chooses k"),
         ("locust.py", {"engine": "valkey"}, "each client chooses k"),
-        ("locust.py", {"locust_options": ("-u5",)}, "cannot contain -u,.* Pass --users"),
-        ("locust.py", {"locust_options": ("--run-time=1m",)}, "Pass --duration"),
         ("locust.py", {"thresholds": ("p99 of write < 1s",)}, "in quotes"),
         ("hostless.py", {}, "Pass the address of your application with --host"),
         ("shop.py", {"host": APPLICATION}, "k would have no effect. Pass --attach"),
@@ -116,7 +114,7 @@ def test_manifest_stores_the_workload_with_its_digests(resolve, tmp_path):
     assert stored["custom"]["path"] == str(tmp_path / "sql.py")
     assert stored["custom"]["digest"] == stored["custom"]["init_digest"] == digest
     assert Scenario.from_dict(stored, scenario.cluster) == scenario
-    assert "custom" not in SCENARIO.as_dict()
+    assert SCENARIO.as_dict()["custom"] is None
 
 
 @pytest.mark.parametrize("name", ["sql.py", "schema.sql"])
@@ -175,7 +173,7 @@ def test_options_are_split_at_spaces_and_keep_backslashes():
     ],
 )
 def test_run_is_named_after_the_file(path, name):
-    workload = CustomWorkload(kind="kv", path=path)
+    workload = CustomWorkload(kind="key-value", path=path)
     assert to_scenario(SweepRequest(), fresh_seed=1, custom=workload).name == name
 
 
