@@ -179,8 +179,7 @@ _SCHEDULING: Final = struct.Struct("IIQiIQQQ")
 SLICE_NS: Final = 100_000
 
 
-def now_ns() -> int:
-    return time.perf_counter_ns()
+now_ns: Final = time.perf_counter_ns
 
 
 def _select_on_windows(

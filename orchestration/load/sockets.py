@@ -664,16 +664,11 @@ class PollingClient(GreenletClient):
         except ValueError as error:
             self._continue(exchange, exchange.advance(error))
             return
-        if driver in self._waiting or driver.is_exhausted():
-            self._waiting.setdefault(driver, deque()).append((exchange, operation))
-        else:
-            self._ask(exchange, operation, driver)
-
-    def _ask(self, exchange: Exchange, operation: Any, driver: PollableDriver[Any]) -> None:
-        if (connection := driver.take_idle()) is not None:
+        if driver not in self._waiting and (connection := driver.take_idle()) is not None:
             self._ask_on(exchange, operation, driver, connection)
         else:
-            self._in_worker(partial(self._connect_and_ask, exchange, operation, driver))
+            self._waiting.setdefault(driver, deque()).append((exchange, operation))
+            self._send_waiting()
 
     def _connect_and_ask(
         self, exchange: Exchange, operation: Any, driver: PollableDriver[Any]
@@ -724,7 +719,10 @@ class PollingClient(GreenletClient):
                 exchange, operation = waiting.popleft()
                 if not waiting:
                     del self._waiting[driver]
-                self._ask(exchange, operation, driver)
+                if (connection := driver.take_idle()) is not None:
+                    self._ask_on(exchange, operation, driver, connection)
+                else:
+                    self._in_worker(partial(self._connect_and_ask, exchange, operation, driver))
 
     def _wait(self, longest_ns: int) -> None:
         other_fds = self._others.fds
@@ -788,6 +786,7 @@ class ArrivalTimes:
         self.are_recorded = self._timestamp_socket is not None
         self._sockets: dict[int, Any] = {}
         self._owners: dict[int, object] = {}
+        self._buffers = (bytearray(_READ_BYTES),)
 
     def watch(self, fd: int, owner: object) -> None:
         """Must be called before a request is sent. A new owner means that `fd` is a new socket."""
@@ -805,7 +804,7 @@ class ArrivalTimes:
         if (borrowed := self._sockets.get(fd)) is None:
             return 0
         try:
-            _, messages, _, _ = borrowed.recvmsg(_READ_BYTES, TIME_BYTES, _PEEK)
+            _, messages, _, _ = borrowed.recvmsg_into(self._buffers, TIME_BYTES, _PEEK)
         except OSError:
             return 0  # the library finds the connection closed
         if not messages:
