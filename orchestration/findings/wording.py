@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +12,6 @@ from orchestration.runs.reasons import merge_reasons
 from orchestration.text import (
     ABSENT,
     count,
-    decimals_apart,
     decimals_for,
     exact,
     fixed,
@@ -116,8 +116,12 @@ def throughput_effect(k: int, change: ThroughputChange, noun: str) -> tuple[str,
 
 def percent_change(change: ThroughputChange) -> tuple[str, str]:
     """Return "-78%" and "-80% to -76%"; the second is empty for a single trial."""
-    ends = change.ci95 or ()
-    decimals = min(1, decimals_apart(ends, decimals_for([change.percent, *ends], digits=2)))
+    decimals = min(1, decimals_for([change.percent, *(change.ci95 or ())], digits=2))
+    ends: tuple[float, ...] = ()
+    if change.ci95:
+        # The ends are rounded outward, because "-78% to -78%" would claim no uncertainty.
+        (low, high), scale = change.ci95, 10**decimals
+        ends = math.floor(low * scale) / scale, math.ceil(high * scale) / scale
     percent, *interval = (f"{fixed(end, decimals, sign=True)}%" for end in (change.percent, *ends))
     return percent, " to ".join(interval)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import shlex
-from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from orchestration.findings import wording
@@ -163,13 +162,19 @@ PARITY_TONES: Mapping[str, Tone] = {
 
 
 def name_column(heading: str, names: Sequence[str]) -> Column:
-    """Return a column of request names, which a narrow terminal shortens if they stay distinct."""
-    short = {name: shortened(name) for name in names}
-    uses = Counter(short.values())
+    """Return a column of names. A narrow terminal shortens them, and numbers look-alikes."""
+    look_alikes: dict[str, list[str]] = {}
+    for name in sorted({*names}):
+        look_alikes.setdefault(shortened(name), []).append(name)
+    short = {
+        name: text + f" #{number}" * (len(group) > 1)
+        for text, group in look_alikes.items()
+        for number, name in enumerate(group, 1)
+    }
     return words(
         heading,
         [literal(name) for name in names],
-        short=[literal(short[name] if uses[short[name]] == 1 else name) for name in names],
+        short=[literal(short[name]) for name in names],
         is_key=True,
     )
 

@@ -71,7 +71,7 @@ def flattened(manifest: Manifest) -> dict[str, Any]:
     settings = {name: value for name, value in manifest.scenario.items() if name != "custom"}
     if (custom := manifest.custom) is None:
         return settings
-    if custom.kind != "kv":
+    if custom.kind != "key-value":
         settings |= dict.fromkeys(settings.keys() & KEY_VALUE_SETTINGS)
     return settings | {
         "workload_file": custom.name,

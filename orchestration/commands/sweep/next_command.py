@@ -255,9 +255,16 @@ def _quiet_rate(run: Run, configurations: Sequence[Configuration]) -> float:
         if configuration.stamp == "saturated"
     ]
     quiet = min([QUIET_SHARE * highest, *(rate / 2 for rate in behind if rate)])
+    # A user's transactions may be limited by their locks, so that idle cores allow no higher rate.
+    locked = [
+        max(1.0, configuration.throughput.rate // 2)
+        for configuration in configurations
+        if configuration.throughput
+    ]
     return min(
         [
             max(LEAST_RATE, quiet // 10 * 10),
+            *locked,
             *(configuration.rate for configuration in configurations if configuration.rate),
         ]
     )

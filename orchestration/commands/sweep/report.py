@@ -65,7 +65,7 @@ GENERATORS: Final[Mapping[CustomKind, str]] = {
         "Locust ran its users unchanged. Each request counts under the name, and with the "
         "duration, that its client reported to Locust."
     ),
-    "kv": "Its users sent their requests directly to the cluster.",
+    "key-value": "Its users sent their requests directly to the cluster.",
     "sql": (
         "Its users sent their statements directly to the database. A transaction counts as one "
         "request, which ends when the commit returns."
@@ -260,7 +260,7 @@ def _replica_check(run: Run) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
     if run.rows and not any(row.parity.replicas for row in run.rows):
         return f"No {follower} was compared with the {leader}."
-    if manifest.custom and manifest.custom.kind != "kv":
+    if manifest.custom and manifest.custom.kind != "key-value":
         return (
             f"After each trial, the run checked that every {follower} had reached the {leader}'s "
             "log position. The data was not compared, because it is the workload's own."

@@ -138,9 +138,11 @@ def overview(
             sentences.append("A dash means that there is no valid result.")
         return " ".join(sentences)
 
+    columns = [*added_columns, *mean_columns]
+    has_results = any(text != ABSENT for column in columns for text in column.texts)
     return Table(
         heading=f"Latency by {noun}",
-        columns=[sections.name_column(noun, names), *added_columns, *mean_columns],
+        columns=[sections.name_column(noun, names), *columns] if has_results else [],
         caption=caption,
         look="named",
     )
@@ -277,7 +279,7 @@ def _too_few(configurations: Sequence[Configuration], noun: str) -> list[str]:
                 shown.append(count(rest, "other name"))
             needed = count(SAMPLES_NEEDED[statistic], noun)
             sentences.append(f"{statistic} ({needed} per trial) of {series(shown)}")
-    remedy = "Increase --duration to collect more."
+    remedy = "Higher percentiles require even more. Increase --duration to collect them."
     return [f"There are too few samples for the {'; the '.join(sentences)}. {remedy}"] * bool(
         sentences
     )

@@ -33,7 +33,7 @@ SPARES_INTERVAL_AT: Final = {"p95": 1, "p99": 1, "p50": 1, "mean": 3}
 STALL_RATIO: Final = 2.0
 # These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
-THROUGHPUT_CHANGE: Final = "change"
+THROUGHPUT_CHANGE: Final = "throughput change"
 ZONES: Final = (
     " The k-th acknowledgment (ack) completes the quorum. If zones are equally far away, it can "
     "come from any of them."
@@ -172,8 +172,10 @@ def _caption(run: Run, configurations: Sequence[Configuration], shown: Sequence[
     sentences = [f"Latency of {operations} in ms at each write quorum k, averaged over trials."]
     if any(configuration.cost_ms for configuration in configurations):
         sentences.append("The added latency is the difference between the means.")
-    if any(column.heading == THROUGHPUT_CHANGE for column in shown):
-        sentences.append("The change is that of the throughput, relative to the smallest k.")
+    if changes := [column for column in shown if column.heading == THROUGHPUT_CHANGE]:
+        interval = ", with its 95% confidence interval" * ("(" in "".join(changes[0].texts))
+        sentences.append(f"The throughput change is relative to the smallest k{interval}.")
+        shown = [column for column in shown if column.heading != THROUGHPUT_CHANGE]
     # A narrow terminal replaces a column with its short form, which has no interval.
     if any(column.short not in (None, column.texts) for column in shown):
         sentences.append(sections.MARGIN)

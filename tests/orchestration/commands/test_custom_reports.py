@@ -51,7 +51,7 @@ BUSY = {"stamp": "machine-bound", "reason": "nodes waited for a CPU"}
 CUSTOM_SCENARIO = replace(
     simulated_search.SCENARIO,
     workload="custom",
-    custom=CustomWorkload(**LOCUSTFILE | {"kind": "kv"}),
+    custom=CustomWorkload(**LOCUSTFILE | {"kind": "key-value"}),
 )
 
 
@@ -128,7 +128,7 @@ def test_the_headline_of_a_closed_loop_is_the_loss_of_throughput(tmp_path):
     assert summary.title == "k=2 cuts throughput from 609 to 133 transactions/s (-78%)"
     low, high = summary.cells[1].throughput.ci95
     assert low < 100 * (350 / 609 - 1) < high < -35
-    assert "95% CI of this change" in summary.headline
+    assert "The 95% CI of this change from k=0 is -79% to -78%." in summary.headline
 
 
 def test_throughput_is_a_result_even_on_a_busy_machine(tmp_path):
@@ -186,6 +186,7 @@ def test_names_stay_text_in_every_medium(tmp_path):
     assert "[bold]*c*[/bold]" in console
     assert all("GET /café/注文" in medium for medium in (page, text, console))
     assert f"{'x' * 90}/2/" in page
+    assert "yyy #2" in console
     files = report.files(run, summary)
     assert [*json.loads(files["summary.json"])["cells"][0]["operations"]] == sorted(HOSTILE)
     cases = ET.fromstring(files["junit.xml"]).iter("testcase")  # noqa: S314 - our own file
@@ -281,6 +282,12 @@ def test_the_next_command_repeats_the_workload(tmp_path):
     command = summarise(read_run(simulated.write_run(tmp_path, rows, **manifest))).next_command
     assert "-f /srv/checkout.py --init /srv/schema.sql --locust-options " in command
     assert "--workload" not in command
+
+
+def test_a_suggested_rate_is_below_what_locks_allowed(tmp_path):
+    machine = {"store_cpu_us": 100.0, "generator_cpu_us": 50.0}
+    _, summary, _ = reported(tmp_path, sweep(machine=machine, **BUSY), PGBENCH)
+    assert summary.next_command == "quorumeter sweep --pgbench tpcb-like --rate 66 --duration 16"
 
 
 def test_no_rate_is_suggested_for_ordinary_locust_users(tmp_path):
