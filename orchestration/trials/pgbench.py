@@ -298,7 +298,7 @@ def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
             cluster.check()  # an unreachable server is not the script's fault
             place = _place_of_error(pgbench, [script], output, url) or script.source
             raise UsageError(
-                f"The pgbench script failed at {place}: {_error_of(output)}\n"
+                f"pgbench failed in {place}: {_error_of(output)}\n"
                 f"{_advice(scenario, script, exit_code, url)}"
             )
 
@@ -513,7 +513,7 @@ class _Trial:
         place = _place_of_error(self._pgbench, self._pgbench.scripts, output, self._url)
         message = _error_of(output).partition("\n")[0].removesuffix(".")
         clients = count(self._clients, "client")
-        return f"pgbench failed {f'at {place}' if place else f'with {clients}'}: {message}"
+        return f"pgbench failed {f'in {place}' if place else f'with {clients}'}: {message}"
 
     def _read_logs(self, on_row: Callable[[TimelineRow], None]) -> None:
         """Record the new lines of all logs, and report the seconds that are now complete."""

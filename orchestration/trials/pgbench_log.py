@@ -11,7 +11,7 @@ times in this module are in microseconds, and points in time count from the Unix
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from orchestration.load.contract.results import (
@@ -107,12 +107,12 @@ class _Thread:
 
     Attributes:
         last_due_us: the latest scheduled start of a success.
-        is_behind: whether that transaction had to wait for a free client.
+        free_us: when each client's last transaction ended.
     """
 
     last_end_us: int = 0
     last_due_us: int = 0
-    is_behind: bool = False
+    free_us: dict[int, int] = field(default_factory=dict)
 
 
 class LogRecorder:
@@ -132,7 +132,6 @@ class LogRecorder:
         self._seconds: defaultdict[int, _Second] = defaultdict(_Second)
         self._latencies: defaultdict[int, LatencyCounts] = defaultdict(LatencyCounts)
         self._reported_seconds = self._in_flight = 0
-        self._client_free_us: dict[int, int] = {}
         self._recorded = self._dropped = self._ok_in_window = 0
         self._open_at_start = self._open_at_end = 0
         self._pauses = self._paused_us = 0
@@ -207,10 +206,9 @@ class LogRecorder:
     def _record(self, thread: _Thread, transaction: Transaction) -> None:
         client, _, due_us, _, end_us, failure = transaction
         thread.last_end_us = end_us
-        free_us = self._client_free_us.get(client)
-        self._client_free_us[client] = end_us
-        if not failure and due_us >= thread.last_due_us:
-            thread.last_due_us, thread.is_behind = due_us, (free_us or 0) > due_us
+        free_us, thread.free_us[client] = thread.free_us.get(client), end_us
+        if not failure:
+            thread.last_due_us = max(thread.last_due_us, due_us)
         self._count_in_second(transaction)
         is_measured = self._window_start_us <= due_us < self._window_end_us
         if failure == SKIPPED:
@@ -287,15 +285,15 @@ class LogRecorder:
     def _unsent_since(self, since_us: int) -> int:
         """Estimate how many transactions were due before the window's end, but were never sent.
 
-        pgbench does not log the backlog that it has when its time is up. If a thread with 500
-        transactions per second stopped 2 s before the end of its schedule, 1,000 are missing.
+        pgbench does not log the backlog of a thread whose clients are all busy when its time is up.
+        If that thread is 2 s short of the end at 500 transactions per second, 1,000 are missing.
         """
         if self._plan.rate_per_s is None:
             return 0
         missing_us = sum(
             max(self._window_end_us - max(thread.last_due_us, since_us), 0)
             for thread in self._threads
-            if thread.is_behind and thread.last_end_us >= self._plan.stop_us
+            if min(thread.free_us.values(), default=0) >= self._plan.stop_us
         )
         return round(self._plan.rate_per_s / len(self._threads) * missing_us / US_PER_S)
 

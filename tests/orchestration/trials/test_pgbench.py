@@ -82,13 +82,13 @@ def run_trial(cluster, tmp_path):
     """Runs a trial in the folder "trial", and checks that neither a process nor a log is left."""
     pids = set()
 
-    def run(scenario, on_row=lambda _: None, on_poll=lambda _: None):
+    def run(scenario, on_row=lambda _: None, on_poll=lambda _: None, **of_trial):
         def poll(load_pids):
             pids.update(load_pids)
             on_poll(load_pids)
 
         runner = pgbench.make_runner(scenario, Cores(), secret=SECRET)
-        trial = PlannedTrial(block=0, k=0, seed=7)
+        trial = PlannedTrial(block=0, k=0, seed=7, **of_trial)
         return runner(trial, cluster.leader_url, tmp_path / "trial", on_row, poll)
 
     yield run
@@ -141,7 +141,9 @@ def test_scripts_are_weighted_and_failures_counted_by_kind(run_trial, script):
 
 def test_waiting_for_a_client_is_latency_and_leaves_a_backlog(run_trial, script):
     slow = script("SELECT pg_sleep(0.05);")
-    result = run_trial(scenario_of(slow, options="-c 1", rate_per_s=200.0, warmup_s=0.0))
+    scenario = scenario_of(slow, options="-c 1", rate_per_s=1.0, warmup_s=0.0, duration_s=600.0)
+    # As in `saturate`, the trial has its own rate and duration.
+    result = run_trial(scenario, rate_per_s=200.0, duration_s=0.4)
     histograms = result.operations["script.sql"].histograms
     assert histograms["service"].get_max_value() > 200e6
     assert histograms["send_delay"].get_mean_value() < histograms["service"].get_mean_value() / 4
@@ -154,7 +156,7 @@ def test_aborted_client_ends_the_trial_with_the_message_and_line(run_trial, scri
     with pytest.raises(LoadgenError) as raised:
         run_trial(scenario_of("select-only", path, users=2, duration_s=600.0))
     assert re.fullmatch(
-        rf"pgbench failed at {re.escape(str(path))}:3: client 0 .*division by zero",
+        rf"pgbench failed in {re.escape(str(path))}:3: client 0 .*division by zero",
         raised.value.reason,
     )
 

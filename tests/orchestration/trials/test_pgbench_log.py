@@ -155,8 +155,14 @@ def test_backlog_that_pgbench_never_sent_counts_as_unfinished():
     assert result.operations["a.sql"].histograms["send_delay"].get_max_value() == 0
 
 
-def test_gap_at_the_end_of_the_schedule_is_not_a_backlog():
-    log = simulate([(0, 0, 10, 0, ""), (S, 0, 3 * S, 0, "")], [0])
+def test_stall_until_the_end_leaves_a_backlog():
+    log = simulate([(0, 0, 10, 0, ""), (S, 0, 3 * S, 0, ""), (0, 0, 3 * S, 0, "")], [0, 1])
+    result = recorded(parsed(log), stop_us=EPOCH_US + 3 * S).result()
+    assert (result.completed, result.unfinished) == (2, 150)
+
+
+def test_there_is_no_backlog_while_a_client_is_free():
+    log = simulate([(0, 0, 10, 0, ""), (S, 0, 3 * S, 0, "")], [0, 1])
     result = recorded(parsed(log), stop_us=EPOCH_US + 3 * S).result()
     assert (result.offered, result.unfinished) == (1, 0)
 
