@@ -136,7 +136,7 @@ class Measurement:
 
     @property
     def pilot(self) -> Pilot | None:
-        return msgspec.convert(self._run.manifest.get("pilot"), Pilot | None)  # type: ignore[no-any-return]
+        return msgspec.convert(self._run.manifest.get("pilot"), Pilot | None)
 
     def adopt(self, scenario: Scenario, pilot: Pilot) -> None:
         """Measure all further trials at the rate and with the duration that a pilot has chosen."""
