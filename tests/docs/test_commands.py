@@ -20,6 +20,10 @@ LOCUSTS_OWN = {
     "--processes",
     "--csv",
 }
+PGBENCHS_OWN = {
+    *("--client", "--define", "--initialize", "--jobs", "--latency-limit", "--max-tries"),
+    *("--protocol", "--random-seed", "--time"),
+}
 OTHERS = {"--no-deps", "--build", "--draw", "--"}
 QUORUMETER_SESSIONS = {"sweep": "sweep", "saturate": "saturate", "web": "web"}
 
@@ -112,7 +116,7 @@ def test_every_nox_session_exists(page):
 def test_every_option_in_a_sentence_exists(page):
     """An option that is named alone is quorumeter's, the load generator's or the bench's."""
     valid_options = set().union(*(options_of(command) for command in cli.commands.values()))
-    valid_options |= load_options() | bench_options() | LOCUSTS_OWN | OTHERS
+    valid_options |= load_options() | bench_options() | LOCUSTS_OWN | PGBENCHS_OWN | OTHERS
     named = {code.split()[0].split("=")[0] for code in inline_code_of(page) if code[:2] == "--"}
     assert not named - valid_options
 

@@ -16,6 +16,7 @@ from orchestration.errors import UsageError
 from tests.docs.pages import ROOT
 from tests.docs.test_commands import (
     LOCUSTS_OWN,
+    PGBENCHS_OWN,
     load_options,
     options_of,
     unknown_words,
@@ -97,7 +98,7 @@ def test_every_command_that_is_to_be_typed_is_understood(line):
 
 def test_every_option_in_a_message_exists():
     valid_options = set().union(*(options_of(command) for command in cli.commands.values()))
-    valid_options |= load_options() | options_of(uvicorn.main) | LOCUSTS_OWN | OTHERS
+    valid_options |= load_options() | options_of(uvicorn.main) | LOCUSTS_OWN | PGBENCHS_OWN | OTHERS
     assert not set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", " ".join(TEXTS))) - valid_options
 
 
