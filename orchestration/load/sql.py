@@ -1,4 +1,6 @@
 """`SqlUser`, the base class of locustfiles whose tasks run transactions on a SQL database."""
+# mypy: disable-error-code="no-untyped-call"
+# Locust's `on_stop` is not typed.
 
 from __future__ import annotations
 
@@ -31,8 +33,6 @@ from orchestration.load.source_lines import describe, location
 from orchestration.load.sql_client import SqlClient, Transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from orchestration.load.loops import Run
 
 __all__ = ["SqlUser"]
@@ -161,7 +161,7 @@ class _Participant:
             user.on_start()
             self._started.append(user)
 
-    def _rehearse_task(self, user: SqlUser, task: Callable[[Any], object]) -> int:
+    def _rehearse_task(self, user: SqlUser, task: Any) -> int:
         """Returns how many transactions ran; raises an error in the SQL, or of every attempt."""
         failures: list[DriverError] = []
         count = 0
@@ -179,7 +179,7 @@ class _Participant:
             raise failures[-1]
         return count
 
-    def _run_task(self, user: SqlUser, task: Callable[[Any], object]) -> None:
+    def _run_task(self, user: SqlUser, task: Any) -> None:
         try:
             try:
                 task(user)
@@ -191,7 +191,7 @@ class _Participant:
                     logger.warning(
                         "%s Further such errors are only counted.", self._describe(error)
                     )
-            if not self._run.plan.is_open_loop and (wait_s := user.wait_time()) > 0:  # type: ignore[no-untyped-call]
+            if not self._run.plan.is_open_loop and (wait_s := user.wait_time()) > 0:
                 gevent.sleep(max(min(wait_s, (self._end_ns - now_ns()) / NS_PER_S), 0))
         except Exception as error:  # noqa: BLE001 - ends the run
             self._fail(error)
@@ -209,7 +209,7 @@ class _Participant:
         return f"{location(error, self._locustfile)}: {detail} ({error.code})."
 
 
-def _call(user: SqlUser, task: Callable[[Any], object], errors: list[Exception]) -> None:
+def _call(user: SqlUser, task: Any, errors: list[Exception]) -> None:
     try:
         with suppress(RescheduleTask, gevent.Timeout):
             task(user)

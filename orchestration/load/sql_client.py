@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, cast
 
 import gevent
 from gevent.event import Event
@@ -142,10 +142,12 @@ class Transaction:
     __slots__ = ("_cancellation", "_client", "_error", "_exchange", "_name", "_session")
 
     def __init__(self, client: SqlClient, name: str) -> None:
-        if not isinstance(name, str) or not name:
+        if not isinstance(cast("object", name), str) or not name:
             raise TypeError(f"The name of a transaction must be a nonempty string, not {name!r}")
         self._client, self._name = client, name
         self._session: Session | None = None
+        self._error: DriverError | None = None
+        self._cancellation: Greenlet | None = None
 
     def execute(self, sql: str, params: Parameters | None = None) -> Rows:
         """Runs one statement, and returns its rows as tuples; an empty list if it has none."""
@@ -153,37 +155,32 @@ class Transaction:
             raise RuntimeError("execute() must be called inside `with self.transaction(name)`")
         if isinstance(params, (str, bytes)):
             raise TypeError("The parameters must be a list, a tuple or a dict, not a string")
-        if self._error is None and self._cancellation is not None:
-            self._error = _timeout()
         # Even if the task has caught the error. After a deadlock, MySQL would run the statement
         # in a new transaction, and commit only a part of the block.
-        if self._error is not None:
-            raise self._error
+        if (earlier := self._error) is not None:
+            raise earlier
         try:
             return session.execute(sql, params)
         except DriverError as error:
-            self._error = error if self._cancellation is None else _timeout()
+            self._error = self._error or error
             raise self._error from None
 
     def __enter__(self) -> Self:
         client = self._client
         self._exchange = client.begin(self, self._name)
-        self._error: DriverError | None = None
-        self._cancellation: Greenlet | None = None
+        self._error = self._cancellation = None
         try:
             self._session = client.pool.take()
             self._session.begin()
         except BaseException as error:
             if isinstance(error, DriverError):
-                self._error = error if self._cancellation is None else _timeout()
+                self._error = error
             self.__exit__(type(error), error, None)
             raise
         return self
 
     def __exit__(self, _: object, exception: BaseException | None, __: object) -> None:
         session, pool = self._session, self._client.pool
-        if self._error is None and self._cancellation is not None:
-            self._error = _timeout()
         error = self._error
         if error is None and exception is not None:
             error = DriverError(ROLLED_BACK, definite=True, detail=repr(exception))
@@ -217,7 +214,7 @@ class Transaction:
                 return DriverError(COMMIT_UNKNOWN, definite=False, detail=failure.detail), False
             if not failure.definite:
                 return failure, False
-            return failure if self._cancellation is None else _timeout(), self._roll_back(session)
+            return self._error or failure, self._roll_back(session)
         return None, True
 
     def _roll_back(self, session: Session) -> bool:
@@ -235,14 +232,11 @@ class Transaction:
         if session is None or age_ns < CANCEL_AFTER_NS:
             return
         if self._cancellation is None:
+            detail = f"The transaction was canceled after {STORE_TIMEOUT_S:g} s"
+            self._error = self._error or DriverError(TIMEOUT, definite=True, detail=detail)
             self._cancellation = self._client.pool.cancel(session)
         elif age_ns >= INTERRUPT_AFTER_NS:
             session.interrupt()
-
-
-def _timeout() -> DriverError:
-    detail = f"The transaction was canceled after {STORE_TIMEOUT_S:g} s"
-    return DriverError(TIMEOUT, definite=True, detail=detail)
 
 
 class _Worker:

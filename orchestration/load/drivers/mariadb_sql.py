@@ -47,6 +47,7 @@ class MariadbSession(Session):
             code = "refused" if is_from_server(error) else "unreachable"
             raise DriverError(code, definite=True, detail=connector.explain(error)) from error
         self._cursor = self._connection.cursor()
+        self._is_lost = False
 
     def free_connections(self) -> int:
         ((_, connected),) = self.execute("SHOW GLOBAL STATUS LIKE 'Threads_connected'", None)
@@ -71,7 +72,9 @@ class MariadbSession(Session):
             while self._cursor.nextset():
                 pass
         except pymysql.MySQLError as error:
-            raise _failure(error) from None
+            failure = _failure(error)
+            self._is_lost |= failure.code == sql.CONNECTION_LOST
+            raise failure from None
         return rows
 
     def commit(self) -> None:
@@ -81,6 +84,8 @@ class MariadbSession(Session):
         self.execute("ROLLBACK", None)
 
     def cancel(self) -> None:
+        if self._is_lost:  # after a restart, another client could have the same number
+            return
         with (
             suppress(pymysql.MySQLError, OSError),
             closing(self._connector.connect(read_timeout=CLIENT_TIMEOUT_S)) as other,

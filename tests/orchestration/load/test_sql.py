@@ -1,6 +1,7 @@
 """`SqlUser` and `--init`, on real PostgreSQL, MariaDB and MySQL."""
 # ruff: noqa: S608 - the statements contain only the tests' own text
 
+import json
 import os
 import subprocess
 import sys
@@ -157,6 +158,7 @@ def test_each_failure_has_its_own_code_is_not_retried_and_leaves_no_row(database
         "lost": (0, {"connection_lost": 1}),
         "lost_commit": (0, {"commit_unknown": 1}),
         "timeout": (0, {"timeout": 1}),
+        "frozen": (0, {"timeout": 1}),
     }
     assert database.items() == ["rows", "rows", "stop", "stop"]
 
@@ -322,6 +324,23 @@ def test_init_runs_a_script_as_the_client_would_and_names_the_line_of_an_error(d
         database.run_script(script)
 
     assert database.items() == ["a;b"]
+
+
+def test_a_sweep_of_the_example_has_a_result_per_transaction(require_server, tmp_path):
+    require_server("postgres")
+    command = [sys.executable, "-m", "orchestration", "sweep", "--engine=postgres", "-f", CHECKOUT]
+    command += ["--init", CHECKOUT.with_suffix(".sql"), "--followers=1", "-k1", "--trials=1"]
+    command += ["--warmup=0", "--duration=1", "--rate=20", "--out", tmp_path]
+
+    sweep = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    paths = [*tmp_path.rglob("trials.jsonl")]
+    assert paths, sweep.stderr
+    row = json.loads(paths[0].read_text(encoding="utf-8"))
+    assert {name: part["ok"] for name, part in row["operations"].items()} == {
+        "checkout": 20,
+        "all": 20,
+    }
 
 
 def test_placeholders_are_numbered_for_postgresql():

@@ -2,6 +2,7 @@
 
 import itertools
 from contextlib import suppress
+from unittest.mock import patch
 
 import gevent
 from gevent.event import Event
@@ -35,7 +36,7 @@ class Outcomes(SqlUser):
         if number:
             return
         cases = [self.rows, self.exception, self.caught_error, self.lock_timeout, self.lost]
-        cases += [self.lost_commit, self.timeout, self.rows]
+        cases += [self.lost_commit, self.timeout, self.frozen, self.rows]
         if self.is_postgres or self.is_mariadb:  # MySQL uses locks instead
             cases.append(self.serialization)
         for case in cases:
@@ -96,11 +97,14 @@ class Outcomes(SqlUser):
 
     def timeout(self, db):
         db.execute(ORDER, {"item": "timeout"})
-        limit_ns, sql_client.CANCEL_AFTER_NS = sql_client.CANCEL_AFTER_NS, 0
-        try:
+        with patch.object(sql_client, "CANCEL_AFTER_NS", 0):
             db.execute("SELECT pg_sleep(60)" if self.is_postgres else "SELECT sleep(60)")
-        finally:
-            sql_client.CANCEL_AFTER_NS = limit_ns
+
+    def frozen(self, db):
+        """To the client, a server that ignores the cancellation looks like a frozen one."""
+        db._session.cancel = lambda: None
+        with patch.multiple(sql_client, CANCEL_AFTER_NS=0, INTERRUPT_AFTER_NS=0):
+            db.execute("SELECT pg_sleep(90)" if self.is_postgres else "SELECT sleep(90)")
 
     def serialization(self, db):
         db.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
