@@ -23,6 +23,7 @@ from orchestration.config.request import DEFAULT_OUT
 from orchestration.errors import ExitCode, UsageError
 from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
+from orchestration.report.settings import flattened
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
@@ -133,7 +134,7 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
         )
     names = ("the calibration", "NEW")
     if differing := settings_that_differ(
-        floor.conditions, new.manifest.scenario, names, FREE_OF_CALIBRATION
+        floor.conditions, flattened(new.manifest), names, FREE_OF_CALIBRATION
     ):
         sentences.append(f"The calibration used different settings ({'; '.join(differing)}).")
     return " ".join(sentences)

@@ -442,7 +442,7 @@ def suite(run: Run, summary: Summary) -> Suite:
 
 def _default_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
     if settings.get("custom"):
-        return {}
+        return {}  # a user's file has no usual settings
     name = settings.get("name")
     try:
         usual = usual_settings(*(settings.get(key) for key in ("workload", "engine", "place")))
