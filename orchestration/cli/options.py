@@ -119,7 +119,7 @@ duration = Option(
     "duration_s",
     type=Parsed("TIME", limits.DURATION.parse),
     help="Measured time per trial, such as 10s or 2m. "
-    f"Default: {exact(request.DEFAULT_DURATION_S)}s, or more if quorumeter chooses a low rate.",
+    f"Default: {exact(request.DEFAULT_DURATION_S)}s, or more if a pilot chooses a low rate.",
 )
 warmup = Option(
     "--warmup",

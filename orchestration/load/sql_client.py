@@ -274,7 +274,7 @@ class SqlClient(Client):
         if write_quorum is not None:
             raise ValueError(
                 "A SqlUser cannot set the write quorum, which is a setting of the server. Remove "
-                "--write-quorum, or use `quorumeter sweep -f`"
+                "--write-quorum, or use `quorumeter sweep -f FILE`"
             )
         self.pool.check_server()
 

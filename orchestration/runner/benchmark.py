@@ -201,7 +201,12 @@ def run_benchmark(
         outcome = measurement.execute(schedule)
     with guard.held():
         gather_timelines(run.folder.path)
-        return run.conclude(outcome, output)
+        # A report would suggest --resume, which refuses the workload's file once it is corrected.
+        is_unusable = scenario.custom is not None and outcome.status == "failed"
+        why_no_report = (
+            "no trial was measured" if is_unusable and not measurement.trials_done else ""
+        )
+        return run.conclude(outcome, output, why_no_report=why_no_report)
 
 
 @contextmanager

@@ -230,6 +230,9 @@ def _receive_delay(result: TrialResult, machine: MachineUse) -> TrialLatency:
         return TrialLatency()
     waited_ms = (machine.generator_wait or 0.0) * result.measured_s * 1_000
     usual_ms = waited_ms / max(result.completed, 1)
+    if result.generator_mean_lag_ms is not None:
+        # With few requests, most waits for a core are those of the probe, and delay no request.
+        usual_ms = max(result.generator_mean_lag_ms - LOOP_TIMER_MS, 0.0)
     worst_ms = max(usual_ms, result.generator_lag_ms - LOOP_TIMER_MS)
     return TrialLatency(mean=usual_ms, p50=usual_ms, p95=worst_ms, p99=worst_ms)
 

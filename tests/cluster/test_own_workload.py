@@ -1,6 +1,7 @@
-"""A user's own locustfile, from the command line to the report, on the built-in store."""
+"""A user's own locustfile, from the command line to the report."""
 
 import json
+import re
 
 from tests.cluster.tool import assert_told, rows_of, run_folder
 
@@ -68,3 +69,14 @@ def test_dry_run_names_the_line_of_an_import_error(tool, tmp_path):
     assert done.returncode == 64
     assert "no_such_module" in done.stderr
     assert "shop.py, line 2" in done.stderr or "shop.py:2" in done.stderr
+
+
+def test_error_in_the_init_file_ends_the_run_without_a_report(tool, tmp_path, require_server):
+    require_server("postgres")
+    (tmp_path / "schema.sql").write_text("SELECT 1;\nSELECT * FROM nothing;\n")
+    out = tmp_path / "out"
+    done = tool.run("sweep", "--engine", "postgres", "--followers", "1", "--pgbench", "select-only",
+                    "--init", tmp_path / "schema.sql", "--out", out)  # fmt: skip
+    assert (done.returncode, rows_of(out)) == (64, [])
+    assert re.search(r"schema\.sql(:|, line )2", done.stderr)
+    assert "--resume" not in done.stderr

@@ -19,6 +19,11 @@ LOCUSTS_OWN = {
     "--users",
     "--processes",
     "--csv",
+    "--tags",
+    "--exclude-tags",
+    "--equal-weights",
+    "--config-users",
+    "--loglevel",
 }
 PGBENCHS_OWN = {
     *("--client", "--define", "--initialize", "--jobs", "--latency-limit", "--max-tries"),

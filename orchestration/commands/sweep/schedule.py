@@ -82,9 +82,18 @@ def in_plan_order(measurement: Measurement) -> None:
 
 def _check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
     """End the run if a user's workload fails completely, because every trial would be invalid."""
-    if scenario.custom is None or burn_in.cause.code != Code.NO_SUCCESS:
+    if scenario.custom is None:
         return
-    name = scenario.custom.name
+    name, cause = scenario.custom.name, burn_in.cause
+    # A client of pgbench may abort by chance, such as after a deadlock.
+    if cause.code == Code.LOAD_FAILED and scenario.uses_locust:
+        raise QuorumeterError(
+            f"The run was stopped, because {name} failed in the burn-in trial. "
+            f"{str(cause.values['text']).removesuffix('.')}. Check the workload, and that the "
+            "server to which it connects is running."
+        )
+    if cause.code != Code.NO_SUCCESS:
+        return
     if errors := Counter(burn_in.errors).most_common(NAMED_ERRORS):
         causes = series(f"{code} ({times:,})" for code, times in errors)
         raise QuorumeterError(

@@ -21,7 +21,7 @@ from orchestration.load.contract.results import OperationResult
 from orchestration.runner import benchmark, custom
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
-from orchestration.trials.locust import secret_variables
+from orchestration.trials.locust import LoadgenError, secret_variables
 from tests.orchestration.commands.test_sweep import (
     SCENARIO,
     FakeCluster,
@@ -241,6 +241,15 @@ def test_sweep_stops_if_every_request_of_the_burn_in_fails(resolve, tmp_path):
     outcome, measured = measure(resolve, tmp_path, replace(good_result(), operations={"a": failed}))
     assert (outcome.status, measured) == ("failed", [])
     assert "every request of locust.py failed in the burn-in trial: refused" in outcome.message
+
+
+def test_sweep_stops_if_locust_fails_in_the_burn_in(resolve, tmp_path):
+    def fail():
+        raise LoadgenError("No request succeeded")
+
+    outcome, measured = measure(resolve, tmp_path, fail)
+    assert (outcome.status, measured) == ("failed", [])
+    assert "locust.py failed in the burn-in trial. No request succeeded." in outcome.message
 
 
 def test_sweep_warns_once_if_the_application_does_not_write_to_the_cluster(resolve, tmp_path):
