@@ -247,6 +247,8 @@ def _checked_plan(
 def _client_opener(environment: Environment) -> Callable[..., Client]:
     """`open_client`, unless the users have a client of their own, as a `SqlUser` does."""
     users = environment.user_classes
+    if any(hasattr(user, "next_request") for user in users):  # a `KvUser` has precedence
+        return open_client
     return next(filter(None, (getattr(user, "_open_client", None) for user in users)), open_client)
 
 

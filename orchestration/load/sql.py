@@ -14,11 +14,10 @@ from typing import TYPE_CHECKING, Any, cast
 
 import gevent
 from gevent.event import Event
-from locust import User
+from locust import User, events
 from locust.exception import RescheduleTask
 from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 
-import orchestration.load.user  # noqa: F401 - installs the hooks, with the options of the load
 from orchestration.load import hooks
 from orchestration.load.client import NS_PER_S, Request, now_ns
 from orchestration.load.contract.rehearsal import ATTEMPTS, REHEARSAL_VARIABLE
@@ -31,8 +30,11 @@ from orchestration.load.drivers.sql import (
 )
 from orchestration.load.source_lines import describe, location
 from orchestration.load.sql_client import SqlClient, Transaction
+from orchestration.load.user import KvUser  # also installs the hooks and the options of the load
 
 if TYPE_CHECKING:
+    from locust.env import Environment
+
     from orchestration.load.loops import Run
 
 __all__ = ["SqlUser"]
@@ -74,6 +76,18 @@ class SqlUser(User):
             Event().wait()
         finally:
             participant.stop()
+
+
+@events.init.add_listener  # type: ignore[untyped-decorator]
+def _make_way_for_kv_users(environment: Environment, **_: object) -> None:
+    """A run has one client, but `locust -f locustfiles` loads both kinds of user."""
+    users = environment.user_classes
+    if not any(issubclass(user, KvUser) for user in users):
+        return
+    for user in [user for user in users if issubclass(user, SqlUser)]:
+        users.remove(user)
+        (environment.available_user_classes or {}).pop(user.__name__, None)
+        logger.info("%s is a SqlUser, which runs only without a KvUser.", user.__name__)
 
 
 class _Participant:
