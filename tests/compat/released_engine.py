@@ -10,9 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from orchestration.engines.servers.local import LocalServers, choose
-
 from orchestration.engines.registry import Engine, Program
+from orchestration.engines.servers.local import LocalServers, choose
 from orchestration.errors import ClusterError
 
 SERVER = Path(__file__).parents[1] / "plugin/src/minidb/server.py"

@@ -4,11 +4,11 @@ import copy
 import json
 
 import pytest
-from orchestration.histories.formats.files import read_history, write_history
-from orchestration.histories.losses import Endings, find_endings, first_loss
 
 from orchestration.cli.main import run
+from orchestration.histories.formats.files import read_history, write_history
 from orchestration.histories.judgment import judge
+from orchestration.histories.losses import Endings, find_endings, first_loss
 from orchestration.histories.operation import HistoryError
 from orchestration.histories.register import RegisterFindings, check_register
 from orchestration.histories.sessions import check_sessions

@@ -20,7 +20,6 @@ from typing import Any
 
 import psutil
 import pytest
-from tests.orchestration.commands.test_old_runs import measure_nothing
 
 from orchestration.cli.main import run
 from orchestration.commands.chaos import command as chaos
@@ -30,6 +29,7 @@ from orchestration.system import processes
 from orchestration.system.machine import machine, versions
 from orchestration.system.network import free_ports
 from tests.cluster.nodes import clean_environment, wait_until
+from tests.orchestration.commands.test_old_runs import measure_nothing
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 

@@ -497,13 +497,20 @@ class ElectingCluster(LocalCluster):
             self._links.request("lead", self._leader)
 
     def find_leader(self) -> None:
+        self._find_elected()
+
+    def _find_elected(self) -> bool:
         # A partitioned leader may not know yet that the others have replaced it.
         nodes = sorted(self._nodes, key=lambda node: node.node_id in self._isolated)
-        self.has_leader(node.url for node in nodes if not node.process_state)
+        return self.has_leader(node.url for node in nodes if not node.process_state)
 
     def status(self) -> ClusterStatus:
-        self.find_leader()
-        return super().status()
+        is_elected, status = self._find_elected(), super().status()
+        if is_elected:
+            return status
+        # During an election, the former leader may respond although it no longer leads.
+        nodes = tuple(replace(node, is_leader=False) for node in status.nodes)
+        return replace(status, leader_url="", nodes=nodes)
 
     def has_leader(self, urls: Iterable[str]) -> bool:
         """Whether one of these members is the leader. If so, it becomes `leader_url`."""

@@ -100,14 +100,17 @@ class NatsCluster(ElectingCluster):
         return Quorum(self.spec.followers // 2, self.spec.followers)
 
     def positions(self) -> Positions:
-        """Sequence numbers in the stream; the leader reports by how much each replica lags."""
+        """Sequence numbers in the stream; the leader reports by how much each replica lags.
+
+        The lag also counts entries of the Raft log that are not messages, so it can be larger.
+        """
         info = self._info()
         last = int(info["state"]["last_seq"])
         replicas = (info.get("cluster") or {}).get("replicas") or ()
         followers = [
             FollowerPosition(
                 replica["name"],
-                None if replica.get("offline") else last - int(replica.get("lag", 0)),
+                None if replica.get("offline") else max(last - int(replica.get("lag", 0)), 0),
             )
             for replica in replicas
         ]

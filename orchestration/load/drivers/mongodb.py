@@ -51,7 +51,7 @@ class MongoDriver(Driver):
         if re.match(r"mongodb(\+srv://|://[^/?]*,)", target) and not has_password(target):
             raise ValueError(
                 "The load generator connects to one member. Pass the URL of the primary with "
-                "--host, or pass this address to quorumeter with --attach"
+                "--host, or pass this address to quorumeter sweep --attach"
             )
         parts, _ = parse_target(target, ("mongodb",), "mongodb://user@host:27017")
         self._target, self._password = target, (token or None) if parts.username else None

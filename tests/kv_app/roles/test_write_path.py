@@ -81,7 +81,8 @@ async def test_a_lone_write_leaves_at_once_and_several_take_the_next_turns_with_
     await leader.stop()
 
 
-@pytest.mark.parametrize("delays", [((0.0, 0.0), (1.0, 2.0)), ((1.0, 2.0), (0.0, 0.0))])
+# A write whose delay has passed before it is sent goes out as undelayed, so the delay must be long.
+@pytest.mark.parametrize("delays", [((0.0, 0.0), (300.0, 301.0)), ((300.0, 301.0), (0.0, 0.0))])
 async def test_delays_changed_between_a_write_and_its_sending_lose_nothing(delays, make_network):
     """A change acts at once, and the writes on their way keep the delays that they had."""
     network = make_network(1)

@@ -14,11 +14,12 @@ from orchestration.analysis.links import Link, zones_of_nodes
 from orchestration.commands import predict
 from orchestration.commands.advise import memo
 from orchestration.commands.sweep.protection import protection
-from orchestration.commands.web.view import Card, State, View
+from orchestration.commands.web.view import Card, View
 from orchestration.commands.web.wording import status_of
 from orchestration.engines.registry import find
 from orchestration.engines.runbook import runbook_of
 from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.status import NodeState
 from tests.orchestration.analysis import enumeration
 
 LAYOUTS = 1_000
@@ -130,7 +131,7 @@ def test_live_page(cases):
     for case in cases:
         layout, k = case.layout, case.k
         zones = [layout.leader_zone, *layout.zones]
-        cards = [Card(f"n{i}", State.UP, not i, zone) for i, zone in enumerate(zones)]
+        cards = [Card(f"n{i}", NodeState.UP, not i, zone) for i, zone in enumerate(zones)]
         view = View(cards, k=k, delays="1", choices={}, longest_delay_ms=5, committed=0, epoch=1)
         text = " ".join(status_of(view, case.engine)[1].values())
         assert 1 + number_in(r"plus (\d)", text) == enumeration.failures_without_loss(layout, k)

@@ -130,6 +130,8 @@ def test_spec_comes_back_from_json(spec):
 @given(specs())
 def test_released_fields_describe_the_same_cluster(spec):
     fields = msgspec.json.decode(msgspec.json.encode(manifests.scenario_fields(spec)))
-    derived = manifests.cluster_of_scenario(fields | {"acks": [spec.ack]}, {})
+    (derived,) = manifests.clusters_of_sweep(
+        fields, {}, engine=fields["engine"], followers=spec.followers, ack=spec.ack
+    )
     assert derived.link_per_follower == spec.link_per_follower
     assert replace(derived, links=spec.links) == spec
