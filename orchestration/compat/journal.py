@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -65,3 +65,8 @@ def _settings(before: _Before) -> object:
         delays = {"min_delay_ms": low, "max_delay_ms": high, "links": before.links or {}}
         settings[before.changed_url] = json.dumps({"start_id": before.start_id, "delays": delays})
     return settings
+
+
+def key_in_use(address: str, key: str, recorded: Callable[[str], object]) -> str:
+    """Return the key, unless a killed run left its entry under the address as it was typed."""
+    return address if address != key and recorded(address) is not None else key

@@ -56,7 +56,8 @@ def identify_cluster(
     """Return the request's spec. An existing cluster is queried only if its URL is ambiguous."""
     if request.attach_url is not None and (background := lookup.serving(request.attach_url)):
         _check_describes(request, background.spec)
-        return replace(background.spec, location=Attached(request.attach_url))
+        location = Attached(request.attach_url, tuple(background.follower_urls.values()))
+        return replace(background.spec, location=location)
     if _is_unambiguous(request):
         return request.to_spec(default_delay_ms=default_delay_ms)
     return _identified(request).to_spec()
@@ -93,7 +94,7 @@ def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
         "--delay": len(links) not in {0, 1, running.followers}
         or (bool(links) and has_other_links and not engine.delays_own_links),
         "--delay-model": request.delay_model not in {None, running.delay_model},
-        "--ack": request.acks is not None and wanted.ack != running.ack,
+        "--ack": request.acks not in {None, (running.ack,)},
         "--set": not wanted.settings.items() <= {**defaults, **running.settings}.items(),
     }
     return next((option for option, differs in differences.items() if differs), "")

@@ -99,7 +99,8 @@ def test_postgres_from_up_to_down(tool, state, require_server, tmp_path):
 
     # The URL that `up` printed is now a standby's.
     out = tmp_path / "out"
-    sweep = tool.run("sweep", "--attach", url, "--k", "2", *SHORT_SWEEP, "--out", out)
+    reads = ("--workload", "mixed", "--read-from", "followers")
+    sweep = tool.run("sweep", "--attach", url, "--k", "2", *reads, *SHORT_SWEEP, "--out", out)
     assert sweep.returncode in {0, 2}, sweep.stderr
     (row,) = rows_of(out)
     assert (row["k"], row["errors"], row["parity"]["status"]) == (2, {}, "match")

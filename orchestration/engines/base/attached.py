@@ -3,9 +3,10 @@
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import ClassVar, NamedTuple
 
+from orchestration.compat import journal as released
 from orchestration.engines import journal
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.capabilities import positions_of
@@ -132,10 +133,13 @@ class AttachedCluster(BaseCluster):
         del setting
         return f"remove {self.place}"
 
-    @property
+    @cached_property
     def journal_key(self) -> str:
-        """What identifies this cluster in the cleanup journal."""
-        return self.leader_url
+        """What identifies this cluster in the cleanup journal.
+
+        It is the leader's URL, because a setting is changed on one server.
+        """
+        return released.key_in_use(self.location.url, self.leader_url, journal.recorded_settings)
 
     def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
         """Return the steps that undo a run. Each is tried even if an earlier one fails.

@@ -117,7 +117,8 @@ def _from_driver_url(address: str) -> str:
             parameters.setdefault("sslmode", "verify-full" if is_verified else "require")
     else:
         if mode := parameters.pop("ssl", ""):  # asyncpg's name for sslmode
-            parameters["sslmode"] = {"true": "require", "false": "disable"}.get(mode.lower(), mode)
+            modes = {"true": "require", "false": "disable"}
+            parameters.setdefault("sslmode", modes.get(mode.lower(), mode))
         # SQLAlchemy lists several servers as host=db1:5432&host=db2:5433.
         servers = [re.split(r":(?=\d+$)", text) for name, text in pairs if name == "host"]
         if servers:

@@ -8,7 +8,6 @@ from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from orchestration.compat.postgres import journal_key_of
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.connections import close_all
 from orchestration.engines.polling import wait_until
@@ -170,11 +169,6 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
                 servers = [url for url in servers if host_and_port(url) != primary]
             urls |= {url: url for url in servers}
         return urls
-
-    @cached_property
-    def journal_key(self) -> str:
-        """The primary's URL, because ALTER SYSTEM changes one server and not the whole cluster."""
-        return journal_key_of(self.location.url, self.leader_url)
 
     def _find_primary(self, urls: Sequence[str]) -> str:
         """Ask all servers, since libpq would take the first primary and miss a second one."""

@@ -324,6 +324,7 @@ POSTGRES = {"engine": "postgres", "followers": 2, "links": links("1:3")}
         (POSTGRES, {"followers": 3}, "--followers"),
         (POSTGRES, {"links": links("5")}, "--delay"),
         (POSTGRES, {"acks": ("fsync",)}, "--ack"),
+        (POSTGRES, {"acks": ("memory", "fsync")}, "--ack"),
         (POSTGRES, {"settings": ("synchronous_standbys=FIRST",)}, "--set"),
         ({"followers": 2}, {"links": links("5")}, ""),
         ({"followers": 2}, {"links": links("1,2,3")}, "--delay"),

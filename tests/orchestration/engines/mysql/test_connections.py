@@ -9,6 +9,7 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from orchestration.config.target import parse_target
+from orchestration.engines import journal
 from orchestration.engines.base.programs import give
 from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.errors import ClusterError
@@ -304,6 +305,18 @@ def test_confirmation_says_how_the_address_was_understood(mariadb, option_file):
     assert "is the primary among the 2 listed" in text
     assert f"The option file {option_file} was read" in text
     assert "use TLS, and do not verify" in text
+
+
+def test_journal_entry_under_the_address_as_typed_is_found(
+    mariadb, option_file, tmp_path, monkeypatch
+):
+    """Released versions read no option file, so their entries lack its TLS mode."""
+    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
+    option_file.write_text("[client]\nssl-mode=REQUIRED\n")
+    journal.record_settings(mariadb.url(), {"rpl_semi_sync_master_enabled": "the owner's"})
+    with attach(mariadb, mariadb.url()) as cluster:
+        assert cluster.leader_url != mariadb.url()
+        assert "the owner's" in cluster.warning()
 
 
 def test_option_file_does_not_affect_a_local_cluster(mariadb, option_file):

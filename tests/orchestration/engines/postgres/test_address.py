@@ -43,6 +43,10 @@ def service_file(home, monkeypatch):
             "postgresql+psycopg://app@/shop?host=db1:5432&host=db2:5433",
             "postgresql://app@/shop?host=db1,db2&port=5432,5433",
         ),
+        (
+            "postgresql+asyncpg://db1/?sslmode=verify-full&ssl=true",
+            "postgresql://db1/?sslmode=verify-full",
+        ),
         ("jdbc:postgresql://db1/shop?ssl=true", "postgresql://db1/shop?sslmode=verify-full"),
         ("jdbc:postgresql://db1/shop?ssl", "postgresql://db1/shop?sslmode=verify-full"),
         ("jdbc:postgresql://db1/shop?ssl=false", "postgresql://db1/shop"),
