@@ -53,7 +53,8 @@ class Coordinator:
 
     def __init__(self, environment: Environment, end_run: Callable[[], None]) -> None:
         self._environment, self._end_run = environment, end_run
-        self._runner: Any = environment.runner
+        runner: Any = environment.runner
+        self._runner: Any = runner
         self._options: Any = environment.parsed_options
         self._files = ResultFiles(None)
         self._finished: set[int] = set()

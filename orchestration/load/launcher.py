@@ -61,7 +61,7 @@ class Launch:
     def run(self) -> None:
         sys.argv = ["locust", *self._options]
         # Locust has no event between reading its first options and importing the file.
-        locust.main.merge_locustfiles_content = self._load  # type: ignore[assignment]
+        locust.main.merge_locustfiles_content = self._load
         locust.main.main()
 
     def _load(self, locustfiles: list[str]) -> Any:

@@ -36,6 +36,8 @@ FIRST_HTTP_ERROR = 400
 
 def request_name(request_type: object, name: object) -> str:
     """A name such as "POST /checkout", from the two columns of Locust's statistics."""
+    if str(name).startswith(f"{request_type} "):
+        return str(name)
     return " ".join(str(part) for part in (request_type, name) if part) or "(unnamed)"
 
 
@@ -103,10 +105,12 @@ class Observer:
         is_cut_off = self.is_complete and self._requests_left > 0
         # When these requests started is unknown; they are counted as part of the window.
         unfinished = [Exchange(Request("", None), ended_ns) for _ in self._awaited() if is_cut_off]
+        lag_ns = sum(value_ns * count for value_ns, count in self._lag.items())
         return replace(
             self._recorder.result(unfinished, None if self.is_complete else ended_ns),
             generator_cpu_share=min(cpu_ns / max(ended_ns - self._start_ns, 1), 1.0),
             generator_lag_ms=self._lag.percentiles_ns((99,))[0] / NS_PER_MS,
+            generator_mean_lag_ms=lag_ns / max(self._lag.total, 1) / NS_PER_MS,
             written=0,  # a request's name says nothing about what it wrote
         )
 

@@ -142,15 +142,20 @@ class ObserverHooks:
 
     def _abort(self, problem: str) -> None:
         if self._is_running:
-            self._is_running, self._observer, observer = False, None, self._observer
+            observer = self._take_observer()
             self._problem = problem
             if observer is not None:
                 observer.close()
             self._coordinator.abort(problem, FAILED_EXIT_CODE)
             self._send_offered()
 
+    def _take_observer(self) -> Observer | None:
+        observer = self._observer
+        self._is_running, self._observer = False, None
+        return observer
+
     def _end_run(self) -> None:
-        self._is_running, self._observer, observer = False, None, self._observer
+        observer = self._take_observer()
         if observer is not None:
             self._coordinator.send_result(observer.share, observer.close())
 

@@ -103,10 +103,12 @@ def serve(
         view = controller.poll()
         _check_quorum(quorum, view)
         ack = target.spec.ack or cluster.info().ack
-        options = sweep_options(target.spec, ack, request.password_file) + custom_options(
-            custom, workload.init_file
-        )
+        options = sweep_options(target.spec, ack, request.password_file)
         delay_option = as_typed("--delay", sys.argv[1:])
+        if custom and custom.kind == "locust" and target.keeps_running and not request.attach_url:
+            # The application uses this very cluster, so a sweep must not start a new one.
+            options, delay_option = ["--engine", engine.name, "--attach", cluster.leader_url], []
+        options += custom_options(custom, workload.init_file)
         sweep = Sweep(options, delay_option, view.delays, engine.delay_models[0])
         model = PageModel(engine, sweep, custom.kind if custom else None)
         coordinator = PageCoordinator(

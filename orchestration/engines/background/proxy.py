@@ -5,6 +5,7 @@ import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, get_type_hints
 
 import msgspec
@@ -99,6 +100,12 @@ class ClusterProxy(Cluster):
     def _call(self, method: str, /, *positional: object, **named: object) -> Any:
         arguments = inspect.signature(METHODS[method]).bind(self, *positional, **named).arguments
         del arguments["self"]
+        # The supervisor has another working directory.
+        arguments |= {
+            name: str(value.absolute())
+            for name, value in arguments.items()
+            if isinstance(value, Path)
+        }
         with self._connect() as channel:
             value = self._exchange(channel, method, arguments)
         return msgspec.convert(value, get_type_hints(METHODS[method])["return"], str_keys=True)

@@ -177,7 +177,10 @@ class Supervisor:
             return None
         hints = get_type_hints(METHODS[call.method])
         arguments = {
-            name: msgspec.convert(call.arguments[name], hints[name]) for name in call.arguments
+            name: msgspec.convert(
+                call.arguments[name], hints[name], dec_hook=lambda _, path: Path(path)
+            )
+            for name in call.arguments
         }
         # Plugins may name their parameters differently, so only keywords are passed by name.
         positional = METHODS[call.method].__code__.co_argcount - 1

@@ -111,6 +111,8 @@ class TrialResult:
     # Which requests of the schedule were sent, warm-up included: ranges (start, stop, step) of
     # their numbers from 0, such as (0, 100, 2) for every other one. None in a closed loop.
     sent_arrivals: tuple[tuple[int, int, int], ...] = ()
+    # The mean lag; None unless the event loop was probed at regular intervals.
+    generator_mean_lag_ms: float | None = None
 
     @property
     def completed(self) -> int:
@@ -140,6 +142,7 @@ class TrialResult:
     @classmethod
     def merged(cls, parts: Iterable[Self]) -> Self:
         parts = list(parts)
+        mean_lags_ms = [lag for part in parts if (lag := part.generator_mean_lag_ms) is not None]
         counts = Counter[str]()
         for part in parts:
             counts.update({name: result.completed for name, result in part.operations.items()})
@@ -165,6 +168,7 @@ class TrialResult:
             open_at_start=sum(part.open_at_start for part in parts),
             open_at_end=sum(part.open_at_end for part in parts),
             generator_lag_ms=max((part.generator_lag_ms for part in parts), default=0.0),
+            generator_mean_lag_ms=max(mean_lags_ms, default=None),
             window_start_ns=min((part.window_start_ns for part in parts), default=0),
             pause_ms=_mean_pause_ms(parts),
             has_arrival_times=bool(parts) and all(part.has_arrival_times for part in parts),

@@ -9,6 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestration.load.contract.results import (
+    MAX_REQUEST_NAMES,
+    OTHER_REQUESTS,
     QUANTITIES,
     OperationResult,
     ResultsError,
@@ -134,6 +136,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         open_at_start=8,
         open_at_end=9,
         generator_lag_ms=10.0,
+        generator_mean_lag_ms=2.0,
         window_start_ns=12,
         pause_ms=13.0,
         has_arrival_times=True,
@@ -153,6 +156,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
         open_at_start=800,
         open_at_end=900,
         generator_lag_ms=1.0,
+        generator_mean_lag_ms=0.5,
         window_start_ns=1_200,
         sent_arrivals=((0, 4, 2), (6, 10, 2)),
     )
@@ -165,7 +169,7 @@ def test_every_field_of_a_process_result_round_trips(tmp_path):
     merged = read_trial(tmp_path, 2)
     sent = ((0, 4, 2), (1, 9, 2), (6, 10, 2))
     counts, late = [606, 505, 707, 808, 909], [10.0, 12, 13.0, False]
-    assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent]
+    assert figures(merged) == [111, 202, 303, 4.0, 0.75, True, *counts, *late, sent, 2.0]
 
 
 def figures(result):
@@ -265,3 +269,22 @@ def test_merged_row_of_seconds_without_a_success_has_no_latency():
     assert math.isnan(merged_row([quiet, quiet]).response_p50_ms)
     assert merged_row([quiet, row(1.0, ok=3, response_p50_ms=7.0)]).response_p50_ms == 7.0
     assert merged_row([quiet, row(1.0, ok=1, response_p50_ms=4.0)]).response_p50_ms == 4.0
+
+
+def test_merging_pools_the_rarest_request_names():
+    def process(counts):
+        histograms = {name: new_histogram() for name in QUANTITIES}
+        operations = {name: OperationResult(ok, {}, histograms) for name, ok in counts.items()}
+        return TrialResult(
+            operations=operations,
+            offered=0,
+            dropped=0,
+            unfinished=0,
+            measured_s=1,
+            ended_early=False,
+        )
+
+    items = {f"GET /item/{number}": 1 for number in range(MAX_REQUEST_NAMES + 2)}
+    merged = TrialResult.merged([process(items), process({"POST /cart": 2, OTHER_REQUESTS: 4})])
+    assert len(merged.operations) == MAX_REQUEST_NAMES + 1
+    assert (merged.operations["POST /cart"].ok, merged.operations[OTHER_REQUESTS].ok) == (2, 7)

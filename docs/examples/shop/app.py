@@ -1,0 +1,53 @@
+"""A shop on PostgreSQL whose endpoints commit 0, 1 and 5 times. It connects to DATABASE_URL."""
+
+import os
+import threading
+from typing import Any
+
+import psycopg
+from fastapi import FastAPI
+
+DATABASE_URL = os.environ["DATABASE_URL"]
+CHECKOUT_STEPS = ("reserved", "charged", "invoiced", "packed", "confirmed")
+
+app = FastAPI()
+_thread = threading.local()
+
+
+def database() -> psycopg.Connection[Any]:
+    """Return this thread's connection, on which each statement is a transaction."""
+    if not hasattr(_thread, "connection") or _thread.connection.closed:
+        _thread.connection = psycopg.connect(DATABASE_URL, autocommit=True)
+    connection: psycopg.Connection[Any] = _thread.connection
+    return connection
+
+
+def log_event(item: int, event: str) -> None:
+    """Insert a row, and commit."""
+    database().execute("INSERT INTO shop_events (item, event) VALUES (%s, %s)", [item, event])
+
+
+database().execute("""
+    CREATE TABLE IF NOT EXISTS shop_stock AS
+        SELECT item, 100 AS quantity FROM generate_series(1, 20) AS item;
+    CREATE TABLE IF NOT EXISTS shop_events (item integer, event text)
+""")
+
+
+@app.get("/stock")
+def stock() -> dict[int, int]:
+    """Only read, which does not wait for a standby."""
+    return dict(database().execute("SELECT item, quantity FROM shop_stock").fetchall())
+
+
+@app.post("/cart")
+def add_to_cart(item: int) -> None:
+    """Commit once."""
+    log_event(item, "added")
+
+
+@app.post("/checkout")
+def checkout(item: int) -> None:
+    """Commit each step separately, as many applications do by accident."""
+    for step in CHECKOUT_STEPS:
+        log_event(item, step)

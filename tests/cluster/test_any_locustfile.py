@@ -1,0 +1,294 @@
+"""A user's own locustfile in one trial, in workers, and on the live page."""
+
+import json
+import textwrap
+import threading
+import time
+from collections import Counter
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from orchestration.commands.worker import _own_copy
+from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.workers import WorkerOptions
+from orchestration.errors import UsageError
+from orchestration.load.contract.plan import LoadPlan
+from orchestration.load.contract.results import MAX_REQUEST_NAMES
+from orchestration.trials.inspection import inspect_locustfile
+from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
+from orchestration.trials.locust_process import locust_spawner
+from orchestration.trials.worker_protocol import Begin, digest_of
+from orchestration.trials.workers import Workers
+from tests.cluster.test_kept_cluster import tool
+from tests.cluster.test_web import playing
+
+__all__ = ["tool"]
+IMPORTS = "import os, time\nfrom locust import *\nfrom locust.exception import StopUser\n"
+SHOP = """
+import neighbor
+PATH = open("path.txt").read()
+
+@events.init_command_line_parser.add_listener
+def _(parser):
+    parser.add_argument("--duration", required=True)  # the name of an option of ours
+    parser.add_argument("--color")
+
+@events.quitting.add_listener
+def _(environment, **_):
+    environment.process_exit_code = 3
+
+class Ramp(LoadTestShape):
+    def tick(self):
+        return None
+
+class Steps(SequentialTaskSet):
+    @task
+    def look(self):
+        options = self.user.environment.parsed_options
+        self.client.get(f"{PATH}/{options.duration}/{options.color}/{os.environ['LOCUST_SIZE']}")
+    @task
+    def fail(self):
+        self.client.post("/broken", name="POST /broken")
+    @tag("admin")
+    @task
+    def erase(self):
+        self.client.delete("/everything")
+    @task
+    def crash(self):
+        neighbor.crash()
+
+class Browser(HttpUser):
+    wait_time = constant(0.01)
+    tasks = [Steps]
+
+class Fast(FastHttpUser):
+    wait_time = constant(0.01)
+    @task
+    def check(self):
+        with self.client.get("/check", catch_response=True) as response:
+            response.failure("wrong text")
+        with self.environment.events.request.measure("rpc", "ping"):
+            pass
+"""
+
+
+class Application(BaseHTTPRequestHandler):
+    def answer(self):
+        self.server.requests[self.path] += 1
+        time.sleep(2 if self.path == "/slow" else 0)
+        with suppress(OSError):
+            self.send_response(500 if self.path == "/broken" else 200)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+    do_GET = do_POST = do_DELETE = answer  # noqa: N815 - the names that http.server calls
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def application():
+    with ThreadingHTTPServer(("127.0.0.1", 0), Application) as server:
+        server.requests, server.url = Counter(), f"http://127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture(scope="module")
+def spawn():
+    with locust_spawner() as start:
+        yield start
+
+
+@pytest.fixture
+def write(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def write_file(source):
+        path = tmp_path / "load" / "shop.py"
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(IMPORTS + textwrap.dedent(source))
+        return path
+
+    return write_file
+
+
+@pytest.fixture
+def run(tmp_path, application, spawn):
+    def run_trial(path, *arguments, warmup_s=0.0, duration_s=1.0, **more):
+        locust_run = LocustRun(
+            scenario="custom",
+            custom=CustomWorkload(kind="locust", path=str(path), arguments=arguments),
+            url=application.url,
+            folder=tmp_path / "trial",
+            plan=LoadPlan(rate_per_s=0, warmup_s=warmup_s, duration_s=duration_s),
+            **more,
+        )
+        return run_locust(locust_run, start=spawn)
+
+    return run_trial
+
+
+@pytest.fixture
+def shop(write, tmp_path, monkeypatch):
+    path = write(SHOP)
+    path.with_name("neighbor.py").write_text("def crash():\n    return {}['id']\n")
+    (tmp_path / "path.txt").write_text("/item")
+    (tmp_path / "locust.conf").write_text("color = red\nrun-time = 1h\nexclude-tags = [admin]\n")
+    monkeypatch.setenv("LOCUST_SIZE", "xl")
+    monkeypatch.setenv("LOCUST_MODE_WORKER", "true")
+    return path
+
+
+@pytest.mark.parametrize("mode", ["alone", "processes", "workers"])
+def test_file_runs_with_its_own_features_and_settings(shop, run, tmp_path, mode):
+    with Workers(WorkerOptions(1, None), tmp_path, say=print) as workers:
+        more = {"processes": {"processes": 2}, "workers": {"workers": workers}}.get(mode, {})
+        result = run(shop, "--duration=long", users=4, **more)
+    assert {name: (bool(part.ok), *part.errors) for name, part in result.operations.items()} == {
+        "GET /item/long/red/xl": (True,),
+        "rpc ping": (True,),
+        "POST /broken": (False, "http_500"),
+        "GET /check": (False, "failed_check"),
+        "(task exceptions)": (False, "KeyError at neighbor.py:2"),
+    }
+    assert (result.measured_s, result.ended_early, result.unfinished) == (1, False, 0)
+    assert result.generator_cpu_share > 0
+    assert result.generator_lag_ms > 0
+    assert result.generator_mean_lag_ms > 0
+
+
+def test_inspection_says_how_the_file_was_understood(shop):
+    locustfile = inspect_locustfile(shop, ["--duration", "long"])
+    assert (locustfile.kind, locustfile.has_host) == ("locust", False)
+    assert locustfile.notes == (
+        "Locust settings in locust.conf: using color, exclude-tags; ignoring run-time.",
+        "The load shape Ramp is ignored, because each trial needs a constant load.",
+        "Tasks with these tags are skipped: admin.",
+    )
+
+
+def test_request_counts_if_it_starts_in_the_window(write, run, application):
+    path = write("""
+        class Slow(HttpUser):
+            def on_start(self):
+                self.client.get("/login")
+            @task
+            def wait_for_answer(self):
+                time.sleep(0.7)
+                self.client.get("/slow")
+                time.sleep(3600)
+    """)
+    result = run(path, warmup_s=0.6, duration_s=1.5)
+    assert application.requests == {"/login": 1, "/slow": 1}
+    assert {name: part.ok for name, part in result.operations.items()} == {"GET /slow": 1}
+    assert (result.ok_in_window, result.open_at_end, result.unfinished) == (0, 1, 0)
+
+
+@pytest.mark.parametrize(
+    ("method", "message"),
+    [
+        ("def on_start(self): 1 / 0", "on_start.* shop.py:5: ZeroDivisionError"),
+        ("tasks = [lambda self: self.missing]", "No request succeeded.* shop.py:5: AttributeError"),
+        ("@task\n  def leave(self): raise StopUser", "All users of shop.py stopped"),
+    ],
+)
+def test_trial_without_its_load_fails_with_the_cause(write, run, method, message):
+    with pytest.raises(LoadgenError, match=message) as failure:
+        run(write(f"class Broken(User):\n  {method}\n  wait_time = constant(0.1)"), duration_s=0.5)
+    assert "shop.py" in failure.value.reason
+
+
+def test_file_that_quits_ends_the_trial_early(write, run):
+    path = write("""
+        class Quitter(HttpUser):
+            @task
+            def leave(self):
+                self.client.get("/")
+                self.environment.runner.quit()
+    """)
+    assert run(path, duration_s=30).ended_early
+
+
+@pytest.mark.parametrize(
+    ("source", "arguments", "message"),
+    [
+        ("def broken(:", [], r"shop\.py:4: SyntaxError"),
+        ("import no_such_module", [], r"shop\.py:4: ModuleNotFoundError.* Install it"),
+        ("", [], "has no user class"),
+        ("class A(User): tasks = [print]", ["--tags", "x"], "tags leave no task for A"),
+        ("class A(User): tasks = [print]", ["--logfile=x"], "cannot set --logfile"),
+        ("class A(User): tasks = [print]", ["--nonsense"], "unrecognized arguments: --nonsense"),
+    ],
+)
+def test_unusable_file_is_refused(write, source, arguments, message):
+    with pytest.raises(UsageError, match=message):
+        inspect_locustfile(write(source), arguments)
+
+
+def test_remote_worker_runs_only_an_identical_file_below_its_directory(write, monkeypatch):
+    path = write("")
+    begin = Begin("C:\\Users\\ann\\load\\shop.py", 1, digest_of(path))
+    assert _own_copy(begin) == path
+    assert _own_copy(Begin(begin.scenario, 1, "another digest")) is None
+    (path.parent / "empty").mkdir()
+    monkeypatch.chdir(path.parent / "empty")
+    assert _own_copy(Begin("/load/../shop.py", 1, begin.digest)) is None
+
+
+def test_kv_user_runs_in_the_open_loop(write, tool, spawn, tmp_path):
+    path = write("""
+        from orchestration.load.user import KvUser, Request
+        class Renamed(KvUser):
+            def next_request(self):
+                return Request(f"save {self.next_number() % 60}", self.write().work)
+    """)
+    assert inspect_locustfile(path).kind == "key-value"
+    locust_run = LocustRun(
+        scenario="custom",
+        custom=CustomWorkload(kind="key-value", path=str(path)),
+        url=json.loads(tool.run("up", "--followers", "0", "--json").stdout)["leader_url"],
+        folder=tmp_path / "trial",
+        plan=LoadPlan(rate_per_s=400, warmup_s=0, duration_s=0.5),
+    )
+    result = run_locust(locust_run, start=spawn)
+    assert result.offered == result.completed == 200
+    assert len(result.operations) == MAX_REQUEST_NAMES + 1
+
+
+def test_live_page_has_a_row_per_request_name(tool, write, application):
+    path = write("""
+        class Browser(HttpUser):
+            wait_time = constant(0.05)
+            @task
+            def browse(self):
+                print("no line break", end="")
+                self.client.get("/stock")
+                self.client.post("/broken")
+    """)
+    tool.run("up", "--followers", "1")
+    with playing(tool, "-f", path, "--host", application.url) as web:
+        web.click("load", "5")
+        state = web.until(lambda state: state["rows"])
+        assert [(row["name"], row["error"]) for row in state["rows"][0]["requests"]] == [
+            ("GET /stock", ""),
+            ("POST /broken", "http_500"),
+        ]
+        assert state["chosen"]["load"] == "5"
+        assert f"--host {application.url}" in state["command"]
+        assert "--attach" in state["command"]
+        assert state["command"].endswith("--users 5")
+        web.click("load", "0", then="Choose a number of users")
+
+
+def test_live_page_runs_a_sql_user_on_tables_from_init(tool, require_server):
+    require_server("postgres")
+    files = "-f", "locustfiles/checkout.py", "--init", "locustfiles/checkout.sql"
+    with playing(tool, "--engine", "postgres", "--followers", "1", *files) as web:
+        web.click("load", "10")
+        (row,) = web.until(lambda state: state["rows"])["rows"]
+    assert (row["requests"][0]["name"], row["failed"]) == ("checkout", "0")

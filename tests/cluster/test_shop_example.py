@@ -1,0 +1,78 @@
+"""The example of docs/guides/own-workload.md, run by a shell as the page shows it."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from orchestration.load.contract.results import decode_histogram, new_histogram
+from orchestration.system.network import free_ports
+from tests.cluster.test_kept_cluster import tool
+from tests.docs.pages import ROOT
+
+__all__ = ["tool"]
+DELAY_MS = 50
+COMMITS = {"GET /stock": 0, "POST /cart": 1, "POST /checkout": 5}
+
+
+def documented_script():
+    page = (ROOT / "docs/guides/own-workload.md").read_text(encoding="utf-8")
+    script = re.sub(r"(?m)^\$ ", "", page.partition("### An example")[2].split("```")[1])
+    assert f"--delay {DELAY_MS} " in script
+    ports = set(free_ports(1))
+    while True:  # the standby takes the port after the primary's
+        (database,) = free_ports(1)
+        if not {database, database + 1} & ports:
+            return script.replace("25432", str(database)).replace("28000", str(ports.pop()))
+
+
+def added_ms(rows, name):
+    """Compares the fastest requests, which waited least for a CPU."""
+    fastest_ms = []
+    for k in (0, 1):
+        merged = new_histogram()
+        for row in rows:
+            if row["k"] == k and name in row["operations"]:
+                merged.add(decode_histogram(row["operations"][name]["histograms"]["response"]))
+        assert merged.get_total_count() >= 10
+        fastest_ms.append(merged.get_value_at_percentile(10) / 1e6)
+    return fastest_ms[1] - fastest_ms[0]
+
+
+def test_each_commit_of_an_endpoint_adds_the_link_delay(tool, require_server, require_program):
+    require_server("postgres")
+    shutil.copytree(ROOT / "docs/examples", tool.home / "docs/examples")
+    environment = tool.environment
+    environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"]])
+    # The state folder is the one that the fixture cleans up.
+    script = documented_script().replace("$(mktemp -d)", environment["QUORUMETER_STATE_DIR"])
+    log = tool.home / "shell.log"
+    with log.open("w") as output:
+        shell = subprocess.Popen(
+            [require_program("bash"), "-c", script],
+            cwd=tool.home,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        assert shell.wait(300) == 0, log.read_text()
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGTERM)
+    trials = next(tool.home.glob("reports/**/trials.jsonl"), None)
+    assert trials, log.read_text()
+    # A busy machine makes trials invalid, but does not change how often a request waits.
+    rows = [json.loads(line) for line in trials.read_text().splitlines()]
+    for name, commits in COMMITS.items():
+        assert added_ms(rows, name) / DELAY_MS == pytest.approx(commits, abs=0.4, rel=0.12), name
+        assert name in log.read_text()
