@@ -26,9 +26,15 @@ from orchestration.text import series
 if TYPE_CHECKING:
     from orchestration.config.cluster import ClusterRequest
 
-# These options only change the output, so --resume allows them. All others would change what is
-# measured, and the trials of one run must be comparable.
-BESIDE_RESUME = {"resume_dir", "is_strict", "is_quiet", "is_json", "has_locust_html"}
+# All other options would change what is measured, and the trials of one run must be comparable.
+BESIDE_RESUME = {
+    "resume_dir",
+    "is_confirmed",
+    "is_strict",
+    "is_quiet",
+    "is_json",
+    "has_locust_html",
+}
 OUTPUT = (
     options.dry_run,
     options.out,
@@ -159,7 +165,7 @@ def sweep(
     )
     if resume_dir is not None:
         _refuse_beside_resume()
-        return sweep_command.resume(resume_dir, output)
+        return sweep_command.resume(resume_dir, output, is_confirmed=cluster.is_confirmed)
     request = _request(cluster, chosen)
     fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     if is_dry_run:

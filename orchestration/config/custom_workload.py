@@ -5,7 +5,9 @@ import shlex
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Final, Literal, Self
+from urllib.parse import unquote
 
+from orchestration.engines.engine import Engine
 from orchestration.errors import UsageError, bad_value
 from orchestration.text import series
 
@@ -20,6 +22,11 @@ MAX_NAME_LENGTH: Final = 64
 RESERVED_NAMES: Final = ("latest", "calibration")
 _SECRET_OPTION: Final = re.compile(
     r"--[\w-]*(?:password|passwd|secret|token|api[-_]?key)(?==|$)", re.IGNORECASE
+)
+_SECRET_PARAMETER: Final = re.compile(
+    r"[?&;#](?:[\w.-]*(?:password|passwd|secret|token|signature|credentials?|(?:api|access)key)"
+    r"|(?:[\w.-]*[_.-])?(?:key|pwd|pass|sig|jwt|auth|authorization|session_?id))=",
+    re.IGNORECASE,
 )
 
 
@@ -74,6 +81,16 @@ class CustomWorkload:
         stem = Path(self.name).stem.lower()
         name = re.sub(r"[^a-z0-9_]+", "-", stem)[:MAX_NAME_LENGTH].strip("-_") or "custom"
         return f"custom-{name}" if name in RESERVED_NAMES else name
+
+    def check_quorum_applies(self, engine: Engine) -> None:
+        """Refuse plain Locust users if k is an option of the client, which they never receive."""
+        if self.kind == "locust" and engine.quorum_is_of == "client":
+            raise UsageError(
+                f"Quorumeter cannot vary k for the users of {self.name}, because with "
+                f"{engine.display_name} each client chooses k for its own writes. Describe the "
+                "workload as a subclass of KvUser, or change k in your application between runs "
+                "of Locust."
+            )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -166,7 +183,12 @@ def script_beside(script: str, folder: Path) -> str:
 
 
 def parse_host(text: str, name: str) -> str:
-    """Accept any address, because a locustfile's client decides what it means."""
+    """Accept any address without a secret, because a locustfile's client decides what it means."""
+    if _SECRET_PARAMETER.search(unquote(text)):
+        raise UsageError(
+            f"{name} has a query parameter with a secret, which would be written to logs and "
+            "reports. Remove it, and let the workload read it from an environment variable."
+        )
     if not text.strip() or not text.isprintable():
         raise bad_value(
             name, text, "the address of your application, such as http://127.0.0.1:8000"

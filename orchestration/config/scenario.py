@@ -130,13 +130,7 @@ class Scenario(LoadSettings):
                 f"--rate cannot be used with {custom.name}, whose users each wait for a response "
                 "before they send the next request (closed loop). Pass --users instead."
             )
-        if engine.quorum_is_of == "client":
-            raise UsageError(
-                f"Quorumeter cannot vary k for the users of {custom.name}, because with "
-                f"{engine.display_name} each client chooses k for its own writes. Describe the "
-                "workload as a subclass of KvUser, or change k in your application between runs "
-                "of Locust."
-            )
+        custom.check_quorum_applies(engine)
 
     def _check_thresholds(self) -> None:
         for threshold in parse_thresholds(self.thresholds, "--threshold"):

@@ -30,10 +30,15 @@ def refuse_passwords(arguments: Sequence[str]) -> None:
 
 
 def _password_error(name: str) -> UsageError:
+    advice = (
+        "let the workload read it from an environment variable"
+        if name == "--host"
+        else f"set {PASSWORD_VARIABLE} or pass --password-file. For the built-in store, set "
+        "CLUSTER_TOKEN"
+    )
     return UsageError(
         f"{name} contains a password, which would be written to logs and reports. Remove it, and "
-        f"set {PASSWORD_VARIABLE} or pass --password-file. For the built-in store, set "
-        "CLUSTER_TOKEN."
+        f"{advice}."
     )
 
 

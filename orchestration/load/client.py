@@ -292,6 +292,11 @@ class Client(ABC):
     def batches(self, values: Mapping[str, str]) -> Iterable[Any]:
         """The operations that write all values, by key."""
 
+    @property
+    def splits_requests(self) -> bool:
+        """Whether `requests_in` returns parts of an exchange, which begin at their own times."""
+        return False
+
     def requests_in(self, ended: list[Exchange]) -> list[Exchange]:
         """What to record for these ended exchanges; a client may split them into other requests."""
         return ended

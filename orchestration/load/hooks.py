@@ -443,6 +443,14 @@ def _on_test_stop(environment: Environment, **_: object) -> None:
 NAME = "key-value store"
 
 
+def _columns(environment: Environment, operation: str) -> tuple[str, str]:
+    """The type and the name of an operation in Locust's statistics."""
+    for user_class in environment.user_classes:
+        if request_type := getattr(user_class, "_request_type", ""):
+            return request_type, operation
+    return operation, NAME
+
+
 def _has_listeners(environment: Environment) -> bool:
     """Whether a user's program listens to the `request` event; Locust's own runner always does."""
     handlers = environment.events.request._handlers  # noqa: SLF001 - there is no public list
@@ -452,9 +460,10 @@ def _has_listeners(environment: Environment) -> bool:
 def _fire_request_events(environment: Environment, exchanges: Iterable[Exchange]) -> None:
     """Fires an event for each request; its `context` is for listeners of earlier versions."""
     for exchange in exchanges:
+        request_type, name = _columns(environment, exchange.request.operation)
         environment.events.request.fire(
-            request_type=exchange.request.operation,
-            name=NAME,
+            request_type=request_type,
+            name=name,
             response_time=(exchange.end_ns - exchange.intended_ns) / NS_PER_MS,
             response_length=0,
             exception=exchange.outcome if exchange.error else None,
@@ -466,19 +475,22 @@ def update_locust_stats(environment: Environment, ended: Mapping[str, Ended]) ->
     """Adds one second's requests to Locust's statistics."""
     stats = environment.stats
     for operation, part in ended.items():
+        request_type, name = _columns(environment, operation)
         if part.response.total:
-            _add(stats, operation, part.response)
+            _add(stats, request_type, name, part.response)
         for (code, is_definite), failed in part.errors.items():
             error = DriverError(code, definite=is_definite)
-            _add(stats, operation, failed, failures=failed.total - 1)
-            stats.log_error(operation, NAME, error)  # counts one of these failures
-            key = StatsError.create_key(operation, NAME, error)
+            _add(stats, request_type, name, failed, failures=failed.total - 1)
+            stats.log_error(request_type, name, error)  # counts one of these failures
+            key = StatsError.create_key(request_type, name, error)
             stats.errors[key].occurrences += failed.total - 1
 
 
-def _add(stats: RequestStats, operation: str, ended: LatencyCounts, failures: int = 0) -> None:
+def _add(
+    stats: RequestStats, request_type: str, name: str, ended: LatencyCounts, failures: int = 0
+) -> None:
     """Adds many requests at once, as Locust's master does for its workers."""
-    entry = StatsEntry(stats, NAME, operation)
+    entry = StatsEntry(stats, name, request_type)
     second = int(time.time())
     latencies = [(value_ns / NS_PER_MS, count) for value_ns, count in ended.items()]
     for response_ms, count in latencies:
@@ -488,5 +500,5 @@ def _add(stats: RequestStats, operation: str, ended: LatencyCounts, failures: in
     entry.num_requests = entry.num_reqs_per_sec[second] = ended.total
     entry.num_failures = entry.num_fail_per_sec[second] = failures
     entry.last_request_timestamp = time.time()
-    stats.entries[(NAME, operation)].extend(entry)
+    stats.entries[(name, request_type)].extend(entry)
     stats.total.extend(entry)

@@ -170,7 +170,9 @@ class _Measurement:
         self._run, self._client = run, run.client
         self._start_ns = start_ns
         self._done = Event()
-        self._recorder = Recorder(plan, start_ns, on_requests)
+        self._recorder = Recorder(
+            plan, start_ns, on_requests, has_late_requests=run.client.splits_requests
+        )
         self._open: OpenLoop | None = None
         self._closed = ClosedLoop(
             run.client,

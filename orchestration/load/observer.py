@@ -57,7 +57,8 @@ class Observer:
     Args:
         users: the greenlets of this process's users; Locust keeps the collection up to date.
         on_second: called each second, and a last time when the observer is closed.
-        on_done: called when the run is over, or when no user is left.
+        on_done: called when the run is over, or when too few users are left.
+        users_needed: how many users must run until the window ends.
     """
 
     def __init__(
@@ -67,8 +68,10 @@ class Observer:
         users: Collection[Greenlet],
         on_second: OnSecond,
         on_done: Callable[[], None],
+        users_needed: int = 1,
     ) -> None:
-        self.share = share
+        self.share, self.users_needed = share, users_needed
+        self.users_missing = 0
         self._users, self._on_second, self._on_done = users, on_second, on_done
         # Scanning Locust's modules for garbage would delay requests by tens of milliseconds.
         gc.freeze()
@@ -116,7 +119,10 @@ class Observer:
 
     def _watch(self) -> None:
         second_ns = self._start_ns + NS_PER_S
-        while self._users and not self._is_over():
+        while not self._is_over():
+            if len(self._users) < self.users_needed and now_ns() < self._end_ns:
+                self.users_missing = self.users_needed - len(self._users)
+                break
             due_ns = now_ns() + PROBE_NS
             gevent.sleep(PROBE_NS / NS_PER_S)
             if self._window_start_ns <= due_ns < self._end_ns:
@@ -124,7 +130,7 @@ class Observer:
             if now_ns() >= second_ns:
                 second_ns += NS_PER_S
                 self._end_second()
-        self.is_complete = self._is_over()
+        self.is_complete = not self.users_missing
         gevent.spawn(self._on_done)
 
     def _is_over(self) -> bool:

@@ -86,7 +86,9 @@ class ObserverHooks:
         if share is not None and self._is_running and self._observer is None:
             plan = plan_from(environment.parsed_options.quorumeter_settings)
             users = environment.runner.user_greenlets
-            self._observer = Observer(plan, share, users, self._on_second, self._on_done)
+            # Without an end, this is the live page, on which the number of users changes.
+            needed = max(environment.runner.target_user_count, 1) if plan.has_end else 1
+            self._observer = Observer(plan, share, users, self._on_second, self._on_done, needed)
 
     def _on_request(
         self,
@@ -133,8 +135,10 @@ class ObserverHooks:
         if not self._has_succeeded and self._last_failure:
             self._abort(f"No request succeeded. The last failure was: {self._last_failure}")
         elif not self._observer.is_complete:
+            missing, needed = self._observer.users_missing, self._observer.users_needed
+            stopped = "All" if missing == needed else f"{missing} of {needed}"
             self._abort(
-                f"All users of {self._path.name} stopped before the end of the measurement. "
+                f"{stopped} users of {self._path.name} stopped before the end of the measurement. "
                 "Users must repeat their tasks, and not raise StopUser."
             )
         else:

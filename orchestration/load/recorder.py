@@ -7,7 +7,7 @@ HdrHistogram.
 from __future__ import annotations
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
 from orchestration.load.client import NS_PER_MS, NS_PER_S
@@ -87,19 +87,26 @@ class Recorder:
         plan: the load.
         start_ns: when the warm-up begins.
         on_requests: called with all ended requests.
+        has_late_requests: whether requests also begin after the window, and must be left out.
     """
 
     def __init__(
-        self, plan: LoadPlan, start_ns: int, on_requests: OnRequests | None = None
+        self,
+        plan: LoadPlan,
+        start_ns: int,
+        on_requests: OnRequests | None = None,
+        *,
+        has_late_requests: bool = False,
     ) -> None:
         self._on_requests = on_requests
         self._start_ns = start_ns
         self._window_start_ns = start_ns + plan.warmup_ns
         self._plan = plan
-        self._measured: dict[str, _Measured] = {}
+        self._measured = defaultdict[str, _Measured](_Measured)
         self._window_end_ns = math.inf
         if plan.end_ns is not None and not plan.total_requests:
             self._window_end_ns = start_ns + plan.end_ns
+        self._late_ns = self._window_end_ns if has_late_requests else math.inf
         self._dropped = self._completed = self._written = self.recorded = 0
         self._open_at_start = self._open_at_end = self._ok_in_window = 0
         self._last_end_ns = start_ns
@@ -131,6 +138,8 @@ class Recorder:
             else:
                 kind = error, getattr(exchange.outcome, "definite", False)
                 second.errors.setdefault(kind, LatencyCounts()).add(response_ns)
+            if intended_ns >= self._late_ns:
+                continue
             # The achieved rate counts all that ended in the window, even if they were due before.
             if window_start_ns <= end_ns < window_end_ns:
                 self._ok_in_window += error is None
@@ -140,9 +149,7 @@ class Recorder:
                 continue
             self._completed += 1
             self._last_end_ns = max(self._last_end_ns, end_ns)
-            measured = self._measured.get(operation)
-            if measured is None:
-                measured = self._measured[operation] = _Measured()
+            measured = self._measured[operation]
             if error is not None:
                 measured.errors[error] = measured.errors.get(error, 0) + 1
                 continue
@@ -198,7 +205,11 @@ class Recorder:
             unfinished: requests that are still in flight.
             stopped_ns: when the run was stopped; None if it has ended as planned.
         """
-        still_open = [exchange.intended_ns >= self._window_start_ns for exchange in unfinished]
+        still_open = [
+            exchange.intended_ns >= self._window_start_ns
+            for exchange in unfinished
+            if exchange.intended_ns < self._late_ns
+        ]
         counts = {
             name: part.ok + sum(part.errors.values()) for name, part in self._measured.items()
         }

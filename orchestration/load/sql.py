@@ -53,6 +53,7 @@ class SqlUser(User):
 
     abstract = True
     _open_client = SqlClient
+    _request_type = "SQL"
     _client: SqlClient
 
     def transaction(self, name: str) -> Transaction:

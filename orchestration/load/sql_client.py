@@ -303,6 +303,10 @@ class SqlClient(Client):
         self.ask(work)
         return self.requests_in([])
 
+    @property
+    def splits_requests(self) -> bool:
+        return True
+
     def requests_in(self, ended: list[Exchange]) -> list[Exchange]:  # noqa: ARG002 - an override
         """The transactions that have ended since the last call, even if their tasks have not."""
         transactions, self._ended = self._ended, []
@@ -311,7 +315,16 @@ class SqlClient(Client):
         return [transaction for transaction, _ in transactions]
 
     def unfinished(self) -> list[Exchange]:
-        return [worker.task for worker in self._workers.values() if worker.task is not None]
+        """The open transactions of tasks, and the tasks that have not begun their first."""
+        exchanges = []
+        for greenlet, worker in self._workers.items():
+            if worker.task is None:
+                continue
+            if (transaction := self._open.get(greenlet)) is not None:
+                exchanges.append(transaction._exchange)  # noqa: SLF001 - hidden from locustfiles
+            elif worker.is_first_transaction:
+                exchanges.append(worker.task)
+        return exchanges
 
     def close(self) -> None:
         self._is_closed = True

@@ -134,11 +134,15 @@ def ask_consent(
     with inspect_cluster(spec, context) as cluster:
         warning = cluster.warning() if isinstance(cluster, WarnsOwner) else ""
     if own_workload:
-        warning = (
-            f"The workload {own_workload} changes your own tables and other data, and Quorumeter "
-            f"cannot undo those changes. {warning}"
-        ).rstrip()
+        warning = f"{workload_warning(own_workload)} {warning}".rstrip()
     confirm(warning, is_confirmed=request.is_confirmed)
+
+
+def workload_warning(name: str) -> str:
+    return (
+        f"The workload {name} changes your own tables and other data, and Quorumeter cannot undo "
+        "those changes."
+    )
 
 
 def confirm(warning: str, *, is_confirmed: bool) -> None:

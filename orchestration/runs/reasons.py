@@ -38,6 +38,7 @@ class Code(StrEnum):
     LOOP_LAG = "loop_lag"
     DROPPED = "dropped"
     UNFINISHED = "unfinished"
+    UNANSWERED = "unanswered"
     BACKLOG = "backlog"
     CPU_CONTENTION = "cpu_contention"
     CPU_THROTTLED = "cpu_throttled"
@@ -128,6 +129,10 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
         _LOWER_RATE,
     ),
     Code.UNFINISHED: _Wording("only {completed} of {offered:request} finished", _LOWER_RATE),
+    Code.UNANSWERED: _Wording(
+        "{unfinished:request} never finished, so the others understate the latency",
+        "Find out why the application does not respond, or lower --users.",
+    ),
     Code.BACKLOG: _Wording(
         "the backlog grew by {growth:request} during the trial and ended at {open}", _LOWER_RATE
     ),

@@ -272,9 +272,12 @@ def _find_errors(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
 
 
 def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
-    if evidence.has_think_time:
-        return None  # such users have no schedule, and may send their requests in waves
     offered, completed = evidence.offered, evidence.completed
+    if evidence.has_think_time:
+        # A user that hangs sends nothing more, so one request can stand for much of the load.
+        if completed < offered:
+            return "invalid", Reason(Code.UNANSWERED, {"unfinished": offered - completed})
+        return None  # such users have no schedule, and may send their requests in waves
     if evidence.dropped:
         return "saturated", Reason(Code.DROPPED, {"dropped": evidence.dropped, "offered": offered})
     if completed < ACCOUNTED_SHARE * offered:

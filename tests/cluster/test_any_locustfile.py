@@ -203,6 +203,22 @@ def test_trial_without_its_load_fails_with_the_cause(write, run, method, message
     assert "shop.py" in failure.value.reason
 
 
+def test_trial_fails_if_some_users_stop(write, run):
+    path = write("""
+        numbers = iter(range(3))
+        class Leaver(HttpUser):
+            def on_start(self):
+                self.number = next(numbers)
+            @task
+            def look(self):
+                if self.number:
+                    raise StopUser
+                self.client.get("/")
+    """)
+    with pytest.raises(LoadgenError, match=r"2 of 3 users of shop\.py stopped"):
+        run(path, users=3)
+
+
 def test_file_that_quits_ends_the_trial_early(write, run):
     path = write("""
         class Quitter(HttpUser):

@@ -38,6 +38,7 @@ from orchestration.runner.benchmark import (
     resolve,
     run_benchmark,
 )
+from orchestration.runner.clusters import confirm, workload_warning
 from orchestration.runner.custom import check_generator, check_unchanged
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.outcome import worst
@@ -223,14 +224,14 @@ def _print_plan(scenario: Scenario, pilot: Pilot | None) -> None:
 # Resumes a run that was stopped.
 
 
-def resume(run_dir: Path, output: OutputOptions) -> int:
+def resume(run_dir: Path, output: OutputOptions, *, is_confirmed: bool = False) -> int:
     """Measure the missing trials of a run; the exit code is that of `sweep`."""
-    benchmark = _announced(open_run(run_dir))
+    benchmark = _announced(open_run(run_dir, is_confirmed=is_confirmed))
     with SignalGuard(watch_parent=True) as guard:
         return run_benchmark(benchmark, in_plan_order, guard, output)
 
 
-def open_run(path: Path) -> Benchmark:
+def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
     """Return a benchmark for the missing trials of the run in a folder.
 
     Removes the last line of ``trials.jsonl`` if it was cut off, or if its trial was distorted by
@@ -252,6 +253,8 @@ def open_run(path: Path) -> Benchmark:
         check_generator(scenario)
     run = ActiveRun.reopen(path)
     cores = check_machine(scenario, forks=request.worker_options is None)
+    if scenario.custom is not None and scenario.cluster.attached is not None:
+        confirm(workload_warning(scenario.custom.name), is_confirmed=is_confirmed)
     rows = stored.rows[:-1] if _is_last_distorted(stored) else stored.rows
     _keep_lines(run.folder.rows, len(rows))
     _keep_lines(run.folder.set_aside, len(stored.set_aside))

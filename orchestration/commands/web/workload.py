@@ -22,12 +22,15 @@ def read_workload(options: CustomRequest, request: ClusterRequest) -> CustomWork
         return None
     if options.init_file is not None and request.attach_url is not None:
         raise UsageError("--init cannot be used with --attach. Run the file yourself.")
-    return read_locustfile(options.locustfile, options, request)
+    custom = read_locustfile(options.locustfile, options, request)
+    custom.check_quorum_applies(request.selected_engine)
+    return custom
 
 
 def prepare(custom: CustomWorkload, init_file: Path | None, target: Target) -> None:
     """Check that the workload fits the cluster, and create its tables."""
     engine = find(target.spec.engine)
+    custom.check_quorum_applies(engine)  # a background cluster can have another engine
     if custom.kind == "sql" and not engine.has_sql:
         raise UsageError(
             f"The SqlUser in {custom.name} requires a SQL database, which {engine.display_name} "

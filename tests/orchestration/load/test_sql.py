@@ -3,6 +3,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -370,3 +371,22 @@ def test_an_unusable_host_is_refused(host, message):
         session_opener("kv", host, None)
 
     assert SECRET not in str(refusal.value)
+
+
+@POSTGRES
+def test_transactions_count_only_if_they_begin_in_the_window(database):
+    path = database.locustfile("""
+        class Shop(SqlUser):
+            @task
+            def order(self):
+                with self.transaction("early") as db:
+                    db.execute("SELECT 1")
+                gevent.sleep(0.6)
+                with self.transaction("late") as db:
+                    db.execute("SELECT 1")
+    """)
+    result = database.measure(path, "--rate=20", "--duration=0.5")
+    assert set(result.operations) == {"early"}
+    assert result.open_at_end <= result.offered == result.operations["early"].ok
+    assert "key-value store" not in database.log
+    assert re.search(r"SQL +early ", database.log)

@@ -6,13 +6,23 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from orchestration.cli.sweep import sweep as sweep_cli
+from orchestration.commands.sweep import command as sweep_command
 from orchestration.commands.sweep.command import open_run
 from orchestration.commands.sweep.schedule import in_plan_order
-from orchestration.config.custom_workload import URL_VARIABLE, CustomWorkload, parse_arguments
+from orchestration.commands.web import workload as web_workload
+from orchestration.config.custom_workload import (
+    URL_VARIABLE,
+    CustomWorkload,
+    parse_arguments,
+    parse_host,
+)
 from orchestration.config.request import SweepRequest, to_scenario
 from orchestration.config.scenario import Scenario
 from orchestration.config.scenario_file import read_scenario
+from orchestration.config.target import refuse_passwords
 from orchestration.engines.replica_check import compare_positions
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import UsageError
@@ -130,6 +140,50 @@ def test_run_is_resumed_only_with_unchanged_files(resolve, tmp_path, name):
     assert open_run(run.folder.path).scenario == scenario
 
 
+def test_resuming_on_an_existing_cluster_requires_confirmation(resolve, tmp_path, capsys):
+    existing = SweepRequest.from_options({"attach_url": DATABASE}).cluster.to_spec()
+    scenario = replace(resolve("sql.py", engine="postgres"), cluster=existing, quorums=(0,))
+    run = new_run(tmp_path / "out", scenario)
+    run.record(status="interrupted")
+    with pytest.raises(UsageError, match="Pass --yes"):
+        open_run(run.folder.path)
+    assert "sql.py changes your own tables" in capsys.readouterr().err
+    assert open_run(run.folder.path, is_confirmed=True).scenario.custom == scenario.custom
+
+
+def test_yes_is_allowed_beside_resume(monkeypatch):
+    calls = []
+    monkeypatch.setattr(sweep_command, "resume", lambda *_, **options: calls.append(options) or 0)
+    CliRunner().invoke(sweep_cli, ["--resume", "folder", "--yes"], catch_exceptions=False)
+    assert calls == [{"is_confirmed": True}]
+
+
+@pytest.mark.usefixtures("resolve")
+@pytest.mark.parametrize("engine", ["valkey", "mongodb"])
+def test_live_page_refuses_plain_users_if_clients_choose_k(engine):
+    request = SweepRequest.from_options({"locustfile": Path("locust.py"), "engine": engine})
+    with pytest.raises(UsageError, match="each client chooses k"):
+        web_workload.read_workload(request.custom, request.cluster)
+
+
+@pytest.mark.parametrize("query", ["token", "a=1&API_KEY", "access%5Ftoken", "sig", "key"])
+def test_host_with_a_secret_parameter_is_refused_and_not_repeated(query):
+    with pytest.raises(UsageError, match="environment variable") as raised:
+        parse_host(f"{APPLICATION}/?{query}=hunter2", "--host")
+    assert "hunter2" not in str(raised.value)
+
+
+def test_host_may_have_other_parameters():
+    host = f"{APPLICATION}/token?keyword=token&author=me&design=1"
+    assert parse_host(host, "--host") == host
+
+
+def test_host_with_a_password_gets_advice_for_the_workload():
+    with pytest.raises(UsageError, match="let the workload read") as raised:
+        refuse_passwords(["sweep", "--host", "http://me:hunter2@127.0.0.1:1"])
+    assert "QUORUMETER_PASSWORD" not in str(raised.value)
+
+
 def test_paths_of_a_scenario_file_are_relative_to_it(tmp_path):
     path = tmp_path / "shop.toml"
     path.write_text('[load]\nlocustfile = "a.py"\ninit = "a.sql"\nlocust_options = "--tags a"')
@@ -234,6 +288,13 @@ def test_row_has_each_request_and_one_operation_that_merges_them(resolve, tmp_pa
     }
     assert (row["operation"], row["samples"], row["errors"]) == ("all", 2_000, {"http_500": 1})
     assert (row["stamp"], row["parity"]["status"]) == ("ok", "match")
+
+
+def test_trial_in_which_a_user_hangs_is_invalid(resolve, tmp_path):
+    result = replace(good_result(), offered=1_001, unfinished=1)
+    _, (row, *_) = measure(resolve, tmp_path, result)
+    assert (row["stamp"], row["reason_code"]) == ("invalid", "unanswered")
+    assert row["reason"].startswith("1 request never finished")
 
 
 def test_sweep_stops_if_every_request_of_the_burn_in_fails(resolve, tmp_path):
