@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from orchestration.config.scenario import PlannedTrial, Scenario
+    from orchestration.engines.protocol import Cluster
     from orchestration.engines.spec import ClusterSpec
     from orchestration.runner.measurement import TrialSchedule
     from orchestration.runner.output import OutputOptions
@@ -217,12 +218,12 @@ def delay_seed_of(benchmark: Benchmark) -> int:
 
 def make_clusters(benchmark: Benchmark, guard: SignalGuard, secret: str) -> ClusterGroup:
     """Return the clusters of a benchmark, not started yet."""
-    return ClusterGroup(
-        {
-            spec: partial(open_cluster, spec, context_of(benchmark, spec, guard, secret))
-            for spec in benchmark.scenario.clusters()
-        }
-    )
+
+    # The context is made last, because it creates the data folder, which a run first removes.
+    def open_one(spec: ClusterSpec) -> AbstractContextManager[Cluster]:
+        return open_cluster(spec, context_of(benchmark, spec, guard, secret))
+
+    return ClusterGroup({spec: partial(open_one, spec) for spec in benchmark.scenario.clusters()})
 
 
 def context_of(

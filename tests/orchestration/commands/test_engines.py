@@ -154,6 +154,7 @@ def test_run_on_servers_with_a_password_is_resumed(tmp_path, require_server):
     require_server("postgres")
     _, _, rows = swept(tmp_path, engine="postgres", quorums="0,1", followers=1)
     (folder,) = (tmp_path / "writes").iterdir()
+    assert not (folder / "data").exists()
     first, _ = (folder / "trials.jsonl").read_text().splitlines()
     (folder / "trials.jsonl").write_text(f"{first}\n")
     resume(folder, OutputOptions(is_quiet=True, prints_report=False))
