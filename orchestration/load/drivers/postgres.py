@@ -193,9 +193,7 @@ class PostgresDriver(PollableDriver[Login]):
         return _outcome(connection, operation, connection.statements.receive)
 
 
-def _outcome(
-    connection: Login, operation: Any, receive: Callable[[], PGresult | None]
-) -> Any:
+def _outcome(connection: Login, operation: Any, receive: Callable[[], PGresult | None]) -> Any:
     try:
         result = receive()
     except psycopg.Error as error:
