@@ -139,7 +139,7 @@ class Cluster:
         room, ports = stage.room(name), ports or free_ports(followers + 1)
         local = described(followers=followers, delay_seed=1, initial_quorum=write_quorum)
         self.nodes: list[Node] = []
-        for port, variables in zip(ports, node_environments(local, ports, ""), strict=True):
+        for port, variables in zip(ports, node_environments(*local, ports, ""), strict=True):
             folder = room / variables["NODE_ID"]
             folder.mkdir()
             data = {"DATA_DIR": str(folder / "data")} if is_durable else {}

@@ -9,7 +9,6 @@ import subprocess
 import sys
 
 import pytest
-from uv import find_uv_bin
 
 from tests.cluster.tool import ROOT, Tool
 
@@ -22,6 +21,8 @@ COMPLETE = {0, 2}
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     """The folder that the package is installed in. uv builds it without a download."""
+    from uv import find_uv_bin  # noqa: PLC0415 - the default suite collects this file without uv
+
     folder = tmp_path_factory.mktemp("site")
     offline = ("--offline", "--no-deps", "--no-cache", "--no-config", "--python", sys.executable)
     command = [find_uv_bin(), "pip", "install", *offline, "--target", folder, ROOT / "tests/plugin"]
