@@ -60,12 +60,14 @@ class ServerInfo(NamedTuple):
 
     Attributes:
         database: its real name, if the name in the address can be a pooler's alias.
+        caveat: a sentence for the user to read before confirming the drill.
     """
 
     engine: str
     version: str
     durability: str
     database: str = ""
+    caveat: str = ""
 
 
 class Session(Protocol):
@@ -75,6 +77,12 @@ class Session(Protocol):
     """Names the server of the last write, or else of the login. A failover must change it."""
 
     def describe(self) -> ServerInfo: ...
+
+    def why_unsafe(self, planned_bytes: int, /) -> str:
+        """Why a table of this size would do harm here, and what to do; "" if it would not.
+
+        It changes nothing, and shares its rules with `AttachedCluster.examine`.
+        """
 
     def create(self) -> None:
         """Create the table, unless it exists."""

@@ -74,7 +74,8 @@ def drill(
     server = _describe(plan, probe, for_writes=True)
     reader = _open_reader(plan, probe, server) if plan.reader_url else None
     plan = msgspec.structs.replace(plan, engine=server.engine)
-    confirm(_warning(plan, probe), is_confirmed=is_confirmed)
+    _refuse_harm(plan, probe)
+    confirm(f"{server.caveat} {_warning(plan, probe)}".lstrip(), is_confirmed=is_confirmed)
     console = Console(quiet=True) if output.is_quiet else make_console(stderr=True)
     console.print(f"Connected to {server.version} ({server.durability}).", soft_wrap=True)
     _test_removal(probe)
@@ -205,6 +206,20 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
         if plan.trigger
         else "It changes no setting and causes no failover."
     )
+
+
+def _refuse_harm(plan: DrillPlan, probe: Probe) -> None:
+    def why_unsafe() -> str:
+        with closing(probe.connect(for_writes=True)) as session:
+            writes = plan.rate_per_s * plan.duration_s
+            return session.why_unsafe(round(writes * probe.bytes_per_write))
+
+    try:
+        reason = table.within(cleanup.OPEN_LIMIT_S, why_unsafe)
+    except ProbeError as problem:
+        raise _unwritable(probe, problem) from problem
+    if reason:
+        raise ClusterError(f"Cannot measure {probe.url}: {reason}.")
 
 
 def _test_removal(probe: Probe) -> None:

@@ -165,6 +165,11 @@ class AttachedCluster(BaseCluster):
     def follower_urls(self) -> Mapping[str, str]:
         return {url: url for url in self.location.follower_urls}
 
+    def refuse_for(self, reason: str) -> None:
+        """Raise `ClusterError`, unless the reason is empty."""
+        if reason:
+            raise ClusterError(f"Cannot measure {self.leader_url}: {reason}.")
+
     def counted(self) -> list[str]:
         """The names of the replicas that count toward k. They do not change after `start`.
 

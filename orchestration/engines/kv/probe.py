@@ -96,6 +96,9 @@ class KvSession:
         durability = f"k={self.status.write_quorum}, acknowledged {level}"
         return ServerInfo(KV.name, KV.display_name, durability)
 
+    def why_unsafe(self, _planned_bytes: int, /) -> str:
+        return ""
+
     def create(self) -> None:
         """A prefix does not have to be created."""
 

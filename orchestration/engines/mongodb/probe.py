@@ -114,6 +114,9 @@ class MongoSession:
                 notes.append("only the URL's host is used, without discovery of other members")
         return ServerInfo(MONGODB.name, f"MongoDB {version}", "; ".join(notes))
 
+    def why_unsafe(self, _planned_bytes: int, /) -> str:
+        return ""
+
     def create(self) -> None:
         # MongoDB applies a command even if its write concern can never be met. An update that
         # matches nothing reveals that before there is a collection to leave behind.

@@ -9,13 +9,12 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.mysql import MARIADB, MYSQL
+from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
 from orchestration.engines.mysql.runbook import dialect_of
 from orchestration.engines.status import Quorum
 from orchestration.errors import ClusterError
-from orchestration.load.contract.mysql.url import TlsMode
 from orchestration.text import series
 
 if TYPE_CHECKING:
@@ -35,17 +34,9 @@ STATEMENTS = (
 )
 # ER_DBACCESS_DENIED_ERROR, ER_TABLEACCESS_DENIED_ERROR, ER_SPECIFIC_ACCESS_DENIED_ERROR
 DENIED = frozenset({1044, 1142, 1227})
-FILTERED = (
-    "Cannot measure {url}: binlog-do-db or binlog-ignore-db keeps the test database out of "
-    "the binary log. Its commits would wait for no replica, and creating its table could "
-    "stop replication. Use a staging system without that filter."
-)
+FILTERED = f"{safety.FILTERED}. Use a staging system without that filter"
 # Each of these variables is set on a member of a cluster that replicates in another way.
 OTHER_TOPOLOGIES = {"wsrep_on": "Galera", "group_replication_group_name": "Group Replication"}
-VERIFIED = {
-    TlsMode.VERIFY_CA: "verify who signed the server's certificate, but not its host name",
-    TlsMode.VERIFY_IDENTITY: "verify the server's certificate and host name",
-}
 
 
 class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
@@ -109,10 +100,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             sentences.append(f"That server is the {noun} among the {len(address.servers)} listed.")
         if address.option_file:
             sentences.append(f"The option file {address.option_file} was read.")
-        if connector.is_encrypted:
-            verified = VERIFIED.get(connector.server.mode, "do not verify the server's certificate")
-            return [*sentences, f"Connections use TLS, and {verified}."]
-        return [*sentences, "Connections are not encrypted."]
+        return [*sentences, safety.describe_encryption(connector)]
 
     def has_place(self) -> bool:
         return bool(self._ask(self.leader_url, "SHOW DATABASES LIKE 'quorumeter'"))
@@ -122,7 +110,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
         self._ask(self.leader_url, "CREATE DATABASE quorumeter")
         if before is not None and self._last_logged() == before:
             self._ask(self.leader_url, "DROP DATABASE quorumeter")  # not logged either
-            raise ClusterError(FILTERED.format(url=self.leader_url))
+            self.refuse_for(FILTERED)
         self._ask(self.leader_url, CREATE)
 
     def remove_place(self) -> None:
@@ -146,8 +134,10 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     def _refuse_filter(self) -> None:
         log = self._show(self.leader_url, "BINARY LOG STATUS", "MASTER STATUS")
-        if log.get("Binlog_Do_DB") or "quorumeter" in log.get("Binlog_Ignore_DB", "").split(","):
-            raise ClusterError(FILTERED.format(url=self.leader_url))
+        filters = log.get("Binlog_Do_DB", ""), log.get("Binlog_Ignore_DB", "")
+        # CREATE TABLE is filtered by the session's default database, and this session has none.
+        if not all(safety.is_logged(database, *filters) for database in ("", "quorumeter")):
+            self.refuse_for(FILTERED)
 
     def caveats(self) -> list[str]:
         followers = self.quorum().followers

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from orchestration.engines.address import join_host
 from orchestration.engines.engine import Engine
-from orchestration.engines.mysql import MARIADB, MYSQL
+from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import resolve
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
@@ -49,6 +49,7 @@ class MysqlSession:
         self, connector: Connector, database: str, table: str, *, for_writes: bool
     ) -> None:
         self._table, self._is_writer = table, for_writes
+        self._connector, self._database = connector, database
         timeouts = {"connect_timeout": CONNECT_TIMEOUT_S, "read_timeout": CONNECT_TIMEOUT_S}
         try:
             self._client = connector.connect(database=database, **timeouts)
@@ -77,7 +78,18 @@ class MysqlSession:
             semi_sync = [("semi-synchronous replication", "OFF")]
         settings = semi_sync + self._select(f"{show} {_FLUSH_SETTINGS}")
         durability = ", ".join(f"{setting} = {value}" for setting, value in settings)
-        return ServerInfo(engine.name, f"{name} {version.partition('-')[0]}", durability)
+        product = f"{name} {version.partition('-')[0]}"
+        encryption = safety.describe_encryption(self._connector)
+        return ServerInfo(engine.name, product, durability, caveat=encryption)
+
+    def why_unsafe(self, _planned_bytes: int, /) -> str:
+        # The server would let an administrator write, and so diverge from its primary.
+        if self._select("SELECT @@read_only")[0][0] not in {0, "OFF"}:
+            return "the server is read-only. Use the address of the primary"
+        log = self._show_if_permitted("BINARY LOG STATUS", "MASTER STATUS")
+        if log and not safety.is_logged(self._database, *log[2:4]):
+            return f"{safety.FILTERED}. Name a database that is replicated"
+        return ""
 
     def create(self) -> None:
         columns = "n BIGINT PRIMARY KEY, rewrites INT NOT NULL DEFAULT 0"
@@ -102,6 +114,12 @@ class MysqlSession:
     def close(self) -> None:
         with suppress(Exception):  # PyMySQL raises an error if it is already closed
             self._client.close()
+
+    def _show_if_permitted(self, *spellings: str) -> tuple[Any, ...]:
+        for spelling in spellings:
+            with suppress(ProbeError):
+                return next(iter(self._select(f"SHOW {spelling}")), ())
+        return ()
 
     def _select(self, query: str) -> Rows:
         return self._transaction(query) if self._is_writer else self._execute(query)

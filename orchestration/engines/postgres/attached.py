@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.connections import close_all
 from orchestration.engines.polling import wait_until
-from orchestration.engines.postgres import runbook
+from orchestration.engines.postgres import runbook, safety
 from orchestration.engines.postgres.address import host_and_port, server_urls
 from orchestration.engines.postgres.queries import (
     SETTING,
@@ -46,24 +46,6 @@ NOT_WRITABLE = {
     ),
     "NOT pg_has_role('pg_read_all_settings', 'USAGE')": (
         "the role {user} is not allowed to read the settings. Run GRANT pg_monitor TO {user}"
-    ),
-}
-# Conditions under which a new table, or another k, would harm something else that uses the server.
-ELSEWHERE = "Use another database on this server, such as a new one (CREATE DATABASE quorumeter)"
-HARMFUL = {
-    "EXISTS (SELECT FROM pg_publication WHERE puballtables)": (
-        "the database {database} has a publication FOR ALL TABLES, whose subscribers would stop at "
-        f"the first row of the test table. {ELSEWHERE}"
-    ),
-    "EXISTS (SELECT FROM pg_replication_slots "
-    "WHERE database = current_database() AND plugin <> 'pgoutput')": (
-        "the database {database} has a logical replication slot, whose consumer would receive "
-        f"every row of the test table. {ELSEWHERE}"
-    ),
-    "EXISTS (SELECT FROM pg_stat_replication WHERE state = 'backup') OR EXISTS (SELECT FROM "
-    "pg_stat_activity WHERE application_name = 'pg_dump' AND datname = current_database())": (
-        "a backup is running, and could capture the test table or a temporary setting. Try "
-        "again when it has finished"
     ),
 }
 # SQL conditions under which a run does not change k, each with the reason. Patroni, for example,
@@ -212,7 +194,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         self.create_table(self.follower_urls)
 
     def examine(self) -> None:
-        self.refuse(HARMFUL)
+        self.refuse_for(safety.why_unsafe(lambda sql: self._ask(self.leader_url, sql)[0], TABLE))
 
     def start(self) -> None:
         super().start()
@@ -297,8 +279,7 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def refuse(self, conditions: Mapping[str, str]) -> None:
         """Raise `ClusterError` for the first condition that is true."""
-        if problem := self._first_true(conditions):
-            raise ClusterError(f"Cannot measure {self.leader_url}: {problem}.")
+        self.refuse_for(self._first_true(conditions))
 
     def why_fixed(self) -> str:
         if reason := self._first_true(WHY_FIXED):

@@ -14,7 +14,7 @@ from psycopg.pq import ExecStatus
 
 from orchestration.engines.address import join_host
 from orchestration.engines.engine import Engine
-from orchestration.engines.postgres import POSTGRES
+from orchestration.engines.postgres import POSTGRES, safety
 from orchestration.engines.postgres.address import server_urls, with_environment
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
@@ -111,7 +111,18 @@ class PostgresSession:
         durability = f"synchronous_commit = {level}, synchronous_standby_names = '{standbys}'"
         return ServerInfo(POSTGRES.name, f"PostgreSQL {version.split()[0]}", durability, database)
 
+    def why_unsafe(self, _planned_bytes: int, /) -> str:
+        self._check_privilege()
+        return safety.why_unsafe(self._query, self._table)
+
     def create(self) -> None:
+        self._check_privilege()
+        # After a cutover, this can be another server, with publications of its own.
+        if reason := safety.why_consumed(self._query, self._table):
+            raise ProbeError(Symptom.ERROR, reason, is_definite=True)
+        self._query(f"CREATE TABLE IF NOT EXISTS {self._table} (n bigint PRIMARY KEY)")
+
+    def _check_privilege(self) -> None:
         may_create, grant = self._query(_MAY_CREATE)
         if may_create != "t":
             detail = (
@@ -119,7 +130,6 @@ class PostgresSession:
                 "schema in which it can"
             )
             raise ProbeError(Symptom.ERROR, detail, is_definite=True)
-        self._query(f"CREATE TABLE IF NOT EXISTS {self._table} (n bigint PRIMARY KEY)")
 
     def write(self, number: int) -> None:
         canceled_waits = self._canceled_waits

@@ -165,8 +165,10 @@ class PostgresServers(BaseCluster):
                 connection = self._connections[url] = _connect(url, self.secret)
                 if self.opening:
                     connection.execute(self.opening)
-            cursor = connection.execute(query, values or None)
-            return cursor.fetchall() if cursor.description is not None else []
+            results = connection.execute(query, values or None).results()
+            return [
+                row for rows in results if rows.description is not None for row in rows.fetchall()
+            ]
         except psycopg.Error as problem:
             self._forget(url)
             raise error_of(url, problem) from problem

@@ -27,6 +27,7 @@ from orchestration.engines.status import FollowerPosition, Positions, Quorum, Wr
 from orchestration.engines.valkey import runbook
 from orchestration.engines.valkey.address import DEFAULT_PORT, SentinelAddress, check_login
 from orchestration.engines.valkey.client import ask, parse_info
+from orchestration.engines.valkey.safety import why_unsafe
 from orchestration.engines.valkey.sentinel import find_primary
 from orchestration.errors import ClusterError
 from orchestration.load.contract.workload import PREFIX
@@ -259,15 +260,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         )
         for command in (*on_key, ("ROLE",), ("WAIT", "0", "1"), ("PING",)):
             self._ask(self.leader_url, *command)
-        info = self._info(self.leader_url)
-        limit, used = int(info.get("maxmemory", 0)), int(info.get("used_memory", 0))
-        if limit and used + self.context.planned_bytes > limit:
-            raise ClusterError(
-                f"{self.leader_url} uses {used:,} of {limit:,} bytes of memory (maxmemory), "
-                f"and the load would add up to {self.context.planned_bytes:,} bytes. The server "
-                "could then evict other keys or reject writes. Reduce the load, or increase "
-                "maxmemory."
-            )
+        self.refuse_for(why_unsafe(self._info(self.leader_url), self.context.planned_bytes))
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting

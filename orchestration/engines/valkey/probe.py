@@ -21,7 +21,7 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
-from orchestration.engines.valkey import REDIS, VALKEY
+from orchestration.engines.valkey import REDIS, VALKEY, safety
 from orchestration.engines.valkey.address import SentinelAddress, check_login, is_tls_address
 from orchestration.engines.valkey.client import (
     describe_error,
@@ -94,6 +94,9 @@ class ValkeySession:
         if not (self._address.sentinels or info.keys() & {"run_id", "laddr"}):
             facts.append("servers behind this address cannot be told apart without +info")
         return ServerInfo(engine.name, version, "; ".join(facts))
+
+    def why_unsafe(self, planned_bytes: int, /) -> str:
+        return safety.why_unsafe(self._info, planned_bytes)
 
     def create(self) -> None:
         """The first write creates the key. If its WAIT cannot succeed, fail before that."""

@@ -37,7 +37,7 @@ class Servers:
         )
         pem = certificates.server.combined
         options = {"ssl-ca": certificates.ca, "ssl-cert": pem, "ssl-key": pem}
-        options |= self.cluster._own_options()
+        options |= self.cluster._own_options() | {"binlog-ignore-db": "scratch"}
         self.cluster._own_options = lambda: options
 
     def start(self):
@@ -140,6 +140,24 @@ def failure_of(function, *arguments, **options):
 
 
 # --- the probe ------------------------------------------------------------------------------------
+
+
+def test_drill_refuses_a_database_that_is_not_logged(servers, tmp_path):
+    servers.sql("CREATE DATABASE IF NOT EXISTS scratch")
+    url = f"mysql://{ADMINISTRATOR}@{HOST}:{servers.ports[PRIMARY]}/scratch"
+    with running_drill(tmp_path, url, "--duration", "1") as drill:
+        assert drill.wait() == 2
+        assert "binlog-ignore-db" in drill.output
+    with closing(servers.probe(user=ADMINISTRATOR).connect(for_writes=True)) as session:
+        assert not session.why_unsafe(0)
+
+
+def test_drill_does_not_start_on_a_replica_that_would_accept_its_writes(servers, tmp_path):
+    url = f"mysql://{ADMINISTRATOR}@{HOST}:{servers.ports[REPLICA]}/shop"
+    with running_drill(tmp_path, url, "--duration", "1") as drill:
+        assert drill.wait() == 2
+        assert "read-only" in drill.output
+        assert not drill.acknowledged()
 
 
 def test_privileges_of_the_guide_are_each_needed_and_only_on_the_table(servers):

@@ -107,6 +107,16 @@ def certificates():
         yield certificates
 
 
+def test_drill_refuses_a_server_that_would_evict_other_keys(servers, tmp_path):
+    server = servers.start("maxmemory-policy allkeys-lru")
+    server.ask(f"CONFIG SET maxmemory {int(server.info()['used_memory']) + 2_000_000}")
+    assert not servers.session(server.url).why_unsafe(1_000)
+    with running_drill(tmp_path, server.url, "--rate", "500", "--duration", "86400") as drill:
+        assert drill.wait() == 2
+        assert "maxmemory" in drill.output
+    assert server.ask("DBSIZE") == 0
+
+
 def failure_of(operation, *arguments, **options):
     with pytest.raises(ProbeError) as failure:
         operation(*arguments, **options)

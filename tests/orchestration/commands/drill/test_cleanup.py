@@ -52,6 +52,9 @@ class Session:
     def describe(self):
         return ServerInfo("kv", "a store", "k=0")
 
+    def why_unsafe(self, _planned_bytes):
+        return ""
+
     def create(self):
         self._note("create")
 
