@@ -112,7 +112,7 @@ def test_attach_refuses_a_binary_log_filter(start_stock, engine, option):
     position = servers.position(servers.leader_url)
     for user in ("quorumeter", GUEST):
         deployment = attach(servers, user)
-        with pytest.raises(ClusterError, match="keeps the test database out of the binary log"):
+        with pytest.raises(ClusterError, match="binlog-do-db"):
             deployment.start()
         deployment.stop()
     assert (attach(servers).has_place(), servers.position(servers.leader_url)) == (False, position)
