@@ -105,6 +105,7 @@ rate = Option(
 )
 users = Option(
     "--users",
+    "-u",
     type=Parsed("N", limits.USERS.parse),
     help="Instead of a fixed rate, run N clients that each wait for a response before sending the "
     "next request (closed loop).",
@@ -161,15 +162,17 @@ LOAD_SETTINGS = tuple(map(_load_option, fields(LoadSettings)))
 locustfile = Option(
     "--locustfile",
     "-f",
-    type=FILE,
+    type=click.Path(path_type=Path),
     metavar="FILE",
-    help="Run the users of this locustfile: any Locust users, or subclasses of SqlUser or KvUser.",
+    help="Run the users of this locustfile, folder or comma-separated list: any Locust users, "
+    "or subclasses of SqlUser or KvUser.",
 )
 host = Option(
     "--host",
+    "-H",
     type=Parsed("URL", parse_host),
     help="Address of the application to which the locustfile sends its requests. Default: the "
-    "host in the locustfile.",
+    "host that Locust would use.",
 )
 locust_options = Option(
     "--locust-options",

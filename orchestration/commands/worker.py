@@ -106,13 +106,17 @@ class _Worker:
             self._stop_locust(GRACE_S)
 
     def _begin(self, message: Begin) -> None:
-        if not message.digest:
+        files = zip(message.scenario.split(","), message.digest.split(","), strict=False)
+        copies = {name: _own_copy(name, digest) for name, digest in files if digest}
+        if not copies:
             program, path = (sys.executable, "-m", "locust"), locustfile_path(message.scenario)
-        elif copy := _own_copy(message):
-            program, path = PROGRAM, copy
+        elif all(copies.values()):
+            program, path = PROGRAM, Path(",".join(map(str, copies.values())))
         else:
+            # The sweep may run on another system, and this class accepts both separators.
+            missing = next(PureWindowsPath(name).name for name in copies if not copies[name])
             reason = (
-                f"its working directory has no identical copy of {_file_name(message)}. Start the "
+                f"its working directory has no identical copy of {missing}. Start the "
                 "worker in a directory that has the locustfile and the files that it needs"
             )
             print_note(f"This worker cannot run the trial: {reason}.")
@@ -158,19 +162,14 @@ class _Worker:
         return self._folder / "locust.log"
 
 
-def _file_name(message: Begin) -> str:
-    # The sweep may run on another system, and this class accepts both separators.
-    return PureWindowsPath(message.scenario).name
-
-
-def _own_copy(message: Begin) -> Path | None:
+def _own_copy(name: str, digest: str) -> Path | None:
     """Find the user's locustfile; a worker that the user started looks only below its directory."""
     if user_folders.is_handed_over():
-        return Path(message.scenario)
-    folder, parts = Path.cwd().resolve(), PureWindowsPath(message.scenario).parts
+        return Path(name)
+    folder, parts = Path.cwd().resolve(), PureWindowsPath(name).parts
     for first in range(1, len(parts)):
         path = folder.joinpath(*parts[first:]).resolve()
-        if path.is_relative_to(folder) and path.is_file() and digest_of(path) == message.digest:
+        if path.is_relative_to(folder) and path.is_file() and digest_of(path) == digest:
             return path
     return None
 

@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 from orchestration.engines.engine import Engine
 from orchestration.errors import UsageError, bad_value
+from orchestration.load.contract.passwords import SECRET_PARAMETER, has_password
 from orchestration.text import series
 
 CustomKind = Literal["locust", "key-value", "sql", "pgbench"]
@@ -23,11 +24,6 @@ RESERVED_NAMES: Final = ("latest", "calibration")
 _SECRET_OPTION: Final = re.compile(
     r"--[\w-]*(?:password|passwd|secret|token|api[-_]?key)(?==|$)", re.IGNORECASE
 )
-_SECRET_PARAMETER: Final = re.compile(
-    r"[?&;#](?:[\w.-]*(?:password|passwd|secret|token|signature|credentials?|(?:api|access)key)"
-    r"|(?:[\w.-]*[_.-])?(?:key|pwd|pass|sig|jwt|auth|authorization|session_?id))=",
-    re.IGNORECASE,
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,12 +34,14 @@ class CustomWorkload:
         kind: "locust" for any Locust users, which form a closed loop; "key-value" for subclasses of
             `KvUser`; "sql" for subclasses of `SqlUser`; "pgbench" for scripts of pgbench.
         path: the absolute path of the file, or the name of a script that is built into pgbench.
-            Of several scripts it is the first.
+            Of several scripts it is the first. For Locust it can also be a folder, or several
+            paths with commas between them.
         digest: the SHA-256 of the workload's files, in hexadecimal; "" if it has none.
         host: the URL of the user's application; "" if the locustfile names it, or has none.
         init: the absolute path of the SQL file that prepares a local cluster; "" for none.
         arguments: further options for Locust or pgbench, one word each.
         scripts: all scripts of pgbench, each like ``path`` and with its weight, such as "@3".
+            For Locust, the files that it found at ``path``, in its order.
         scale: the scale factor of pgbench's own tables; None if the user gave none.
     """
 
@@ -66,14 +64,21 @@ class CustomWorkload:
     def files(self) -> tuple[str, ...]:
         """The paths that ``digest`` covers."""
         if self.kind != "pgbench":
-            return (self.path,)
+            return tuple(sorted(self.scripts or [self.path]))
         names = (split_weight(script)[0] for script in self.scripts)
         return tuple(name for name in names if Path(name).is_absolute())
 
     @property
     def name(self) -> str:
         """The file's name without its folder, also if another system wrote the path."""
-        return re.split(r"[/\\]", self.path)[-1]
+        paths = [self.path] if self.kind == "pgbench" else self.path.split(",")
+        return ",".join(re.split(r"[/\\]", path)[-1] for path in paths)
+
+    def finds_new_cluster(self) -> bool:
+        """Whether the load can reach a cluster that Quorumeter starts."""
+        return self.kind != "locust" or any(
+            URL_VARIABLE.encode() in Path(path).read_bytes() for path in self.files
+        )
 
     @property
     def run_name(self) -> str:
@@ -182,11 +187,27 @@ def script_beside(script: str, folder: Path) -> str:
     return script if is_built_in else f"{(folder / name).absolute()}{weight}"
 
 
+def locustfiles_beside(paths: Path, folder: Path) -> Path:
+    """Return a value of Locust's -f, which can be a list, with absolute paths."""
+    if re.search(r"(?:^|,) *https?:", str(paths)):
+        raise UsageError(
+            "The locustfile cannot be a URL, because every trial must run the same code. Download "
+            "the file, and pass its path."
+        )
+    absolute = [str((folder / path.strip()).absolute()) for path in str(paths).split(",")]
+    if any("," in path for path in absolute):
+        raise UsageError(
+            f"Locust cannot load files from {folder.absolute()}, because that path contains a "
+            "comma. Rename the folder."
+        )
+    return Path(",".join(absolute))
+
+
 def parse_host(text: str, name: str) -> str:
     """Accept any address without a secret, because a locustfile's client decides what it means."""
-    if _SECRET_PARAMETER.search(unquote(text)):
+    if SECRET_PARAMETER.search(unquote(text)) or has_password(text):
         raise UsageError(
-            f"{name} has a query parameter with a secret, which would be written to logs and "
+            f"{name} contains a password or a token, which would be written to logs and "
             "reports. Remove it, and let the workload read it from an environment variable."
         )
     if not text.strip() or not text.isprintable():

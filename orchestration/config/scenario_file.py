@@ -20,6 +20,7 @@ from orchestration.config import limits
 from orchestration.config.cluster import parse_acks, parse_engine
 from orchestration.config.custom_workload import (
     RESERVED_NAMES,
+    locustfiles_beside,
     parse_arguments,
     parse_host,
     script_beside,
@@ -34,6 +35,7 @@ from orchestration.config.thresholds import parse_threshold
 from orchestration.engines.spec import DELAY_MODELS
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.passwords import has_password
+from orchestration.system.encoding import to_utf8
 from orchestration.text import count, series
 
 MAX_FILE_BYTES = 64 * 1024
@@ -87,7 +89,7 @@ def _find(name_or_path: str) -> tuple[str, str]:
             raise UsageError(
                 f"{path} is larger than {MAX_FILE_BYTES:,} bytes, the limit for a scenario file."
             )
-        return str(path), path.read_text(encoding="utf-8-sig")
+        return str(path), to_utf8(path.read_bytes()).decode().replace("\r\n", "\n")
     except OSError as problem:
         raise UsageError(
             f"Cannot read the scenario file {path}: {problem.strerror}. Check the path."
@@ -171,6 +173,10 @@ def _file(value: Any, key: str, beside: Path = Path()) -> Path:
     return beside / str(_of(str, "a path in quotes")(value, key))
 
 
+def _locustfiles(value: Any, key: str, beside: Path = Path()) -> Path:
+    return locustfiles_beside(_file(value, key), beside)
+
+
 def _scripts(value: Any, key: str, beside: Path = Path()) -> tuple[str, ...]:
     scripts = value if isinstance(value, list) else [value]
     if {*map(type, scripts)} != {str}:
@@ -197,7 +203,7 @@ KEYS: Mapping[str, tuple[str, Read]] = {
     "cluster.pin": ("is_pinned", _of(bool, "true or false")),
     "cluster.attach": ("attach_url", _typed(parse_target)),
     "load.workload": ("workload", _typed(Choice(WORKLOADS).parse)),
-    "load.locustfile": ("locustfile", _file),
+    "load.locustfile": ("locustfile", _locustfiles),
     "load.host": ("host", _text_of(parse_host)),
     "load.locust_options": ("locust_options", _text_of(parse_arguments)),
     "load.pgbench": ("pgbench", _scripts),
@@ -231,7 +237,7 @@ class _Reader:
             **KEYS,
             "followers": ("links", partial(read_followers, beside=folder)),
             "cluster.delay_ms": ("links", _typed(partial(parse_links, beside=folder))),
-            "load.locustfile": ("locustfile", partial(_file, beside=folder)),
+            "load.locustfile": ("locustfile", partial(_locustfiles, beside=folder)),
             "load.pgbench": ("pgbench", partial(_scripts, beside=folder)),
             "load.init": ("init_file", partial(_file, beside=folder)),
         }

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import gevent
 from gevent.event import Event
+from locust import log
 from locust.runners import MasterRunner, WorkerRunner
 
 from orchestration.load.client import now_ns
@@ -107,6 +108,7 @@ class Coordinator:
 
     def send_result(self, share: Share, result: TrialResult | None) -> None:
         """The result of the last load process ends the test."""
+        self._check_exceptions()
         data: dict[str, Any] = {"process": share.index}
         if result is not None:
             data["result"] = result.to_json()
@@ -136,6 +138,17 @@ class Coordinator:
             self._runner.send_message(_STOP_MESSAGE)
             self._has_all.wait(STOP_TIMEOUT_S)
         self._files.close()
+        self._check_exceptions()
+
+    def _check_exceptions(self) -> None:
+        """Fails the test after an exception that nothing handled, such as in an event listener.
+
+        Locust's own exit code misses it if it was in a worker, or if a request has failed too.
+        """
+        if log.unhandled_greenlet_exception and not (self.exit_code or self._environment.web_ui):
+            tracebacks = [entry for entry in log.get_logs() if "Traceback" in entry]
+            last_line = "".join(tracebacks[-1:]).strip().rpartition("\n")[2]
+            self.abort(f"An exception was not handled. {last_line}".strip(), FAILED_EXIT_CODE)
 
     def _on_second(self, msg: Any, **_: object) -> None:
         self._files.add_second(msg.data["process"], msg.data["row"])

@@ -1,7 +1,7 @@
 """Which of a user's Locust settings apply when Quorumeter runs the user's locustfile.
 
-Those that choose what the users do apply: tags, user classes, and the options that the file
-defines. Quorumeter decides how many users run, for how long, and in which processes.
+Those that choose what the users do apply: the host, tags, user classes, and the options that the
+file defines. Quorumeter decides how many users run, for how long, and in which processes.
 """
 # mypy: disable-error-code="no-untyped-call"
 # Locust's parser is not typed.
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 # Locust's own options that a user may set.
 ALLOWED = frozenset(
-    {"tags", "exclude_tags", "user_classes", "equal_weights", "config_users", "loglevel"}
+    {"host", "tags", "exclude_tags", "user_classes", "equal_weights", "config_users", "loglevel"}
 )
 
 
@@ -56,11 +56,13 @@ def check_arguments(arguments: Sequence[str]) -> None:
         option = word.partition("=")[0]
         if option not in known and not option.startswith("--"):
             option = option[:2]  # as in -u10
-        if option in reserved:
+        # A host here would override the cluster's address for a SqlUser or KvUser.
+        if option in {*reserved, "--host", "-H"}:
             raise ValueError(
                 f"--locust-options cannot set {option}, because Quorumeter controls how Locust "
                 "runs. It accepts --tags, --exclude-tags, --equal-weights, --config-users, "
-                "--loglevel, names of user classes, and the options that the locustfile defines."
+                "--loglevel, names of user classes, and the options that the locustfile defines. "
+                "Pass --host and --users to Quorumeter itself."
             )
 
 

@@ -14,12 +14,15 @@ import locust.main  # first, because it applies gevent's patches
 import os
 import sys
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
-from locust.argument_parser import get_parser
+from locust.argument_parser import get_parser, parse_locustfile_option
 from locust.contrib.fasthttp import FastHttpUser
+from locust.env import Environment
+from locust.runners import WorkerNode
 from locust.user.task import filter_tasks_by_tags
 from locust.user.users import PytestUser
 
@@ -31,6 +34,7 @@ from orchestration.load.contract.locustfile import (
     Kind,
     Locustfile,
     Unusable,
+    UserClass,
 )
 from orchestration.load.coordination import USAGE_EXIT_CODE
 from orchestration.load.observer_hooks import ObserverHooks
@@ -65,36 +69,33 @@ class Launch:
         locust.main.main()
 
     def _load(self, locustfiles: list[str]) -> Any:
-        path = Path(locustfiles[0])
+        path = Path(parse_locustfile_option().locustfile)
         user_folders.restore()
         file_settings.restore_variables()
         # What the file prints must not get between the messages for the live page.
         sys.stdout = sys.stderr
         try:
-            users, shapes, tasks = self._import(path)
+            users, shapes, tasks = self._import(locustfiles, path)
             kind = _kind_of_file(users.values(), path)
             self._prepare(kind, path)
             if self._answer_path:
-                self._answer(self._inspect(kind, users, shapes, path))
+                self._answer(self._inspect(kind, users, shapes, locustfiles, path))
         except ValueError as error:
             if self._answer_path:
-                self._answer(Unusable(str(error)))
+                self._answer(Unusable(str(error), isinstance(error.__cause__, ModuleNotFoundError)))
             sys.stderr.write(f"{error}\n")
             sys.exit(USAGE_EXIT_CODE)
         # A shape would change the number of users during a trial.
         return users, {}, tasks, None
 
-    def _import(self, path: Path) -> tuple[UserClasses, Collection[str], Any]:
+    def _import(self, files: list[str], path: Path) -> tuple[UserClasses, Collection[str], Any]:
         if find_spec("pytest") is None:
             # Locust looks for pytest tests in a file without users.
             vars(locust.main)["load_locustfile_pytest"] = lambda _: {}
         try:
-            users, shapes, tasks, _ = _load_locustfiles([str(path)])
-        except (Exception, SystemExit) as error:
-            advice = ""
-            if isinstance(error, ModuleNotFoundError):
-                advice = f". Install it for the Python that runs Quorumeter, {sys.executable}"
-            raise ValueError(f"Cannot import {path}. {describe(error, path)}{advice}") from error
+            users, shapes, tasks, _ = _load_locustfiles(files)
+        except Exception as error:
+            raise ValueError(f"Cannot import {path}. {describe(error, path)}") from error
         return users, shapes, tasks
 
     def _prepare(self, kind: Kind, path: Path) -> None:
@@ -113,20 +114,26 @@ class Launch:
         sys.argv = ["locust", *options, *self._user_options]
 
     def _inspect(
-        self, kind: Kind, users: UserClasses, shapes: Collection[str], path: Path
+        self, kind: Kind, users: UserClasses, shapes: Collection[str], files: list[str], path: Path
     ) -> Locustfile:
         options = get_parser().parse_args()
         if unknown := [name for name in options.user_classes if name not in users]:
             raise ValueError(f"{path} has no user class {unknown[0]}. It has: {', '.join(users)}.")
-        chosen = [users[name] for name in options.user_classes or users]
-        running = [user for user in chosen if user.weight or user.fixed_count]
-        if not running:
-            raise ValueError(f"All user classes of {path} have the weight 0, so none would run.")
-        for user in running:
+        environment = Environment(
+            user_classes=[users[name] for name in options.user_classes or users],
+            available_user_classes=dict(users),
+            available_user_tasks={name: user.tasks for name, user in users.items()},
+        )
+        for settings in chain(*options.config_users or ()):
+            environment.update_user_class(settings)
+        for user in environment.user_classes:
             _check_tasks(user, options.tags, options.exclude_tags, path)
+        if options.equal_weights:
+            environment.assign_equal_weights()
         notes = [*self._config_files.notes.values()]
         notes += [
-            f"The load shape {name} is ignored, because each trial needs a constant load."
+            f"The load shape {name} is ignored, because each trial needs a constant load. If it "
+            "selects user classes, name them in --locust-options."
             for name in shapes
         ]
         notes += [
@@ -134,12 +141,28 @@ class Launch:
             for verb, tags in (("run", options.tags), ("are skipped", options.exclude_tags))
             if tags
         ]
-        http_users = [user for user in running if issubclass(user, locust.HttpUser | FastHttpUser)]
-        return Locustfile(kind, all(user.host for user in http_users), tuple(notes))
+        classes = _dispatch(environment, options.num_users, options.host)
+        return Locustfile(kind, tuple(files), options.host or "", classes, tuple(notes))
 
     def _answer(self, inspection: Inspection) -> None:
         Path(self._answer_path).write_bytes(msgspec.json.encode(inspection))
         os._exit(0)  # the file may have started threads
+
+
+def _dispatch(environment: Environment, users: int, host: str | None) -> tuple[UserClass, ...]:
+    """Asks Locust how it divides the users among the classes."""
+    dispatcher = environment.dispatcher_class([WorkerNode("local")], environment.user_classes)
+    dispatcher.new_dispatch(users, spawn_rate=users)
+    counts = next(dispatcher)["local"]
+    return tuple(
+        UserClass(
+            user.__name__,
+            counts[user.__name__],
+            str(host or user.host or "")
+            or (None if issubclass(user, locust.HttpUser | FastHttpUser) else ""),
+        )
+        for user in environment.user_classes
+    )
 
 
 def _kind_of_file(users: Collection[type[locust.User]], path: Path) -> Kind:

@@ -10,12 +10,14 @@ import gc
 import math
 import time
 from dataclasses import replace
+from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 import gevent
 from locust.exception import CatchResponseError
 
 from orchestration.load.client import NS_PER_MS, NS_PER_S, Exchange, Request, now_ns
+from orchestration.load.contract.passwords import mask_urls
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.contract.results import LatencyCounts
 from orchestration.load.recorder import Recorder
@@ -32,13 +34,28 @@ if TYPE_CHECKING:
 # How often the observer wakes up. How late it does so is the lag of the event loop.
 PROBE_NS = 10 * NS_PER_MS
 FIRST_HTTP_ERROR = 400
+# When each HTTP request in flight began, by the greenlet that sends it.
+_in_flight_ns: dict[Greenlet, int] = {}
+
+
+def track_requests(send: Callable[..., Any]) -> Callable[..., Any]:
+    """Wraps a client's method, because Locust has no event for the start of a request."""
+
+    @wraps(send)
+    def tracked(*args: Any, **kwargs: Any) -> Any:
+        _in_flight_ns[gevent.getcurrent()] = now_ns()
+        try:
+            return send(*args, **kwargs)
+        finally:
+            _in_flight_ns.pop(gevent.getcurrent(), None)
+
+    return tracked
 
 
 def request_name(request_type: object, name: object) -> str:
     """A name such as "POST /checkout", from the two columns of Locust's statistics."""
-    if str(name).startswith(f"{request_type} "):
-        return str(name)
-    return " ".join(str(part) for part in (request_type, name) if part) or "(unnamed)"
+    parts = (name,) if str(name).startswith(f"{request_type} ") else (request_type, name)
+    return mask_urls(" ".join(str(part) for part in parts if part)) or "(unnamed)"
 
 
 def error_code(exception: object, response: object) -> str:
@@ -58,7 +75,7 @@ class Observer:
         users: the greenlets of this process's users; Locust keeps the collection up to date.
         on_second: called each second, and a last time when the observer is closed.
         on_done: called when the run is over, or when too few users are left.
-        users_needed: how many users must run until the window ends.
+        count_needed: returns how many users must run; the number is fixed once the window begins.
     """
 
     def __init__(
@@ -68,9 +85,9 @@ class Observer:
         users: Collection[Greenlet],
         on_second: OnSecond,
         on_done: Callable[[], None],
-        users_needed: int = 1,
+        count_needed: Callable[[], int],
     ) -> None:
-        self.share, self.users_needed = share, users_needed
+        self.share, self._count_needed, self.users_needed = share, count_needed, count_needed()
         self.users_missing = 0
         self._users, self._on_second, self._on_done = users, on_second, on_done
         # Scanning Locust's modules for garbage would delay requests by tens of milliseconds.
@@ -83,7 +100,7 @@ class Observer:
         )
         self._recorder = Recorder(plan, self._start_ns)
         self._lag = LatencyCounts()
-        # The users that are known to have no request of the window in flight.
+        # The users that seem to have no request of the window in flight.
         self._past_window: set[Greenlet] = set()
         self.is_complete = False
         self._watcher = gevent.spawn(self._watch)
@@ -94,6 +111,10 @@ class Observer:
         start_ns = end_ns - max(round(response_ms * NS_PER_MS), 0)
         if end_ns >= self._end_ns:
             self._past_window.add(gevent.getcurrent())
+        if start_ns >= self._end_ns and (
+            parent := getattr(gevent.getcurrent(), "spawning_greenlet", None)
+        ):
+            self._past_window.add(parent())  # a user that sends its requests from a pool
         if start_ns >= self._end_ns or self._requests_left <= 0:
             return
         self._requests_left -= start_ns >= self._window_start_ns
@@ -106,8 +127,8 @@ class Observer:
         self._watcher.kill(block=False)
         self._end_second()
         is_cut_off = self.is_complete and self._requests_left > 0
-        # When these requests started is unknown; they are counted as part of the window.
-        unfinished = [Exchange(Request("", None), ended_ns) for _ in self._awaited() if is_cut_off]
+        # A request that hangs since the warm-up counts too, because its user sends nothing more.
+        unfinished = [Exchange(Request("", None), ended_ns)] * self._unanswered() * is_cut_off
         lag_ns = sum(value_ns * count for value_ns, count in self._lag.items())
         return replace(
             self._recorder.result(unfinished, None if self.is_complete else ended_ns),
@@ -120,6 +141,8 @@ class Observer:
     def _watch(self) -> None:
         second_ns = self._start_ns + NS_PER_S
         while not self._is_over():
+            if now_ns() < self._window_start_ns:
+                self.users_needed = self._count_needed()
             if len(self._users) < self.users_needed and now_ns() < self._end_ns:
                 self.users_missing = self.users_needed - len(self._users)
                 break
@@ -143,7 +166,11 @@ class Observer:
         if now_ns() < self._end_ns:
             return False
         self._past_window.update(filter(_is_sleeping, self._users))
-        return not self._awaited() or now_ns() >= self._end_ns + CLIENT_TIMEOUT_S * NS_PER_S
+        is_drained = not (self._unanswered() or self._awaited())
+        return is_drained or now_ns() >= self._end_ns + CLIENT_TIMEOUT_S * NS_PER_S
+
+    def _unanswered(self) -> int:
+        return sum(start_ns < self._end_ns for start_ns in _in_flight_ns.values())
 
     def _awaited(self) -> list[Greenlet]:
         return [user for user in self._users if user not in self._past_window]
@@ -156,7 +183,7 @@ class Observer:
 def _is_sleeping(user: Any) -> bool:
     """Whether a user is in its `wait_time`, or in a `sleep` within a task.
 
-    Locust has no event for the start of a request, so any other user is taken to wait for one.
+    Any other user may be waiting for a client of its own. That never decides a trial's status.
     """
     frame = user.gr_frame
     return frame is None or frame.f_code is gevent.sleep.__code__

@@ -8,12 +8,14 @@ import gc
 from typing import TYPE_CHECKING, Any
 
 from locust import User
+from locust.clients import HttpSession
+from locust.contrib.fasthttp import FastHttpSession
 from locust.exception import InterruptTaskSet, RescheduleTask
 
 from orchestration.load import cluster_page
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.coordination import FAILED_EXIT_CODE, Coordinator
-from orchestration.load.observer import Observer, error_code, request_name
+from orchestration.load.observer import Observer, error_code, request_name, track_requests
 from orchestration.load.options import plan_from
 from orchestration.load.source_lines import describe, location
 
@@ -49,6 +51,8 @@ class ObserverHooks:
         self._last_failure = self._problem = ""
 
     def install(self, events: Events) -> None:
+        for session in (HttpSession, FastHttpSession):
+            session.request = track_requests(session.request)  # type: ignore[method-assign]
         # First, so that the time of the file's own listeners does not shift a request's start.
         # Locust calls the listeners of `quitting` in reverse order.
         for event, listener in (
@@ -86,9 +90,21 @@ class ObserverHooks:
         if share is not None and self._is_running and self._observer is None:
             plan = plan_from(environment.parsed_options.quorumeter_settings)
             users = environment.runner.user_greenlets
-            # Without an end, this is the live page, on which the number of users changes.
-            needed = max(environment.runner.target_user_count, 1) if plan.has_end else 1
-            self._observer = Observer(plan, share, users, self._on_second, self._on_done, needed)
+            # A user with a `fixed_count` may stop in the warm-up, such as after preparing data.
+            fixed = [user for user in users if user and user.args[0].fixed_count]
+            weighted = sum(
+                count
+                for name, count in environment.runner.target_user_classes_count.items()
+                if not environment.user_classes_by_name[name].fixed_count
+            )
+
+            def count_needed() -> int:
+                # Without an end, this is the live page, on which the number of users changes.
+                return weighted + sum(not user.dead for user in fixed) if plan.has_end else 1
+
+            self._observer = Observer(
+                plan, share, users, self._on_second, self._on_done, count_needed
+            )
 
     def _on_request(
         self,
@@ -139,7 +155,7 @@ class ObserverHooks:
             stopped = "All" if missing == needed else f"{missing} of {needed}"
             self._abort(
                 f"{stopped} users of {self._path.name} stopped before the end of the measurement. "
-                "Users must repeat their tasks, and not raise StopUser."
+                "Only users with a fixed_count may stop, and only during --warmup."
             )
         else:
             self._end_run()

@@ -4,6 +4,8 @@ import sysconfig
 import traceback
 from pathlib import Path
 
+from orchestration.load.contract.passwords import mask_urls
+
 # Python's own modules, installed packages, and Quorumeter.
 _LIBRARIES = (
     *(Path(sysconfig.get_path(name)) for name in ("stdlib", "purelib", "platlib")),
@@ -25,5 +27,5 @@ def location(error: BaseException, locustfile: Path) -> str:
 
 def describe(error: BaseException, locustfile: Path) -> str:
     """One line, such as "shop.py:12: KeyError: 'id'"."""
-    text = " ".join(str(error.msg if isinstance(error, SyntaxError) else error).split())
+    text = mask_urls(" ".join(str(error.msg if isinstance(error, SyntaxError) else error).split()))
     return ": ".join(filter(None, (location(error, locustfile), type(error).__name__, text)))

@@ -92,7 +92,6 @@ def resolve(request: SweepRequest, *, fresh_seed: int, needs_rate: bool = False)
         request, spec, fresh_seed=fresh_seed, fixed_quorum=fixed_quorum, custom=workload
     )
     custom.check_generator(scenario)
-    custom.announce(scenario)
     return scenario
 
 

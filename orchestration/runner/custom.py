@@ -10,15 +10,19 @@ from orchestration.config.custom_workload import (
     URL_VARIABLE,
     CustomRequest,
     CustomWorkload,
+    locustfiles_beside,
+    parse_host,
     script_beside,
     split_weight,
 )
-from orchestration.config.request import SweepRequest
+from orchestration.config.request import LOCUST_USERS, SweepRequest
 from orchestration.config.scenario import Scenario
 from orchestration.engines import registry
 from orchestration.engines.capabilities import RunsScripts
 from orchestration.engines.protocol import Cluster
 from orchestration.errors import UsageError
+from orchestration.load.contract.locustfile import UserClass
+from orchestration.load.contract.passwords import mask_urls
 from orchestration.system.network import HOST
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, series
@@ -91,54 +95,66 @@ def _read_scripts(request: SweepRequest) -> CustomWorkload:
 
 
 def _read_locustfile(path: Path, request: SweepRequest) -> CustomWorkload:
-    custom = read_locustfile(path, request.custom, request.cluster)
-    if custom.kind == "locust":
-        _check_target(path, request)
-    if custom.kind == "sql":
-        _require_sql(f"The SqlUser in {path}", request)
-    return custom
-
-
-def read_locustfile(path: Path, options: CustomRequest, cluster: ClusterRequest) -> CustomWorkload:
-    """Import a locustfile, check its options, and say how they were understood."""
-    arguments = options.locust_options or ()
-    # A file may read the variable when it is imported, but a local cluster has no port yet.
-    scheme = next(iter(cluster.selected_engine.schemes), "http")
-    url = cluster.attach_url or f"{scheme}://{HOST}:0"
-    locustfile = inspect_locustfile(path, arguments, {URL_VARIABLE: url})
-    if locustfile.kind != "locust":
-        _refuse_host(path, options)
-    elif options.host is None and not locustfile.has_host:
-        raise UsageError(
-            f"{path} does not say where to send its requests. Pass the address of your "
-            "application with --host."
-        )
-    for note in locustfile.notes:
-        print_problem(note)
-    return CustomWorkload(
-        kind=locustfile.kind,
-        path=str(path.absolute()),
-        host=options.host or "",
-        arguments=arguments,
-    )
-
-
-def _check_target(path: Path, request: SweepRequest) -> None:
-    """Refuse plain Locust users whose requests cannot reach the cluster whose k is varied."""
-    if request.cluster.attach_url is None and URL_VARIABLE.encode() not in path.read_bytes():
+    custom = read_locustfile(path, request.custom, request.cluster, request.users or LOCUST_USERS)
+    if request.cluster.attach_url is None and not custom.finds_new_cluster():
         raise UsageError(
             f"Without --attach, Quorumeter starts a new cluster, which the application behind "
             f"{path} does not use, so k would have no effect. Pass --attach with the URL of the "
             f"application's database. To use a new cluster, read {URL_VARIABLE} in the locustfile."
         )
+    if custom.kind == "sql":
+        _require_sql(f"The SqlUser in {path}", request)
+    return custom
 
 
-def _refuse_host(path: Path, options: CustomRequest) -> None:
-    if options.host is not None:
+def read_locustfile(
+    path: Path, options: CustomRequest, cluster: ClusterRequest, users: int | None = None
+) -> CustomWorkload:
+    """Import a locustfile, check its options, and say how they were understood.
+
+    Args:
+        users: how many plain Locust users will run; None if that is chosen later.
+    """
+    arguments, absolute = options.locust_options or (), locustfiles_beside(path, Path())
+    # A file may read the variable when it is imported, but a local cluster has no port yet.
+    scheme = next(iter(cluster.selected_engine.schemes), "http")
+    url = cluster.attach_url or f"{scheme}://{HOST}:0"
+    locustfile = inspect_locustfile(
+        absolute, arguments, {URL_VARIABLE: url}, host=options.host or "", users=users or 1
+    )
+    for note in locustfile.notes:
+        print_problem(note)
+    host = ""
+    if locustfile.kind == "locust":
+        host = locustfile.host and parse_host(locustfile.host, "The host in Locust's settings")
+        _announce(path, locustfile.classes, has_counts=users is not None)
+    elif options.host is not None:
         raise UsageError(
             f"--host cannot be used with {path}, whose users connect directly to the cluster. "
             "Omit --host. To measure an existing cluster, pass its URL with --attach."
         )
+    return CustomWorkload(
+        kind=locustfile.kind,
+        path=str(absolute),
+        scripts=locustfile.files,
+        host=host,
+        arguments=arguments,
+    )
+
+
+def _announce(path: Path, classes: Iterable[UserClass], *, has_counts: bool) -> None:
+    """Say which plain Locust users will run, and where they will send their requests."""
+    lines = [f"The users of {path} form a closed loop, so slower responses mean fewer requests:"]
+    for user_class in classes:
+        if user_class.host is None:
+            raise UsageError(
+                f"{path} does not say where to send its requests. Pass the address of your "
+                "application with --host."
+            )
+        users = count(user_class.users, "user") if user_class.users else "no users (raise --users)"
+        facts = (users if has_counts else "", mask_urls(user_class.host) or "no host")
+        lines.append(f"  {user_class.name}: {', '.join(filter(None, facts))}")
+    print_note("\n".join(lines))
 
 
 def _digest(paths: Iterable[str]) -> str:
@@ -173,15 +189,19 @@ def check_generator(scenario: Scenario) -> None:
         pgbench.check(scenario)
 
 
-def announce(scenario: Scenario) -> None:
-    """Say how a file of plain Locust users was understood."""
-    custom = scenario.custom
+def check_same_host(scenario: Scenario) -> None:
+    """Show the users of a run that is resumed, and refuse to send them to another host."""
+    custom, attached = scenario.custom, scenario.cluster.attached
     if custom is not None and custom.kind == "locust":
-        print_note(
-            f"Running {count(scenario.users or 1, 'user')} of {custom.name} (set with --users) "
-            f"against {custom.host or 'the host in that file'}. They form a closed loop: each "
-            "waits for its response, so slower responses also mean fewer requests."
+        options = CustomRequest(host=custom.host, locust_options=custom.arguments)
+        cluster = ClusterRequest(
+            engine=scenario.engine.name, attach_url=attached.url if attached else None
         )
+        if read_locustfile(Path(custom.path), options, cluster, scenario.users).host != custom.host:
+            raise UsageError(
+                "The run used the host in its locustfile, which LOCUST_HOST or a configuration "
+                "file of Locust now overrides. Remove that setting, or start a new run."
+            )
 
 
 def prepare(scenario: Scenario, secret: str, cluster: Cluster, say: Callable[[str], None]) -> None:

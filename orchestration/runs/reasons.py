@@ -81,7 +81,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.ENDED_EARLY: _Wording(
         "the load generator stopped before the end of the trial", _READ_LOGS
     ),
-    Code.LOAD_FAILED: _Wording("{text}", _READ_LOGS),
+    Code.LOAD_FAILED: _Wording("{text}"),
     Code.NO_SUCCESS: _Wording("no request succeeded", _READ_LOGS),
     Code.REPLICAS_DIFFER: _Wording("the data on a {follower} differs from the {leader}'s"),
     Code.REPLICAS_UNCHECKED: _Wording(
@@ -104,7 +104,6 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.MANY_ERRORS: _Wording(
         "{failed} of {completed:request} failed (above {limit:%}, the successful requests "
         "understate the latency)",
-        _READ_LOGS,
     ),
     Code.GENERATOR_CPU: _Wording("the load generator used {share:%} of a core", _MORE_PROCESSES),
     Code.CLIENT_PAUSES: _Wording(
@@ -174,6 +173,15 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.REPLICA_UNCHECKED: _Wording("{url} could not be compared with the {leader}: {detail}"),
     Code.NO_MODEL: _Wording("{text}"),
 }
+# These replace the code's own remedy if a reason has the value "cause".
+_REMEDIES: Final[Mapping[Value | None, str]] = {
+    "quit": "The locustfile ended the test, unless Locust was stopped from outside. Remove any "
+    "runner.quit() or StopTest from it.",
+    "blocking": "The locustfile blocks Locust's event loop, so its users wait for each other. Use "
+    "a client library that cooperates with gevent, or as many --processes as --users.",
+    "conflicts": "They were deadlocks or serialization failures. To retry them, add --max-tries 20 "
+    "to --pgbench-options.",
+}
 
 
 class Reason(msgspec.Struct, frozen=True):
@@ -191,7 +199,7 @@ class Reason(msgspec.Struct, frozen=True):
     @property
     def remedy(self) -> str:
         """A sentence on what the user can do, or ""."""
-        return _WORDINGS[self.code].remedy
+        return _REMEDIES.get(self.values.get("cause"), _WORDINGS[self.code].remedy)
 
     @property
     def identity(self) -> tuple[object, ...]:

@@ -18,6 +18,7 @@ import msgspec
 import psutil
 
 from orchestration.errors import UsageError
+from orchestration.load.contract.passwords import mask_urls
 
 # The file in which Linux lists all core numbers that belong to the same physical core.
 SIBLINGS = "/sys/devices/system/cpu/cpu{}/topology/thread_siblings_list"
@@ -313,7 +314,7 @@ def tail(log_path: Path, start: int = 0) -> str:
             lines = log.read().decode(errors="replace").splitlines()
     except OSError:
         lines = []
-    return "\n".join(lines[-TAIL_LINES:]) or "(no output)"
+    return mask_urls("\n".join(lines[-TAIL_LINES:])) or "(no output)"
 
 
 def _wait(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:

@@ -35,6 +35,9 @@ SEND_LAG_SAMPLES: Final = 100
 # After a stall of the store, the flood of responses delays the load generator. If the service time
 # is this many times the lag, the stall is the result, and the trial must not be discarded.
 STALL_RATIO: Final = 10.0
+# The event loop is probed every 10 ms, so with this mean lag it is held up for this share of time.
+BLOCKED_LAG_MS: Final = 10.0
+BLOCKED_SHARE: Final = 0.5
 
 
 class Timed(Protocol):
@@ -73,6 +76,7 @@ class Evidence:
         is_custom: whether the workload is the user's own, whose requests may commit any number of
             times, or wait for each other's locks.
         has_think_time: whether its users may pause between requests by design.
+        is_pgbench: whether the load is from pgbench, whose only failures are conflicts.
     """
 
     offered: int
@@ -100,6 +104,7 @@ class Evidence:
     send_delay_ms: TrialLatency = TrialLatency()  # noqa: RUF009 - it is frozen
     is_custom: bool = False
     has_think_time: bool = False
+    is_pgbench: bool = False
 
 
 def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
@@ -223,7 +228,10 @@ def excessive_send_lag(
 
 def _find_invalid(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if evidence.has_ended_early:
-        return "invalid", Reason(Code.ENDED_EARLY)
+        return "invalid", Reason(
+            Code.ENDED_EARLY,
+            {"cause": "quit"} if evidence.is_custom else {},
+        )
     if evidence.samples == 0:
         return "invalid", Reason(Code.NO_SUCCESS)
     if evidence.parity == "mismatch":
@@ -259,8 +267,22 @@ def _find_generator(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
         if evidence.headline_ok >= needed
     ]
     if shares and min(shares) > FOREIGN_SHARE:
-        return "generator-bound", Reason(Code.LAG_SHARE, {"share": min(shares)})
+        cause = {"cause": "blocking"} if _is_loop_blocked(evidence) else {}
+        return "generator-bound", Reason(Code.LAG_SHARE, {"share": min(shares), **cause})
     return None
+
+
+def _is_loop_blocked(evidence: Evidence) -> bool:
+    """Whether plain users held up the event loop for longer than a lack of CPU time explains."""
+    machine = evidence.machine
+    shares = (
+        evidence.generator_cpu_share,
+        machine.generator_wait,
+        machine.throttled,
+        machine.stolen,
+    )
+    is_late = (evidence.receive_delay_ms.mean or 0.0) > BLOCKED_LAG_MS
+    return evidence.has_think_time and is_late and sum(filter(None, shares)) < BLOCKED_SHARE
 
 
 def _find_errors(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
@@ -268,7 +290,8 @@ def _find_errors(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:
     if not has_many_errors(failed, evidence.samples):
         return None
     values = {"failed": failed, "completed": evidence.completed, "limit": ERROR_SHARE}
-    return "invalid", Reason(Code.MANY_ERRORS, values)
+    cause = {"cause": "conflicts"} if evidence.is_pgbench else {}
+    return "invalid", Reason(Code.MANY_ERRORS, {**values, **cause})
 
 
 def _find_rate(evidence: Evidence) -> tuple[TrialStatus, Reason] | None:

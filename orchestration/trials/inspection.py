@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 
 from orchestration.errors import UsageError
+from orchestration.installation import command_to_install
 from orchestration.load.contract.locustfile import (
     INSPECTION_VARIABLE,
     PROGRAM,
@@ -22,23 +23,30 @@ IMPORT_TIMEOUT_S = 60.0
 
 
 def inspect_locustfile(
-    path: Path, arguments: Sequence[str] = (), environment: Mapping[str, str] | None = None
+    path: Path,
+    arguments: Sequence[str] = (),
+    environment: Mapping[str, str] | None = None,
+    *,
+    host: str = "",
+    users: int = 1,
 ) -> Locustfile:
     """Import the file in a process of its own, as each trial will.
 
     Args:
+        path: the value of Locust's -f, with absolute paths.
         arguments: the user's options for Locust.
         environment: further variables that each trial will have.
 
     Raises:
         UsageError: The file is missing, cannot be imported, or has no users that can run.
     """
-    _check_path(path)
     with tempfile.TemporaryDirectory(prefix="quorumeter-inspect-") as name:
         folder = Path(name)
         answer_path, log_path = folder / "inspection.json", folder / "locust.log"
         variables = locust_environment(folder) | {INSPECTION_VARIABLE: str(answer_path)}
-        command = [*PROGRAM, f"--locustfile={path.absolute()}", "--", *arguments]
+        options = {"locustfile": path, "users": users, "host": host}
+        words = (f"--{option}={value}" for option, value in options.items() if value)
+        command = [*PROGRAM, *words, "--", *arguments]
         child = processes.spawn(command, variables | dict(environment or {}), log_path)
         mark = processes.mark(child.pid)
         try:
@@ -55,17 +63,10 @@ def inspect_locustfile(
             raise UsageError(f"Locust cannot run {path}:\n{processes.tail(log_path)}")
         inspection: Inspection = msgspec.json.decode(answer_path.read_bytes(), type=Inspection)
     if isinstance(inspection, Unusable):
-        raise UsageError(inspection.message)
-    return inspection
-
-
-def _check_path(path: Path) -> None:
-    if not path.exists():
-        raise UsageError(f"The locustfile {path} does not exist. Check the path passed to -f.")
-    if not path.is_file() or path.suffix != ".py":
-        raise UsageError(f"{path} is not a locustfile. Pass -f one file whose name ends in .py.")
-    if "," in str(path.absolute()):
-        raise UsageError(
-            f"Locust cannot load {path.absolute()}, because the path contains a comma. Rename or "
-            "move the file."
+        # A module's name is not its package's, and a guess could install a stranger's package.
+        advice = (
+            ". Install it, with the name of its package in place of PACKAGE: "
+            + command_to_install("PACKAGE")
         )
+        raise UsageError(inspection.message + advice * inspection.lacks_module)
+    return inspection

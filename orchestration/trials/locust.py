@@ -7,6 +7,7 @@ import site
 import subprocess
 import sys
 import time
+import zlib
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -19,6 +20,7 @@ from orchestration.config.target import PASSWORD_VARIABLE
 from orchestration.errors import QuorumeterError
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.locustfile import PROGRAM
+from orchestration.load.contract.passwords import mask_urls
 from orchestration.load.contract.plan import (
     CLIENT_TIMEOUT_S,
     DEFAULT_ENGINE,
@@ -126,6 +128,8 @@ def locustfile_of(workload: Workload) -> str:
 
 def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
     settings = {setting.name: getattr(scenario, setting.name) for setting in fields(LoadSettings)}
+    # With the keys of an earlier trial, a user's deletes or constant values would change nothing.
+    has_own_keys = scenario.custom is not None and scenario.custom.kind == "key-value"
     return LoadPlan(
         **{name: value for name, value in settings.items() if value is not None},
         rate_per_s=trial.rate_per_s or scenario.rate_per_s or 0.0,
@@ -133,7 +137,7 @@ def load_plan(scenario: Scenario, trial: PlannedTrial) -> LoadPlan:
         duration_s=trial.duration_s or scenario.duration_s or 0.0,
         total_requests=scenario.total_requests or 0,
         workload=scenario.workload if scenario.workload in YCSB_WORKLOADS else YCSB_WORKLOADS[0],
-        seed=trial.seed,
+        seed=zlib.crc32(trial.folder.encode(), trial.seed) if has_own_keys else trial.seed,
         trial=trial.folder,
         write_quorum=trial.k if scenario.engine.quorum_is_of == "client" else None,
     )
@@ -251,7 +255,8 @@ def run_locust(
     deadline_s = time.monotonic() + locust_run.longest_s
     try:
         if workers is not None and custom is not None:
-            workers.begin(Path(custom.path), custom.arguments, variables.get(URL_VARIABLE, ""))
+            files = [Path(path) for path in custom.scripts or custom.files]
+            workers.begin(files, custom.arguments, variables.get(URL_VARIABLE, ""))
         elif workers is not None:
             workers.begin(locust_run.scenario)
         while not _has_exited(locust):
@@ -269,17 +274,27 @@ def run_locust(
         running.stop()
         if workers is not None:
             workers.end()
+        _mask_files(folder)
     progress.report()
     outcome = describe_exit(locust.pid, locust.wait())
+    cause = "".join(f": {text}" for text in _REFUSAL.findall(processes.tail(log_path))[-1:])
     try:
         result = read_trial(folder, locust_run.processes)
     except ResultsError as error:
-        refusals = _REFUSAL.findall(processes.tail(log_path))
-        cause = f": {refusals[-1]}" if refusals else f" and left no result ({error})"
-        raise LoadgenError(f"{outcome}{cause}", log_path) from error
+        raise LoadgenError(
+            outcome + (cause or f" and left no result ({error})"), log_path
+        ) from error
     if locust.returncode != 0:
-        raise LoadgenError(outcome, log_path)
+        raise LoadgenError(outcome + cause, log_path)
     return result
+
+
+def _mask_files(folder: Path) -> None:
+    """Mask secrets in Locust's own log and statistics, which quote the URLs of requests."""
+    for path in folder.glob("locust*"):
+        # In the HTML page the data follows a program, which must not be changed.
+        program, marker, data = path.read_bytes().rpartition(b"window.templateArgs = ")
+        path.write_bytes(program + marker + mask_urls(data.decode("latin-1")).encode("latin-1"))
 
 
 def _has_exited(locust: Process) -> bool:

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from itertools import product
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn
 
@@ -30,6 +31,7 @@ from orchestration.load.contract.results import (
     timeline_path,
 )
 from orchestration.system import processes
+from orchestration.system.encoding import encoding_advice, to_utf8, utf8_file
 from orchestration.system.processes import Child, Cores
 from orchestration.text import count, series
 from orchestration.trials.locust import POLL_INTERVAL_S, LoadgenError, OnPoll, TrialRunner
@@ -56,10 +58,17 @@ INITIALIZE_TIMEOUT_S: Final = 900.0
 MAX_LOG_BYTES: Final = 2**30
 READ_BYTES: Final = 2**20
 LOG_PREFIX: Final = "pgbench_log"
+# A script that had to be converted to UTF-8, by its position among the arguments.
+COPY_NAME: Final = "script-{}.sql"
 OUTPUT_FILE_NAME: Final = "pgbench.log"
 # The exit code for errors before the first transaction; an aborted client gives 2.
 STARTUP_FAILED: Final = 1
 
+_NOT_REPEATABLE: Final = (
+    "\nThe script succeeded once, but failed when pgbench was started again. Every trial restarts "
+    "it on the same tables, so keys that it counts in a variable repeat. Use random keys or a "
+    "sequence."
+)
 _ERROR = re.compile(r"^pgbench: (?:error|fatal): +", re.MULTILINE)
 _ABORTED_COMMAND = re.compile(
     r"script (?P<script>\d+) aborted in command (?P<command>\d+)"
@@ -79,10 +88,10 @@ class Script(NamedTuple):
     def is_built_in(self) -> bool:
         return not Path(self.source).is_absolute()
 
-    @property
-    def option(self) -> str:
+    def option(self, copy: Path) -> str:
+        source = self.source if self.is_built_in else utf8_file(Path(self.source), copy)
         # The weight is always added, or pgbench would take an @ in the path for its beginning.
-        return f"--{'builtin' if self.is_built_in else 'file'}={self.source}@{self.weight}"
+        return f"--{'builtin' if self.is_built_in else 'file'}={source}@{self.weight}"
 
 
 class Options(NamedTuple):
@@ -150,22 +159,27 @@ class Pgbench:
             for source in sources
         ]
 
-    def load_options(self, scripts: Sequence[Script]) -> list[str]:
+    def load_options(self, scripts: Sequence[Script]) -> list[str | Script]:
         # Without --no-vacuum, pgbench would truncate the table pgbench_history.
-        options = ["--no-vacuum", *(script.option for script in scripts)]
+        options: list[str | Script] = ["--no-vacuum", *scripts]
         if self.scale is not None:
             options.append(f"--scale={self.scale}")
         return [*options, *self.options.for_scripts]
 
     @contextmanager
     def running(
-        self, arguments: Sequence[str], output: Path, cores: Sequence[int] = ()
+        self, arguments: Sequence[str | Script], output: Path, cores: Sequence[int] = ()
     ) -> Iterator[Child]:
         """Start pgbench in the user's directory, and stop it at the end of the block."""
         defaults = {"PGAPPNAME": "quorumeter", "PGCONNECT_TIMEOUT": "5"}
         password: Mapping[str, str] = {"PGPASSWORD": self.secret} if self.secret else {}
         environment = {**defaults, **os.environ, **password, "PG_COLOR": "never"}
-        command = [str(self.program), *arguments]
+        command = [str(self.program)] + [
+            word
+            if isinstance(word, str)
+            else word.option(output.with_name(COPY_NAME.format(index)))
+            for index, word in enumerate(arguments)
+        ]
         process = processes.spawn(command, environment, output, cores, folder=Path.cwd())
         try:
             yield process
@@ -173,15 +187,19 @@ class Pgbench:
             process.kill()
             process.wait()
 
-    def run(self, *arguments: str, timeout_s: float = FINISH_TIMEOUT_S) -> tuple[int, str]:
+    def run(self, *arguments: str | Script, timeout_s: float = FINISH_TIMEOUT_S) -> tuple[int, str]:
         """Return pgbench's exit code and output; raise `ClusterError` if it takes too long."""
         with tempfile.TemporaryDirectory(prefix="quorumeter-pgbench-") as folder:
             output = Path(folder, OUTPUT_FILE_NAME)
             with self.running(arguments, output) as process:
                 try:
-                    return process.wait(timeout_s), _read_output(output)
+                    exit_code, text = process.wait(timeout_s), _read_output(output)
                 except subprocess.TimeoutExpired:
                     raise ClusterError(_too_slow(timeout_s) + ".") from None
+        for index, word in enumerate(arguments):
+            if isinstance(word, Script):
+                text = text.replace(str(output.with_name(COPY_NAME.format(index))), word.source)
+        return exit_code, text
 
 
 def _pgbench_of(scenario: Scenario, secret: str = "") -> Pgbench:
@@ -233,7 +251,7 @@ def check(scenario: Scenario) -> None:
     pgbench = _pgbench_of(scenario)
     _check_load(scenario, pgbench)
     for script in pgbench.scripts:
-        if script.is_built_in and script.source not in BUILT_IN_SCRIPTS:
+        if script.source not in BUILT_IN_SCRIPTS and not Path(script.source).exists():
             raise UsageError(
                 f"--pgbench {script.source} is neither a file nor a built-in script. Pass the path "
                 f"of a script, or {series(BUILT_IN_SCRIPTS, 'or')}."
@@ -288,33 +306,31 @@ def create_tables(scenario: Scenario, cluster: Cluster, secret: str) -> None:
 
 
 def rehearse(scenario: Scenario, cluster: Cluster, secret: str) -> None:
-    """Run each script once, and raise `UsageError` with its file and line if it fails."""
+    """Run each script twice, and raise `UsageError` with its file and line if it fails."""
     pgbench, url = _pgbench_of(scenario, secret), cluster.leader_url
-    for script in pgbench.scripts:
-        if not script.weight:
-            continue
+    scripts = [script for script in pgbench.scripts if script.weight]
+    for is_repeat, script in product((False, True), scripts):
         exit_code, output = pgbench.run(*pgbench.load_options([script]), "--transactions=1", url)
         if exit_code:
             cluster.check()  # an unreachable server is not the script's fault
             place = _place_of_error(pgbench, [script], output, url) or script.source
-            raise UsageError(
-                f"pgbench failed in {place}: {_error_of(output)}\n"
-                f"{_advice(scenario, script, exit_code, url)}"
-            )
+            context = _NOT_REPEATABLE if is_repeat else _context(scenario, script, exit_code, url)
+            raise UsageError(f"pgbench failed in {place}: {_error_of(output)}{context}")
 
 
-def _advice(scenario: Scenario, script: Script, exit_code: int, url: str) -> str:
+def _context(scenario: Scenario, script: Script, exit_code: int, url: str) -> str:
+    """Return a line with what pgbench cannot know about a failure, or ""."""
+    if not script.is_built_in and (advice := encoding_advice(Path(script.source))):
+        return advice
     if scenario.cluster.attached is None:
-        return (
-            "Correct the script. If it needs tables, create them with --init FILE, or pass "
-            "--scale 1 for pgbench's own tables."
-        )
+        init = "after" if _workload_of(scenario).init else "without"
+        return f"\nThe script ran in the database postgres of a new cluster, {init} --init."
     if script.is_built_in and exit_code == STARTUP_FAILED:
         return (
-            "Quorumeter does not create pgbench's tables in an existing cluster. If they are "
+            "\nQuorumeter does not create pgbench's tables in an existing cluster. If they are "
             f"missing, create them with: pgbench --initialize {shlex.quote(url)}"
         )
-    return "Correct the script, or give the role the tables and privileges that it needs."
+    return ""
 
 
 # --------------------------------------------------------------------------------------------------
@@ -361,7 +377,7 @@ def _command_lines(pgbench: Pgbench, script: Path, url: str) -> list[int]:
 
     Its per-command report quotes their first lines, even inside a branch that is not executed.
     """
-    source = script.read_bytes()
+    source = to_utf8(script.read_bytes())
     with tempfile.TemporaryDirectory(prefix="quorumeter-pgbench-") as folder:
         disabled = Path(folder, "disabled.sql")
         disabled.write_bytes(b"\\if false\n" + source + b"\n\\endif\n")
@@ -417,7 +433,7 @@ def make_runner(scenario: Scenario, cores: Cores, *, secret: str = "") -> TrialR
 
 
 def _remove_logs(folder: Path) -> None:
-    for path in folder.glob(f"{LOG_PREFIX}.*"):
+    for path in (*folder.glob(f"{LOG_PREFIX}.*"), *folder.glob(COPY_NAME.format("*"))):
         path.unlink()
 
 
@@ -429,7 +445,7 @@ class _Trial:
     ) -> None:
         self._pgbench, self._url, self._folder = pgbench, url, folder
         self._output = folder / OUTPUT_FILE_NAME
-        self._seed, self._threads = trial.seed, scenario.processes
+        self._threads = scenario.processes
         self._rate_per_s = trial.rate_per_s or scenario.rate_per_s
         asked_s = time.monotonic()
         try:
@@ -458,13 +474,14 @@ class _Trial:
         self._read_bytes = [0] * self._threads
 
     @property
-    def _arguments(self) -> list[str]:
+    def _arguments(self) -> list[str | Script]:
+        # No --random-seed: the tables are not reset, so a trial must not replay earlier keys.
         pgbench = self._pgbench
         options = [
             *pgbench.load_options(pgbench.scripts),
             *pgbench.options.for_trials,
             *(f"--client={self._clients}", f"--jobs={self._threads}", f"--time={self._time_s}"),
-            *(f"--random-seed={self._seed}", "--log", f"--log-prefix={self._folder / LOG_PREFIX}"),
+            *("--log", f"--log-prefix={self._folder / LOG_PREFIX}"),
         ]
         if self._rate_per_s is not None:
             options.append(f"--rate={self._rate_per_s}")

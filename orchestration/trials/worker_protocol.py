@@ -39,8 +39,8 @@ class Begin(msgspec.Struct, frozen=True, tag=True):
     """A trial begins: the worker starts Locust, which joins the master at this port.
 
     Attributes:
-        scenario: the name of a built-in locustfile, or the path of the user's own.
-        digest: of the user's file. Its text is never sent: a worker runs only code that it has.
+        scenario: the name of a built-in locustfile, or the comma-separated paths of the user's own.
+        digest: of each such file. Its text is never sent: a worker runs only code that it has.
         arguments: the user's options for Locust.
         database_url: the value of `URL_VARIABLE` for the user's file; "" if it gets none.
     """

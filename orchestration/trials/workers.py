@@ -132,20 +132,19 @@ class Workers:
                 )
 
     def begin(
-        self, scenario: str | Path, arguments: Sequence[str] = (), database_url: str = ""
+        self, scenario: str | Sequence[Path], arguments: Sequence[str] = (), database_url: str = ""
     ) -> None:
         """Have all workers join the Locust master that was just started.
 
         Args:
-            scenario: the name of a built-in locustfile, or the path of the user's own.
+            scenario: the name of a built-in locustfile, or the paths of the user's own.
             arguments: the user's options for Locust.
             database_url: as in `Begin`.
         """
-        digest = digest_of(scenario) if isinstance(scenario, Path) else ""
+        digest = "" if isinstance(scenario, str) else ",".join(map(digest_of, scenario))
+        names = scenario if isinstance(scenario, str) else ",".join(map(str, scenario))
         for worker in self._joined:
-            worker.begin(
-                Begin(str(scenario), self._locust_port, digest, tuple(arguments), database_url)
-            )
+            worker.begin(Begin(names, self._locust_port, digest, tuple(arguments), database_url))
 
     def loss_reason(self) -> str:
         """A sentence about the first worker that was lost in this trial; "" if none was."""

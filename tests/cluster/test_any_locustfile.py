@@ -7,19 +7,22 @@ import time
 from collections import Counter
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import pytest
 
 from orchestration.commands.worker import _own_copy
-from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.cluster import ClusterRequest
+from orchestration.config.custom_workload import CustomRequest, CustomWorkload
 from orchestration.config.workers import WorkerOptions
 from orchestration.errors import UsageError
 from orchestration.load.contract.plan import LoadPlan
 from orchestration.load.contract.results import MAX_REQUEST_NAMES
+from orchestration.runner.custom import read_locustfile
 from orchestration.trials.inspection import inspect_locustfile
 from orchestration.trials.locust import LoadgenError, LocustRun, run_locust
 from orchestration.trials.locust_process import locust_spawner
-from orchestration.trials.worker_protocol import Begin, digest_of
+from orchestration.trials.worker_protocol import digest_of
 from orchestration.trials.workers import Workers
 from tests.cluster.test_kept_cluster import tool
 from tests.cluster.test_web import playing
@@ -119,10 +122,12 @@ def write(tmp_path, monkeypatch):
 
 @pytest.fixture
 def run(tmp_path, application, spawn):
-    def run_trial(path, *arguments, warmup_s=0.0, duration_s=1.0, **more):
+    def run_trial(path, *arguments, warmup_s=0.0, duration_s=1.0, files=(), **more):
         locust_run = LocustRun(
             scenario="custom",
-            custom=CustomWorkload(kind="locust", path=str(path), arguments=arguments),
+            custom=CustomWorkload(
+                kind="locust", path=str(path), scripts=files, arguments=arguments
+            ),
             url=application.url,
             folder=tmp_path / "trial",
             plan=LoadPlan(rate_per_s=0, warmup_s=warmup_s, duration_s=duration_s),
@@ -164,10 +169,13 @@ def test_file_runs_with_its_own_features_and_settings(shop, run, tmp_path, mode)
 
 def test_inspection_says_how_the_file_was_understood(shop):
     locustfile = inspect_locustfile(shop, ["--duration", "long"])
-    assert (locustfile.kind, locustfile.has_host) == ("locust", False)
+    assert (locustfile.kind, locustfile.classes[0].host) == ("locust", None)
     assert locustfile.notes == (
         "Locust settings in locust.conf: using color, exclude-tags; ignoring run-time.",
-        "The load shape Ramp is ignored, because each trial needs a constant load.",
+        (
+            "The load shape Ramp is ignored, because each trial needs a constant load. If it selects "
+            "user classes, name them in --locust-options."
+        ),
         "Tasks with these tags are skipped: admin.",
     )
 
@@ -219,6 +227,122 @@ def test_trial_fails_if_some_users_stop(write, run):
         run(path, users=3)
 
 
+@pytest.mark.parametrize("port", [1, 2, 3, 4], ids=["class", "conf", "variable", "option"])
+def test_locust_chooses_the_host_and_divides_the_users(write, monkeypatch, capsys, port):
+    path = write("""
+        class Buyer(HttpUser):
+            host, tasks = "http://127.0.0.1:1", [print]
+        class Monitor(Buyer):
+            fixed_count = 3
+    """)
+    host = f"http://127.0.0.1:{port}"
+    if port >= 2:
+        Path("locust.conf").write_text("host = http://127.0.0.1:2")
+    if port >= 3:
+        monkeypatch.setenv("LOCUST_HOST", "http://127.0.0.1:3")
+    options = CustomRequest(host=host if port == 4 else None)
+    assert read_locustfile(path, options, ClusterRequest(), 3).host == (host if port > 1 else "")
+    printed = capsys.readouterr().err
+    assert f"Monitor: 3 users, {host}" in printed
+    assert "Buyer: no users" in printed
+
+
+@pytest.mark.parametrize("paths", ["load", "load/shop.py, load/more.py"])
+def test_folder_or_list_runs_all_of_its_files(write, run, tmp_path, paths):
+    source = "class {0}(HttpUser): tasks = [lambda self: self.client.get('/{0}')]"
+    write(source.format("B")).rename("load/more.py")
+    write(source.format("A"))
+    options = CustomRequest(host="http://127.0.0.1:1")
+    custom = read_locustfile(Path(paths), options, ClusterRequest())
+    assert [Path(file).name for file in custom.files] == ["more.py", "shop.py"]
+    with Workers(WorkerOptions(1, None), tmp_path, say=print) as workers:
+        result = run(custom.path, files=custom.scripts, users=2, workers=workers)
+    assert set(result.operations) == {"GET /A", "GET /B"}
+
+
+@pytest.mark.parametrize(
+    ("event", "processes"), [("test_start", 1), ("request", 2), ("test_stop", 1)]
+)
+def test_exception_in_a_listener_fails_the_trial(write, run, event, processes):
+    path = write(f"""
+        events.{event}.add_listener(lambda **_: open("prices.csv"))
+        class Buyer(HttpUser):
+            wait_time = constant(0.1)
+            @task
+            def buy(self):
+                self.client.get("/")
+                self.client.get("/broken")
+    """)
+    with pytest.raises(LoadgenError, match=r"FileNotFoundError.*prices\.csv"):
+        run(path, users=2, processes=processes)
+
+
+@pytest.mark.parametrize("hanging", [0, 1])
+def test_only_a_request_without_a_response_is_unfinished(write, run, hanging):
+    path = write(f"""
+        import gevent.pool, socket
+        silent = socket.create_server(("127.0.0.1", 0))
+        class Tabs(FastHttpUser):
+            @task
+            def load(self):
+                gevent.pool.Pool().map(self.client.get, ["/a", "/b"])
+        class Stuck(HttpUser):
+            weight = {hanging}
+            @task
+            def load(self):
+                self.client.get("http://%s:%d" % silent.getsockname())
+    """)
+    result = run(path, users=2)
+    assert (set(result.operations), result.unfinished) == ({"GET /a", "GET /b"}, hanging)
+
+
+@pytest.mark.parametrize("processes", [1, 2])
+def test_user_with_a_fixed_count_may_stop_in_the_warmup(write, run, processes):
+    path = write("""
+        class Setup(User):
+            fixed_count = 1
+            @task
+            def leave(self):
+                raise StopUser
+        class Buyer(HttpUser):
+            tasks = [lambda self: self.client.get("/")]
+    """)
+    result = run(path, users=3, processes=processes, warmup_s=0.5)
+    assert (set(result.operations), result.ended_early) == ({"GET /"}, False)
+
+
+def test_secrets_in_urls_reach_no_file(write, run, tmp_path):
+    path = write("""
+        SECRET = "hunter2"
+        class Buyer(HttpUser):
+            wait_time = constant(0.1)
+            @task
+            def buy(self):
+                response = self.client.get("/", params={"id": 1, "api_key": SECRET, "n": 2})
+                self.client.get(f"http://ann:{SECRET}@127.0.0.1:1/?token={SECRET}")
+                raise ValueError(response.url)
+    """)
+    assert "GET /?id=1&api_key=***&n=2" in run(path, has_html=True).operations
+    files = {file.name: file.read_text() for file in (tmp_path / "trial").iterdir()}
+    assert [name for name, text in files.items() if "hunter2" in text] == []
+    assert len(json.loads(files["locust_stats.json"])) == 2
+    program, _, data = files["locust.html"].partition("window.templateArgs = ")
+    assert "=***" not in program
+    assert json.loads(data.partition("\n")[0])["requests_statistics"]
+
+
+def test_each_trial_draws_other_random_numbers(write, run, application):
+    path = write("""
+        import random
+        KEY = random.getrandbits(64)
+        class Buyer(HttpUser):
+            tasks = [lambda self: self.client.get(f"/{KEY}")]
+    """)
+    run(path, duration_s=0.3)
+    run(path, duration_s=0.3)
+    assert len(application.requests) == 2
+
+
 def test_file_that_quits_ends_the_trial_early(write, run):
     path = write("""
         class Quitter(HttpUser):
@@ -235,6 +359,7 @@ def test_file_that_quits_ends_the_trial_early(write, run):
     [
         ("def broken(:", [], r"shop\.py:4: SyntaxError"),
         ("import no_such_module", [], r"shop\.py:4: ModuleNotFoundError.* Install it"),
+        ("class A(User): tasks = [print]", ["-Hx"], "cannot set -H"),
         ("", [], "has no user class"),
         ("class A(User): tasks = [print]", ["--tags", "x"], "tags leave no task for A"),
         ("class A(User): tasks = [print]", ["--logfile=x"], "cannot set --logfile"),
@@ -248,12 +373,12 @@ def test_unusable_file_is_refused(write, source, arguments, message):
 
 def test_remote_worker_runs_only_an_identical_file_below_its_directory(write, monkeypatch):
     path = write("")
-    begin = Begin("C:\\Users\\ann\\load\\shop.py", 1, digest_of(path))
-    assert _own_copy(begin) == path
-    assert _own_copy(Begin(begin.scenario, 1, "another digest")) is None
+    name, digest = "C:\\Users\\ann\\load\\shop.py", digest_of(path)
+    assert _own_copy(name, digest) == path
+    assert _own_copy(name, "another digest") is None
     (path.parent / "empty").mkdir()
     monkeypatch.chdir(path.parent / "empty")
-    assert _own_copy(Begin("/load/../shop.py", 1, begin.digest)) is None
+    assert _own_copy("/load/../shop.py", digest) is None
 
 
 def test_kv_user_runs_in_the_open_loop(write, tool, spawn, tmp_path):

@@ -39,7 +39,7 @@ from orchestration.runner.benchmark import (
     run_benchmark,
 )
 from orchestration.runner.clusters import confirm, workload_warning
-from orchestration.runner.custom import check_generator, check_unchanged
+from orchestration.runner.custom import check_generator, check_same_host, check_unchanged
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.outcome import worst
 from orchestration.runner.output import OutputOptions
@@ -251,6 +251,7 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
     if scenario.custom is not None:
         check_unchanged(scenario.custom)
         check_generator(scenario)
+        check_same_host(scenario)
     run = ActiveRun.reopen(path)
     cores = check_machine(scenario, forks=request.worker_options is None)
     if scenario.custom is not None and scenario.cluster.attached is not None:

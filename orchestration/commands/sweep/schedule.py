@@ -85,12 +85,10 @@ def _check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
     if scenario.custom is None:
         return
     name, cause = scenario.custom.name, burn_in.cause
-    # A client of pgbench may abort by chance, such as after a deadlock.
-    if cause.code == Code.LOAD_FAILED and scenario.uses_locust:
+    if cause.code == Code.LOAD_FAILED:
         raise QuorumeterError(
             f"The run was stopped, because {name} failed in the burn-in trial. "
-            f"{str(cause.values['text']).removesuffix('.')}. Check the workload, and that the "
-            "server to which it connects is running."
+            f"{str(cause.values['text']).removesuffix('.')}."
         )
     if cause.code != Code.NO_SUCCESS:
         return
@@ -98,7 +96,7 @@ def _check_workload_runs(scenario: Scenario, burn_in: TrialRow) -> None:
         causes = series(f"{code} ({times:,})" for code, times in errors)
         raise QuorumeterError(
             f"The run was stopped, because every request of {name} failed in the burn-in trial: "
-            f"{causes}. Check the workload, and that the server to which it connects is running."
+            f"{causes}."
         )
     raise QuorumeterError(
         f"The run was stopped, because {name} completed no request in the measured time of the "

@@ -2,10 +2,12 @@
 
 import re
 import subprocess
+import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from orchestration.errors import ClusterError, UsageError
+from orchestration.system.encoding import encoding_advice, utf8_file
 from orchestration.system.processes import TAIL_LINES
 
 
@@ -31,12 +33,14 @@ def run_client(
             f"--init requires the database's client program, but {program} does not exist. "
             f"Install the package that contains {program.name}."
         )
-    with script.open("rb") as statements:
+    with (
+        tempfile.TemporaryDirectory(prefix="quorumeter-init-") as folder,
+        utf8_file(script, Path(folder, script.name)).open("rb") as statements,
+    ):
         process = subprocess.run(  # noqa: S603 - a program of the engine
             [str(word) for word in command],
             stdin=statements,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
+            capture_output=True,
             encoding="utf-8",
             errors="replace",
             check=False,
@@ -49,6 +53,8 @@ def run_client(
         file = script.parent / (error.groupdict().get("file") or script.name)
         raise UsageError(
             f"--init failed at {file}, line {error['line']}: {error['message'].strip()}"
+            + encoding_advice(script)
         )
-    last_lines = "\n".join(process.stderr.splitlines()[-TAIL_LINES:])
+    # psql explains on stdout that it cannot read an archive of pg_dump.
+    last_lines = "\n".join((process.stderr or process.stdout).strip().splitlines()[-TAIL_LINES:])
     raise ClusterError(f"{program.name} could not run {script}:\n{last_lines}")

@@ -14,16 +14,27 @@ INSPECTION_VARIABLE = "QUORUMETER_INSPECTION"
 Kind = Literal["locust", "key-value", "sql"]
 
 
+class UserClass(msgspec.Struct, frozen=True):
+    """How many users of a class Locust starts, and their host; None if they lack a required one."""
+
+    name: str
+    users: int
+    host: str | None
+
+
 class Locustfile(msgspec.Struct, frozen=True, tag=True):
     """A file that Locust can run.
 
     Attributes:
-        has_host: whether it runs without ``--host``: no HTTP user lacks a `host` of its own.
+        files: the files that Locust has loaded.
+        host: the host of Locust's options, variables or configuration files; "" if none has one.
         notes: sentences for the user about how the file and its settings were understood.
     """
 
     kind: Kind
-    has_host: bool = True
+    files: tuple[str, ...] = ()
+    host: str = ""
+    classes: tuple[UserClass, ...] = ()
     notes: tuple[str, ...] = ()
 
 
@@ -31,6 +42,7 @@ class Unusable(msgspec.Struct, frozen=True, tag=True):
     """A file that Locust cannot run, with a message that names the file and, if known, the line."""
 
     message: str
+    lacks_module: bool = False
 
 
 Inspection = Locustfile | Unusable

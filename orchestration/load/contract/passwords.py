@@ -19,6 +19,15 @@ _NAME_OR_PATH = re.compile(
     r"|ssl[_-]?(?:\w*cert|key|crl|ca))=[^&]*",
     re.IGNORECASE,
 )
+_SENSITIVE_NAME = (
+    r"(?:[\w.%-]*(?:password|passwd|secret|token|signature|credentials?|(?:api|access)key)"
+    r"|(?:[\w.-]*[_.-])?(?:key|pwd|pass|sig|jwt|auth|authorization|session_?id))"
+)
+# The value ends where the URL may end in a log, in CSV or in JSON, which can escape an ampersand.
+SECRET_PARAMETER = re.compile(
+    rf"""((?:[?&;#]|\\u0026){_SENSITIVE_NAME}=)[^\s&"',\\]*""", re.IGNORECASE
+)
+_LOGIN = re.compile(r"""(://[^\s/:@"',]*:)[^\s/"',]+(?=@)""")
 
 
 def has_password(text: str) -> bool:
@@ -32,3 +41,8 @@ def mask(text: str, passwords: Iterable[str]) -> str:
     for password in sorted(filter(None, passwords), key=len, reverse=True):
         text = text.replace(password, "***")
     return text
+
+
+def mask_urls(text: str) -> str:
+    """Mask the passwords and the secret parameters of all URLs in a text."""
+    return _LOGIN.sub(r"\1***", SECRET_PARAMETER.sub(r"\1***", text))

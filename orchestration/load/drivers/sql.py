@@ -97,11 +97,6 @@ def session_opener(engine: str, target: str, password: str | None) -> Callable[[
             "A SqlUser requires PostgreSQL, MySQL or MariaDB. Pass --host in the form "
             "postgresql://user@host:5432/database or mysql://user@host:3306/database"
         )
-    try:
-        module = import_module(f"{__package__}.{name}_sql")
-    except ImportError as error:
-        raise ValueError(
-            f"Cannot load the database's client ({error}). Install quorumeter[engines]"
-        ) from error
+    module = import_module(f"{__package__}.{name}_sql")
     opener: Callable[[], Session] = module.opener(target, password)
     return opener

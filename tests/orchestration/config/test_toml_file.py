@@ -240,7 +240,7 @@ def test_a_file_that_is_not_there_or_no_text_is_refused(tmp_path):
     """The message has the path, or the available scenarios if a name was passed."""
     with pytest.raises(UsageError, match="Cannot read"):
         read_scenario(str(tmp_path / "nowhere.toml"))
-    (tmp_path / "mine.toml").write_bytes(b"\xff\xfe")
+    (tmp_path / "mine.toml").write_bytes(b"# caf\xe9")
     with pytest.raises(UsageError, match="not UTF-8"):
         read_scenario(str(tmp_path / "mine.toml"))
     with pytest.raises(UsageError, match="disks, sessions, wan"):
@@ -317,8 +317,7 @@ def test_byte_order_mark_is_ignored(tmp_path):
     path.write_bytes(b"\xef\xbb\xbf[sweep]\ntrials = 2\n")
     assert read_scenario(str(path)).trials == 2
     path.write_bytes("[sweep]\ntrials = 2\n".encode("utf-16"))
-    with pytest.raises(UsageError, match=r"not UTF-8 text\. Save the scenario"):
-        read_scenario(str(path))
+    assert read_scenario(str(path)).trials == 2
 
 
 def test_nothing_given_leaves_the_file_as_it_is(tmp_path):

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,18 +21,19 @@ from orchestration.config.custom_workload import (
     parse_host,
 )
 from orchestration.config.request import SweepRequest, to_scenario
-from orchestration.config.scenario import Scenario
+from orchestration.config.scenario import Scenario, burn_ins, plan
 from orchestration.config.scenario_file import read_scenario
 from orchestration.config.target import refuse_passwords
 from orchestration.engines.replica_check import compare_positions
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import UsageError
-from orchestration.load.contract.locustfile import Locustfile
+from orchestration.load.contract.locustfile import Locustfile, UserClass
 from orchestration.load.contract.results import OperationResult
 from orchestration.runner import benchmark, custom
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
-from orchestration.trials.locust import LoadgenError, secret_variables
+from orchestration.runs.reasons import Reason
+from orchestration.trials.locust import LoadgenError, load_plan, secret_variables
 from tests.orchestration.commands.test_sweep import (
     SCENARIO,
     FakeCluster,
@@ -53,9 +55,11 @@ def resolve(tmp_path, monkeypatch):
         Path(name).write_text(f"# {URL_VARIABLE}\n")
     Path("shop.py").write_text("")
 
-    def inspect(path, *_):
+    def inspect(path, *_, host, users):
         kind = {"kv": "key-value", "sql": "sql"}.get(path.stem, "locust")
-        return Locustfile(kind, has_host=path.stem != "hostless")
+        default = None if path.stem == "hostless" else ""
+        host = host or os.environ.get("LOCUST_HOST", "")
+        return Locustfile(kind, host=host, classes=(UserClass("Shopper", users, host or default),))
 
     monkeypatch.setattr(custom, "inspect_locustfile", inspect)
 
@@ -85,6 +89,7 @@ def resolve(tmp_path, monkeypatch):
         ("locust.py", {"engine": "mongodb"}, "each client chooses k"),
         ("locust.py", {"engine": "valkey"}, "each client chooses k"),
         ("locust.py", {"thresholds": ("p99 of write < 1s",)}, "in quotes"),
+        ("http://127.0.0.1:1/a.py", {}, "cannot be a URL"),
         ("hostless.py", {}, "Pass the address of your application with --host"),
         ("shop.py", {"host": APPLICATION}, "k would have no effect. Pass --attach"),
         (None, {"host": APPLICATION}, "--host applies only to --locustfile.*--attach"),
@@ -105,7 +110,7 @@ def test_plain_users_get_a_closed_loop_and_are_told_so(resolve, capsys):
     assert (scenario.name, scenario.workload, scenario.headline) == ("locust", "custom", "all")
     assert (scenario.users, scenario.rate_per_s, scenario.record_count) == (10, None, None)
     printed = capsys.readouterr().err
-    assert f"10 users of locust.py (set with --users) against {APPLICATION}" in printed
+    assert f"Shopper: 10 users, {APPLICATION}" in printed
     assert "closed loop" in printed
     assert "--record-count is ignored" in printed
 
@@ -149,6 +154,33 @@ def test_resuming_on_an_existing_cluster_requires_confirmation(resolve, tmp_path
         open_run(run.folder.path)
     assert "sql.py changes your own tables" in capsys.readouterr().err
     assert open_run(run.folder.path, is_confirmed=True).scenario.custom == scenario.custom
+
+
+def test_run_is_not_resumed_against_another_host(resolve, tmp_path, monkeypatch):
+    run = new_run(tmp_path / "out", resolve("locust.py"))
+    run.record(status="interrupted")
+    monkeypatch.setenv("LOCUST_HOST", APPLICATION)
+    with pytest.raises(UsageError, match="LOCUST_HOST"):
+        open_run(run.folder.path)
+
+
+@pytest.mark.parametrize("host", ["http://me:hunter2@127.0.0.1:1", f"{APPLICATION}?token=hunter2"])
+def test_secret_in_the_host_of_locust_is_refused(resolve, monkeypatch, capsys, host):
+    monkeypatch.setenv("LOCUST_HOST", host)
+    with pytest.raises(UsageError) as raised:
+        resolve("locust.py")
+    assert "hunter2" not in str(raised.value) + capsys.readouterr().err
+
+
+def test_key_value_users_get_other_keys_in_each_trial(resolve):
+    scenario = resolve("kv.py")
+    trials = (*burn_ins(scenario), *plan(scenario))
+    assert len({load_plan(scenario, trial).seed for trial in trials}) == len(trials)
+
+
+def test_short_options_of_locust_are_accepted():
+    params = sweep_cli.make_context("sweep", ["-f", ".", "-u", "3", "-H", APPLICATION]).params
+    assert (params["locustfile"], params["users"], params["host"]) == (Path(), 3, APPLICATION)
 
 
 def test_yes_is_allowed_beside_resume(monkeypatch):
@@ -196,6 +228,8 @@ def test_paths_of_a_scenario_file_are_relative_to_it(tmp_path):
     assert not SweepRequest(workload="mixed").over(in_file).custom.option
     attached = SweepRequest.from_options({"attach_url": DATABASE, "pgbench": ("select-only",)})
     assert attached.over(in_file).custom == attached.custom
+    path.write_text('[load]\nlocustfile = "a.py, more"', encoding="utf-16")
+    assert str(read_scenario(str(path)).custom.locustfile) == f"{tmp_path}/a.py,{tmp_path}/more"
     path.write_text('[load]\npgbench = ["a.sql@3", "tpcb-like"]')
     assert read_scenario(str(path)).custom.pgbench == (f"{tmp_path / 'a.sql'}@3", "tpcb-like")
 
@@ -295,6 +329,21 @@ def test_trial_in_which_a_user_hangs_is_invalid(resolve, tmp_path):
     _, (row, *_) = measure(resolve, tmp_path, result)
     assert (row["stamp"], row["reason_code"]) == ("invalid", "unanswered")
     assert row["reason"].startswith("1 request never finished")
+
+
+@pytest.mark.parametrize(
+    ("changes", "code", "cause"),
+    [
+        ({"ended_early": True}, "ended_early", "quit"),
+        ({"generator_mean_lag_ms": 150.0, "generator_cpu_share": 0.1}, "lag_share", "blocking"),
+        ({"generator_mean_lag_ms": 150.0, "generator_cpu_share": 0.9}, "lag_share", None),
+    ],
+)
+def test_reason_names_the_locustfile_if_it_is_the_cause(resolve, tmp_path, changes, code, cause):
+    result = replace(good_result(), has_arrival_times=False, **changes)
+    _, (row, *_) = measure(resolve, tmp_path, result)
+    assert (row["reason_code"], row["reason_values"].get("cause")) == (code, cause)
+    assert ("locustfile" in Reason(code, row["reason_values"]).remedy) == bool(cause)
 
 
 def test_sweep_stops_if_every_request_of_the_burn_in_fails(resolve, tmp_path):

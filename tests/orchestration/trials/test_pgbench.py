@@ -113,7 +113,7 @@ def test_every_commit_is_recorded_and_nothing_is_truncated(cluster, run_trial, t
     assert result.recorded == history_rows(cluster) - before
     assert 0 < result.operations["tpcb-like"].ok == result.offered < result.recorded
     assert 0 < result.generator_cpu_share <= 1
-    assert any("--client=4 --jobs=2" in line and "--random-seed=7" in line for line in commands)
+    assert any("--client=4 --jobs=2" in line for line in commands)
     assert not any(SECRET in line for line in commands)
     timeline = TimelineTail(timeline_path(tmp_path / "trial", 0)).new_rows()
     assert (rows[0].t_s, rows[0].ok) == (timeline[0].t_s, timeline[0].ok)
@@ -161,6 +161,52 @@ def test_aborted_client_ends_the_trial_with_the_message_and_line(run_trial, scri
     )
 
 
+def test_trials_with_one_seed_insert_different_keys(cluster, run_trial, script):
+    cluster.run_script(script("CREATE TABLE tickets (id bigint PRIMARY KEY);"))
+    path = script(f"\\set id random(1, {2**60})\nINSERT INTO tickets VALUES (:id);")
+    recorded = sum(run_trial(scenario_of(path)).recorded for _ in range(2))
+    assert cluster._ask(cluster.leader_url, "SELECT count(*) FROM tickets")[0][0] == recorded
+
+
+def test_rehearsal_finds_keys_that_repeat_in_each_trial(cluster, script):
+    cluster.run_script(script("CREATE TABLE seats (id serial PRIMARY KEY);"))
+    pgbench.rehearse(scenario_of(script("INSERT INTO seats DEFAULT VALUES;")), cluster, SECRET)
+    path = script("\\set id :id + 1\nINSERT INTO seats VALUES (:id);")
+    with pytest.raises(UsageError, match=r"(?s)duplicate key.*sequence"):
+        pgbench.rehearse(scenario_of(path, options="-D id=100"), cluster, SECRET)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+def test_scripts_may_have_any_unicode_encoding(cluster, run_trial, tmp_path, encoding):
+    path = tmp_path / "script.sql"
+    path.write_text("SELECT 1 / ('é' = chr(233))::int;\r\n", encoding=encoding)
+    cluster.run_script(path)
+    assert run_trial(scenario_of(path)).recorded > 0
+    assert not [*tmp_path.glob("trial/*.sql")]
+    path.write_text("SELECT 1;\r\nSELEC 1;\r\n", encoding=encoding)
+    with pytest.raises(UsageError, match=re.escape(f"{path}:2: ")):
+        pgbench.rehearse(scenario_of(path), cluster, SECRET)
+    path.write_text("SELECT 1;\r\n\\nonsense\r\n", encoding=encoding)
+    with pytest.raises(UsageError, match=re.escape(f"{path}:2: ")):
+        pgbench.check(scenario_of(path))
+
+
+def test_another_encoding_is_named_unless_the_script_declares_it(cluster, tmp_path):
+    path = tmp_path / "script.sql"
+    path.write_text("SELECT 'é';", encoding="cp1252")
+    with pytest.raises(UsageError, match="Save it as UTF-8"):
+        cluster.run_script(path)
+    with pytest.raises(UsageError, match="Save it as UTF-8"):
+        pgbench.rehearse(scenario_of(path), cluster, SECRET)
+    path.write_text("SET client_encoding = WIN1252;\nSELECT 'é';", encoding="cp1252")
+    cluster.run_script(path)
+
+
+def test_init_passes_on_what_psql_says_about_an_archive(cluster, script):
+    with pytest.raises(ClusterError, match="pg_restore"):
+        cluster.run_script(script("PGDMP\x01\x0e\n"))
+
+
 def test_interrupt_stops_pgbench(run_trial):
     def interrupt(_):
         raise KeyboardInterrupt
@@ -194,7 +240,9 @@ def test_logs_are_limited(run_trial, monkeypatch):
 )
 def test_rehearsal_names_the_file_and_line(cluster, script, text, line, message):
     path = script(text)
-    with pytest.raises(UsageError, match=f"{re.escape(str(path))}:{line}: .*{message}"):
+    with pytest.raises(
+        UsageError, match=f"{re.escape(str(path))}:{line}: .*{message}(?s:.*)database postgres"
+    ):
         pgbench.rehearse(scenario_of("select-only", path), cluster, SECRET)
 
 
@@ -224,7 +272,7 @@ def test_syntax_error_needs_no_server(script):
     ("scripts", "settings", "message"),
     [
         (["tpcb"], {}, "neither a file nor a built-in script.*tpcb-like"),
-        (["/no/such/script.sql"], {}, "/no/such/script.sql.*No such file"),
+        (["/no/such/script.sql"], {}, "/no/such/script.sql is neither"),
         (["tpcb-like@0"], {}, "weight 0"),
         (["tpcb-like"] * 33, {}, "at most 32"),
         (["tpcb-like"], {"scale": 101}, "at most 100"),

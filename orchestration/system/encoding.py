@@ -1,0 +1,31 @@
+"""Reads users' text files. Windows editors add a byte order mark, and PowerShell writes UTF-16."""
+
+from json import detect_encoding  # tells Unicode's encodings apart by the first four bytes
+from pathlib import Path
+
+
+def to_utf8(data: bytes) -> bytes:
+    """Convert any Unicode text to UTF-8 without a byte order mark.
+
+    Other data is unchanged, because a SQL script can declare its encoding or have binary values.
+    """
+    encoding = detect_encoding(data)
+    return data if encoding == "utf-8" else data.decode(encoding, errors="replace").encode()
+
+
+def utf8_file(path: Path, copy: Path) -> Path:
+    """Return the path if `to_utf8` would not change the file, or else write and return the copy."""
+    with path.open("rb") as file:
+        if detect_encoding(file.read(4)) == "utf-8":
+            return path
+    copy.write_bytes(to_utf8(path.read_bytes()))
+    return copy
+
+
+def encoding_advice(path: Path) -> str:
+    """Return a line to append to an error about a file that is not Unicode text, or else ""."""
+    try:
+        to_utf8(path.read_bytes()).decode()
+    except UnicodeDecodeError:
+        return f"\nThe encoding of {path} is neither UTF-8 nor UTF-16. Save it as UTF-8 text."
+    return ""
