@@ -88,7 +88,7 @@ def resolve(address: str) -> Address:
     except ValueError as problem:
         raise UsageError(f"{problem}.") from None
     unsupported = [name for name, _ in from_file.others if is_about_tls(name)]
-    if unsupported and servers[0].mode:
+    if unsupported and options.mode:  # otherwise no TLS at all would be acceptable too
         raise UsageError(
             f"{path} sets {unsupported[0]}, which Quorumeter does not support. Remove it, or name "
             "another option file with the URL parameter read_default_file."
@@ -101,8 +101,7 @@ def resolve_replica(url: str, primary: Address) -> Server:
     """Return a replica, which has the primary's user and TLS options unless it names its own."""
     try:
         explicit = parse_url(url)
-        default_mode = max(explicit.default_mode, primary.options.default_mode)
-        servers = _servers(replace(explicit.over(primary.options), default_mode=default_mode))
+        servers = _servers(explicit.over(primary.options))
     except ValueError as problem:
         raise UsageError(f"--follower: {problem}.") from None
     if explicit.option_file or not (explicit.socket or len(explicit.hosts) == 1):

@@ -8,7 +8,9 @@ from abc import abstractmethod
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from orchestration.compat.journal import key_in_use
 from orchestration.engines.base.attached import AttachedCluster
+from orchestration.engines.journal import recorded_settings
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
@@ -75,6 +77,12 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
                 f"{series(primaries)}. Pass the URL of the {noun} alone."
             )
         return primaries[0]
+
+    @cached_property
+    def journal_key(self) -> str:
+        # Up to 0.3.0, the URL of a server without TLS had no parameters.
+        former = self.leader_url.partition("?ssl-mode=")[0]
+        return key_in_use(former, super().journal_key, recorded_settings)
 
     def _why_not_primary(self, url: str) -> str:
         try:

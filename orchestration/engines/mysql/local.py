@@ -54,6 +54,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     accounts: ClassVar[str]
     """Statements after which only our user can log in. Each server executes them itself."""
     client_program: ClassVar[str]
+    client_options: ClassVar[tuple[str, ...]] = ()
     replica: ClassVar[str]
     """The word for a replica in statements."""
     change: ClassVar[str]
@@ -141,7 +142,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     def run_script(self, path: Path) -> None:
         options = ("--batch", "--default-character-set=utf8mb4", f"--database={LOCAL_DATABASE}")
         command = [*self._client(self.client_program, self.leader_url), *options]
-        run_client(command, path, {**os.environ, "MYSQL_PWD": self.secret}, CLIENT_ERROR)
+        run_client(command, path, os.environ | self._login, CLIENT_ERROR)
 
     def _lacks_replica(self) -> bool:
         # A restarted server replicates only after `is_ready` has given it its data.
@@ -223,17 +224,22 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             *self._client(dump, self.leader_url),
             *("--single-transaction", *options, f"--result-file={path}"),
             *("--databases", "quorumeter"),
-            MYSQL_PWD=self.secret,
+            **self._login,
         )
         # The server's own log must have only transactions of the primary.
         load = (*self._client(self.client_program, url), "--init-command=SET sql_log_bin = 0")
         with path.open("rb") as statements:
-            self.run(*load, stdin=statements, MYSQL_PWD=self.secret)
+            self.run(*load, stdin=statements, **self._login)
+
+    @property
+    def _login(self) -> dict[str, str]:
+        # Despite --no-defaults, a password in ~/.mylogin.cnf would override ours.
+        return {"MYSQL_PWD": self.secret, "MYSQL_TEST_LOGIN_FILE": os.devnull}
 
     def _client(self, name: str, url: str) -> list[str | Path]:
         """The command of a client program, which reads the password from MYSQL_PWD."""
         login = (f"--host={HOST}", f"--port={urlsplit(url).port}", f"--user={USER}")
-        return [self._tool(name), "--no-defaults", *login]
+        return [self._tool(name), "--no-defaults", *login, *self.client_options]
 
     def _follow(self, index: int) -> None:
         """Have a server replicate from the primary, starting where its data ends."""

@@ -73,13 +73,14 @@ SOURCE_SSL=0, GET_SOURCE_PUBLIC_KEY=1
 class MysqlCluster(MysqlQueries, LocalSemiSync):
     """Servers on this machine."""
 
-    client_program = "mysql"
+    client_program, client_options = "mysql", ("--get-server-public-key",)
     accounts, replica, change = ACCOUNTS, "REPLICA", CHANGE
 
     def _own_options(self) -> dict[str, object]:
         return {
             "gtid-mode": "ON",
             "enforce-gtid-consistency": "ON",
+            "auto-generate-certs": "OFF",  # clients would use TLS, unlike with the other engines
             "mysqlx": "OFF",  # a second port
             "performance-schema": "OFF",  # 200 MB
             "secure-file-priv": "NULL",
@@ -87,7 +88,11 @@ class MysqlCluster(MysqlQueries, LocalSemiSync):
 
     def _make_database(self) -> None:
         folder = self.home / EMPTY
-        small = ("--innodb-redo-log-capacity=8M", "--performance-schema=OFF")
+        small = (
+            "--innodb-redo-log-capacity=8M",
+            "--performance-schema=OFF",
+            "--auto-generate-certs=OFF",
+        )
         self.run(
             self.program, "--no-defaults", "--initialize-insecure", f"--datadir={folder}", *small
         )

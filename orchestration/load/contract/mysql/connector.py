@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -20,15 +21,22 @@ _CLIENT_ERRORS: Final = range(2_000, 3_000)
 _ACCESS_DENIED: Final = 1_045
 _CONNECTION_LOST: Final = frozenset({2_006, 2_013})
 _NO_TLS: Final = 2_026
+_PLUGIN_REFUSED: Final = 2_059
 _TLS_REQUIRED: Final = 3_159
 # OpenSSL's X509_V_ERR_ codes.
 _OUTSIDE_VALIDITY: Final = frozenset({9, 10})
 _WRONG_NAME: Final = frozenset({62, 64})
 _ADD_TLS: Final = "add ssl-mode=VERIFY_IDENTITY and ssl-ca=FILE to the URL, or ssl-mode=REQUIRED"
+# With these plugins, which LDAP, PAM and IAM accounts use, the client sends the password itself.
+_CLEARTEXT_PLUGINS: Final = ("mysql_clear_password", "dialog")
+CLEARTEXT_VARIABLE: Final = "LIBMYSQL_ENABLE_CLEARTEXT_PLUGIN"  # that of the mysql client
 
 
 class Connector:
     """Connects to one server. The certificates are read once, because that can take 0.1 s.
+
+    Attributes:
+        is_encrypted: whether the latest login used TLS. With PREFERRED, the server decides.
 
     Raises:
         ValueError: A certificate or key cannot be used.
@@ -36,61 +44,50 @@ class Connector:
 
     def __init__(self, server: Server, password: str) -> None:
         self.server = server
-        self._password: str | bytes = password
-        if not all(ord(character) < 2**8 for character in password):
-            self._password = password.encode()  # PyMySQL would fail to encode it as Latin-1
+        self._password = password.encode(errors="surrogateescape")  # PyMySQL would use Latin-1
         self._context = _tls_context(server) if server.mode else None
-
-    @property
-    def is_encrypted(self) -> bool:
-        """Whether connections use TLS. With PREFERRED, the first connection decides."""
-        return self._context is not None
+        self.is_encrypted = bool(server.mode)
 
     def connect(self, **session: Any) -> pymysql.Connection[Any]:
         """Log in, with further arguments of `pymysql.connect`, whose errors are raised."""
-        try:
-            return self._connect(self._context, session)
-        except pymysql.OperationalError as error:
-            if self.server.mode != TlsMode.PREFERRED or error_number(error) != _NO_TLS:
-                raise
-        # PyMySQL's own fallback would read the system's certificates for every connection.
-        connection = self._connect(None, session)
-        self._context = None
-        return connection
-
-    def _connect(
-        self, context: ssl.SSLContext | None, session: dict[str, Any]
-    ) -> pymysql.Connection[Any]:
-        server = self.server
+        server, is_required = self.server, self.server.mode >= TlsMode.REQUIRED
         connection: pymysql.Connection[Any] = pymysql.connect(
             host=server.host,
             port=server.port,
             unix_socket=server.socket or None,
             user=server.user,
             password=self._password,
-            ssl=context,
-            ssl_disabled=context is None,
+            ssl=self._context if is_required else None,
+            ssl_disabled=not is_required,
+            auth_plugin_map=dict.fromkeys(_CLEARTEXT_PLUGINS, self._check_cleartext),
             autocommit=True,
             charset="utf8mb4",
             defer_connect=True,
             write_timeout=session.get("read_timeout"),  # this one limits the TLS handshake
             **{"connect_timeout": CONNECT_TIMEOUT_S} | session,
         )
-
-        def lacks_tls() -> bool:
-            offered = getattr(connection, "server_capabilities", CLIENT.SSL)  # set by the greeting
-            return context is not None and not offered & CLIENT.SSL
-
-        # If the server offers no TLS, PyMySQL 1.1 logs in without it, or fails with another error.
+        if server.mode == TlsMode.PREFERRED:
+            # In its own PREFERRED mode, PyMySQL reads the system's certificates for each login.
+            vars(connection).update(ssl=True, ctx=self._context)
         try:
             connection.connect()
-        except pymysql.Error:
-            if not lacks_tls():
-                raise
-        if lacks_tls():
-            connection.close()
-            raise pymysql.OperationalError(_NO_TLS, "The server does not offer TLS")
+        finally:
+            self.is_encrypted = self._uses_tls(connection)
         return connection
+
+    def _uses_tls(self, connection: pymysql.Connection[Any]) -> bool:
+        offered = getattr(connection, "server_capabilities", CLIENT.SSL)  # set by the greeting
+        return bool(self.server.mode and offered & CLIENT.SSL)
+
+    def _check_cleartext(self, connection: pymysql.Connection[Any]) -> None:
+        """PyMySQL calls this to create a plugin's handler, and uses its own if there is none."""
+        is_allowed = os.environ.get(CLEARTEXT_VARIABLE, "").startswith(("1", "Y", "y"))
+        if not (is_allowed or self.server.socket or self._uses_tls(connection)):
+            raise pymysql.OperationalError(
+                _PLUGIN_REFUSED,
+                "The server asks for the password in cleartext, but the connection is not "
+                f"encrypted. Use TLS, or set {CLEARTEXT_VARIABLE}=1 if you trust the network",
+            )
 
     def explain(self, error: Exception) -> str:  # noqa: PLR0911 - one for each cause
         """Return why `connect` failed, and what to do if that is known."""
@@ -119,7 +116,10 @@ class Connector:
         if server.cert and (isinstance(cause, ssl.SSLError) or number in _CONNECTION_LOST):
             return f"{message}. Check that the server trusts the authority that signed ssl-cert."
         if isinstance(cause, ssl.SSLError):
-            return f"The TLS handshake failed ({cause.reason}). The server must support TLS 1.2."
+            return (
+                f"The TLS handshake failed ({cause.reason}). Enable TLS 1.2 on the server, or use "
+                "ssl-mode=DISABLED to connect without encryption."
+            )
         return message
 
     def _explain_certificate(self, error: ssl.SSLCertVerificationError) -> str:

@@ -103,7 +103,7 @@ class Server:
         """The URL from which `server_of` returns this server, on any machine."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         parameters = {"socket": self.socket} if self.socket else {}
-        if self.mode:
+        if self.mode or not self.socket:
             parameters |= {"ssl-mode": self.mode.name, **self.files}
         query = "?" + urlencode(parameters, safe="/", quote_via=quote) if parameters else ""
         port = "" if self.socket else f":{self.port}"
@@ -118,7 +118,6 @@ class Options:
         hosts: with their ports.
         mode: the strongest mode that is asked for.
         is_mode_final: whether the mode overrides a stronger one from an option file.
-        default_mode: the mode if nothing asks for one.
         option_file: None for the usual file, and empty for no file.
         others: the parameters that mean nothing here, as they were given.
     """
@@ -128,7 +127,6 @@ class Options:
     socket: str = ""
     mode: TlsMode | None = None
     is_mode_final: bool = False
-    default_mode: TlsMode = TlsMode.PREFERRED
     ca: str = ""
     capath: str = ""
     cert: str = ""
@@ -156,7 +154,7 @@ class Options:
 
     def servers(self) -> list[Server]:
         """Return the servers, each with only the files that its mode uses."""
-        default_mode = TlsMode.DISABLED if self.socket else self.default_mode
+        default_mode = TlsMode.DISABLED if self.socket else TlsMode.PREFERRED
         server = Server(user=self.user, mode=default_mode if self.mode is None else self.mode)
         if server.mode >= TlsMode.VERIFY_CA:
             server = replace(server, ca=self.ca, capath=self.capath)
@@ -242,8 +240,7 @@ def parse_url(url: str) -> Options:
     options = replace(options, hosts=tuple(map(_host_and_port, match["hosts"].split(","))))
     if options.socket and not all(is_local(host) for host, _ in options.hosts):
         raise ValueError("The URL names both a socket and a remote host. Remove one of them")
-    is_plain = match["scheme"].isalpha() and len(options.hosts) == 1
-    return replace(options, default_mode=TlsMode.DISABLED) if is_plain else options
+    return options
 
 
 def database_of(url: str) -> str:

@@ -38,7 +38,7 @@ def test_prefix_selects_the_engines(address, engines):
 @pytest.mark.parametrize(
     ("address", "mode"),
     [
-        ("mysql://db1", "DISABLED"),
+        ("mysql://db1", "PREFERRED"),
         ("mysql://db1?ssl-mode=disabled", "DISABLED"),
         ("mysql://db1?ssl-ca=ca.pem", "VERIFY_CA"),
         ("mysql://db1?ssl-cert=me.pem", "REQUIRED"),
@@ -72,7 +72,7 @@ def test_mode_is_at_least_what_the_url_means_to_its_own_client(address, mode):
         ("ssl-mode=VERIFY_IDENTITY", "ssl-ca=ca.pem", "VERIFY_IDENTITY"),
         ("ssl-mode=VERIFY_IDENTITY", "useSSL=true", "VERIFY_IDENTITY"),
         ("ssl-mode=VERIFY_IDENTITY", "ssl-mode=DISABLED", "DISABLED"),
-        ("ssl-mode=VERIFY_IDENTITY", "read_default_file=", "DISABLED"),
+        ("ssl-mode=VERIFY_IDENTITY", "read_default_file=", "PREFERRED"),
         ("ssl-mode=DISABLED", "ssl-ca=ca.pem", "VERIFY_CA"),
         ("loose_ssl_mode = required", "", "REQUIRED"),
         ("ssl\nssl-ca=ca.pem", "", "VERIFY_CA"),
@@ -144,7 +144,7 @@ def test_option_file_is_read_as_the_mysql_client_reads_it(option_file):
 
 def test_host_in_the_url_takes_neither_port_nor_socket_from_the_option_file(option_file):
     option_file.write_text("[client]\nport=3307\nsocket=/run/a.sock")
-    assert server("mysql://app@localhost") == Server(user="app", host="localhost", port=3306)
+    assert server("mysql://app@localhost") == Server(user="app", port=3306, mode=TlsMode.PREFERRED)
     socket = str(Path("/run/a.sock").absolute())
     assert server("mysql://") == Server(user=getpass.getuser(), socket=socket)
 
@@ -199,3 +199,8 @@ def test_unusable_certificate_is_refused_before_connecting(tmp_path, query, reme
 def test_driver_refuses_what_it_would_not_honor(url):
     with pytest.raises(ValueError, match=r"not supported|must name one server"):
         client_of("mariadb")(url)
+
+
+def test_unsupported_tls_option_of_the_file_does_not_matter_unless_tls_is_asked_for(option_file):
+    option_file.write_text("[client]\ntls-version=TLSv1.3")
+    assert server("mysql://db1").mode == TlsMode.PREFERRED

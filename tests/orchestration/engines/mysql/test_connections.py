@@ -167,7 +167,7 @@ def assert_refused(servers, address, remedy):
 @pytest.mark.parametrize(
     ("query", "expected"),
     [
-        ("", False),
+        ("", True),
         ("ssl-mode=DISABLED", False),
         ("ssl-mode=PREFERRED", True),
         ("ssl-mode=REQUIRED", True),
@@ -201,8 +201,10 @@ def test_without_an_authority_the_system_store_decides(servers, monkeypatch):
 
 def test_server_that_requires_tls_is_explained(servers):
     with servers.setting("require_secure_transport"):
-        assert_refused(servers, servers.url(), "requires TLS.*add ssl-mode=VERIFY_IDENTITY")
-        assert is_encrypted(servers, servers.url("ssl-mode=REQUIRED"))
+        assert_refused(
+            servers, servers.url("ssl-mode=DISABLED"), "requires TLS.*add ssl-mode=VERIFY_IDENTITY"
+        )
+        assert is_encrypted(servers, servers.url())
 
 
 def test_only_preferred_falls_back_on_a_server_without_tls(servers):
@@ -225,6 +227,15 @@ def test_client_certificate_is_presented(servers):
         assert_refused(servers, f"{url}&ssl-cert={foreign.client.combined}", "server trusts the")
 
 
+@pytest.mark.parametrize("password", ["pässword£", "密码"])
+@pytest.mark.parametrize("query", ["", "ssl-mode=DISABLED"])
+def test_password_is_sent_as_utf8(servers, monkeypatch, password, query):
+    servers.sql("DROP USER IF EXISTS accented")
+    servers.sql(f"CREATE USER accented IDENTIFIED BY '{password}'")
+    monkeypatch.setenv("QUORUMETER_PASSWORD", password)
+    assert ask_both(servers, servers.url(query, "accented"), "SELECT 1") == ((1,), (1,))
+
+
 def test_driver_reaches_replicas_with_the_tls_of_the_primary(mariadb):
     query = "ssl-mode=VERIFY_CA&ssl-ca={ca}"
     driver = client_of("mariadb")(mariadb.url(query), SECRET)
@@ -237,7 +248,7 @@ def test_driver_reaches_replicas_with_the_tls_of_the_primary(mariadb):
 @pytest.mark.parametrize(
     ("form", "expected"),
     [
-        ("mariadb://quorumeter@{primary}/shop", False),
+        ("mariadb://quorumeter@{primary}/shop", True),
         ("mysql+pymysql://quorumeter@{primary}/shop?charset=utf8mb4&ssl_ca={ca}", True),
         ("mariadb+mariadbconnector://quorumeter@{primary}/shop", True),
         ("jdbc:mysql://{primary}/shop?user=quorumeter&useSSL=false", False),
@@ -297,7 +308,7 @@ def test_confirmation_says_how_the_address_was_understood(mariadb, option_file):
         with attach(mariadb, address) as cluster:
             return cluster.warning()
 
-    assert "Connections are not encrypted" in warning(mariadb.url())
+    assert "Connections are not encrypted" in warning(mariadb.url("ssl-mode=DISABLED"))
     assert "option file" not in warning(mariadb.url())
     option_file.write_text("[client]\nssl-mode=PREFERRED")
     text = warning("jdbc:mysql://" + ",".join(f"{HOST}:{port}" for port in mariadb.ports[::-1]))
@@ -307,14 +318,15 @@ def test_confirmation_says_how_the_address_was_understood(mariadb, option_file):
     assert "use TLS, and do not verify" in text
 
 
-def test_journal_entry_under_the_address_as_typed_is_found(
-    mariadb, option_file, tmp_path, monkeypatch
+@pytest.mark.parametrize("login", ["quorumeter@", ""])
+def test_journal_entry_of_a_released_version_is_found(
+    login, mariadb, option_file, tmp_path, monkeypatch
 ):
     """Released versions read no option file, so their entries lack its TLS mode."""
     monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
     option_file.write_text("[client]\nssl-mode=REQUIRED\n")
     journal.record_settings(mariadb.url(), {"rpl_semi_sync_master_enabled": "the owner's"})
-    with attach(mariadb, mariadb.url()) as cluster:
+    with attach(mariadb, mariadb.url().replace("quorumeter@", login)) as cluster:
         assert cluster.leader_url != mariadb.url()
         assert "the owner's" in cluster.warning()
 
@@ -326,7 +338,7 @@ def test_option_file_does_not_affect_a_local_cluster(mariadb, option_file):
     )
     mariadb.cluster._forget(mariadb.cluster.leader_url)
     mariadb.cluster._connectors.clear()
-    assert mariadb.sql(CIPHER) == [("Ssl_cipher", "")]
+    assert mariadb.sql("SELECT @@port") == [(mariadb.ports[0],)]
     driver_for(mariadb.cluster)._connect().close()
 
 
