@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import Final
 
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
-from orchestration.text import count, exact, series
+from orchestration.text import count, exact
 
 LOCAL_UNITS: Final = ("мс", "毫秒", "ミリ秒")
 _NUMBER: Final = r"\d+(?:[.,]\d+)?"
@@ -21,7 +21,11 @@ _FPING_LIST: Final = re.compile(rf"(\S+) +:((?: +(?:{_NUMBER}|-))+)")
 # As in "Connecting to 10.0.0.2:5432: from 10.0.0.1:50101: 2.17ms" or "Reply from db2: 0.52ms".
 _PSPING_TIME: Final = re.compile(rf"(?:Connecting to|Reply from) .*: ({_NUMBER})ms")
 _PSPING_WARM_UP: Final = re.compile(r"\(warmup (\d+)\)")
-_ADDRESS: Final = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b")
+# A name after "from", an IPv4 address, or an IPv6 address (which a time of day must not match).
+_HOST: Final = re.compile(
+    r"(?<=from )[\w.-]+(?=: )|\b\d{1,3}(?:\.\d{1,3}){3}\b"
+    r"|(?<![\w:])(?=[\da-f:]*::|(?:[\da-f]+:){7})[\da-f:]*[\da-f]"
+)
 _SEQUENCE: Final = re.compile(r"(?:seq[= ]|icmp_req=|: \[)(\d+)")
 # Packets sent and received, in the summaries of Unix ping, of fping, and of Windows.
 _COUNTS: Final = re.compile(
@@ -54,7 +58,6 @@ class _Log:
         self.samples = Samples("ping output")
         self.sent = self.received = 0
         self._extremes_ms: list[float] = []
-        self._hosts: dict[str, None] = {}
         self._sequence_numbers: list[int] = []
         self._duplicates = self._warm_ups = self._warm_ups_left = 0
         self._since_reply: list[str] = []
@@ -87,9 +90,9 @@ class _Log:
             self._between_replies += self._since_reply
         self._since_reply = []
         self.samples.times_ms.append(time_ms)
-        if not host and (address := _ADDRESS.search(line)):
+        if not host and (address := _HOST.search(line)):
             host = address[0]
-        self._hosts[host] = None
+        self.samples.hosts.append(host)
         if sequence := _SEQUENCE.search(line):
             self._sequence_numbers.append(int(sequence[1]))
 
@@ -109,7 +112,7 @@ class _Log:
             words = listed[2].split()
             self.samples.source = "fping output"
             self.samples.times_ms += [_number(word) for word in words if word != "-"]
-            self._hosts[listed[1]] = None
+            self.samples.hosts += [listed[1] for word in words if word != "-"]
             self.sent += len(words)
             self.received += len(words) - words.count("-")
 
@@ -127,7 +130,7 @@ class _Log:
             )
         skipped = ((self._duplicates, "duplicate reply"), (self._warm_ups, "warm-up ping"))
         samples.skipped = [count(number, noun) for number, noun in skipped if number]
-        warnings = (self._loss_warning(), self._summary_warning(), self._hosts_warning())
+        warnings = (self._loss_warning(), self._summary_warning())
         samples.warnings = [warning for warning in warnings if warning]
         return samples
 
@@ -166,16 +169,6 @@ class _Log:
         if all(abs(stated - read) <= _ROUNDING * max(stated, 1.0) for stated, read in ends):
             return ""
         return f"The tool's summary has another range: {exact(low)} to {exact(high)} ms. {advice}"
-
-    def _hosts_warning(self) -> str:
-        hosts = [host for host in self._hosts if host]
-        if len(hosts) <= 1:
-            return ""
-        return (
-            f"The replies come from {len(hosts)} hosts, including "
-            f"{series(map(quoted, hosts[:2]))}, and are mixed into one link. Pass one file per "
-            "follower."
-        )
 
 
 def _number(text: str) -> float:

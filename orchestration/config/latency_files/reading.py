@@ -7,7 +7,7 @@ from typing import Final
 
 from orchestration.config import limits
 from orchestration.config.latency_files.ping import LOCAL_UNITS, read_ping_output
-from orchestration.config.latency_files.samples import Samples, UnreadableError
+from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
 from orchestration.config.latency_files.table import FORMATS, read_table
 from orchestration.errors import UsageError
 from orchestration.text import count, fixed, latency_decimals, ms, series
@@ -17,6 +17,8 @@ MAX_FILE_BYTES: Final = 16 << 20
 LEAST_ROUND_TRIPS: Final = 10
 # Below this median, whole milliseconds are off by more than 10%.
 _COARSE_BELOW_MS: Final = 5
+# Hosts whose medians differ by a larger factor cannot stand for one link.
+_SAME_LINK_RATIO: Final = 1.5
 # Windows console code pages in which ping does not write "ms".
 _CODE_PAGES: Final = ("cp866", "cp1251", "gbk", "cp950", "cp932")
 _FINER: Final = (
@@ -83,6 +85,7 @@ def _checked(samples: Samples) -> Samples:
             f"has {count(len(times_ms), 'round-trip time')}, but at least {LEAST_ROUND_TRIPS} are "
             f"required. {FORMATS}"
         )
+    _check_hosts(samples)
     if max(times_ms) > limits.DELAY_MS.high:
         raise UnreadableError(
             f"has a value above the limit of {ms(limits.DELAY_MS.high)} ({samples.source}). Check "
@@ -98,3 +101,19 @@ def _checked(samples: Samples) -> Samples:
         below = f" ({coarse:,} of them are only known to be below 1 ms)" * bool(coarse)
         samples.warnings.append(f"The times are rounded to whole milliseconds{below}. {_FINER}")
     return samples
+
+
+def _check_hosts(samples: Samples) -> None:
+    by_host: dict[str, list[float]] = {}
+    for host, time_ms in zip(samples.hosts, samples.times_ms, strict=True):
+        by_host.setdefault(host, []).append(time_ms)
+    medians = sorted((statistics.median(times), host) for host, times in by_host.items() if host)
+    if len(medians) > 1:
+        (low, nearest), *_, (high, farthest) = medians
+        hosts = (
+            f"{len(medians)} hosts, with medians from {ms(low)} for {quoted(nearest)} to "
+            f"{ms(high)} for {quoted(farthest)}. Pass one file per follower."
+        )
+        if high > _SAME_LINK_RATIO * low:
+            raise UnreadableError(f"mixes the times of {hosts}")
+        samples.warnings.append(f"The times of this link come from {hosts}")

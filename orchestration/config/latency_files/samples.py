@@ -16,6 +16,7 @@ class Samples:
 
     Attributes:
         source: how the file was understood, such as "ping output".
+        hosts: the host that each time belongs to, if the file says so.
         below_resolution: how many of the times the tool gave only as less than 1 ms.
         skipped: what was left out on purpose, as noun phrases.
         warnings: sentences on why the times may mislead.
@@ -23,6 +24,7 @@ class Samples:
 
     source: str
     times_ms: list[float] = field(default_factory=list)
+    hosts: list[str] = field(default_factory=list)
     below_resolution: int = 0
     skipped: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)

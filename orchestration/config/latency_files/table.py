@@ -41,6 +41,12 @@ _COLUMN_WORDS: Final = (
     {"time"},
 )
 _NOT_A_LATENCY: Final = {"timestamp", "date", "epoch", "unix", "seq", "id", "code", "size"}
+# The last word in the header of a column that says which link a row belongs to.
+_HOST_WORDS: Final = {
+    *("host", "hostname", "address", "addr", "ip", "target", "destination", "dest", "dst", "to"),
+    *("source", "src", "from", "server", "node", "instance", "peer", "follower", "replica"),
+    *("standby", "link", "region", "zone", "name"),
+}
 _VALUE: Final = re.compile(
     r"([+-]?(?:\d[\d.,]*|[.,]\d+)(?:e[+-]?\d+)?)\s*([^\W\d]*)", re.IGNORECASE
 )
@@ -69,6 +75,14 @@ def read_table(lines: Sequence[str]) -> Samples:
     samples = _samples(
         [(line, text) for line, text in cells if not _MISSING.fullmatch(text)], title
     )
+    labels = [
+        at for at, name in enumerate(header) if at != index and _HOST_WORDS & {*_words(name)[-1:]}
+    ]
+    samples.hosts = [
+        " ".join(cell for at, cell in enumerate(row.cells) if at in labels)
+        for row, (_, text) in zip(rows, cells, strict=True)
+        if not _MISSING.fullmatch(text)
+    ]
     if missing := [text for _, text in cells if _MISSING.fullmatch(text)]:
         samples.warnings.append(
             f"Skipped {count(len(missing), 'row')} without a time, such as {quoted(missing[0])}. "

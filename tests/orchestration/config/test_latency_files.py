@@ -174,6 +174,27 @@ def test_times_that_may_mislead_come_with_a_warning(words, tmp_path):
     assert words in warning
 
 
+@pytest.mark.parametrize(
+    ("header", "form"),
+    [
+        ("", "64 bytes from 10.0.0.@: icmp_seq={n} ttl=64 time={ms} ms"),
+        ("", "64 bytes from db@: icmp_seq={n} ttl=64 time={ms} ms"),
+        ("", "12:00:{n:02} 64 bytes from db (fd00::@): icmp_seq={n} ttl=64 time={ms} ms"),
+        ("", "Antwort von 2001:db8:1:2:3:4:5:@: Zeit={ms}ms"),
+        ("", "db@ : [{n}], 64 bytes, {ms} ms (0.9 avg, 0% loss)"),
+        ("", "db@ : {ms} {ms}"),
+        ("", "Connecting to 10.0.0.@:5432: from 10.0.0.9:501{n}: {ms}ms"),
+        ("seq,host,rtt_ms", "{n},db@,{ms}"),
+        ("src_port;latency;Target IP", "{n};{ms};10.0.0.@"),
+    ],
+)
+def test_near_and_far_hosts_are_not_read_as_one_link(header, form, tmp_path):
+    near = [header, *lines(form.replace("@", "1"))]
+    assert not read_round_trips(saved(tmp_path, near)).warnings
+    with pytest.raises(UsageError, match="2 hosts"):
+        read_round_trips(saved(tmp_path, near + lines(form.replace("@", "2"), times=WHOLE)))
+
+
 REFUSALS = {
     "has 0 round-trip times": [],
     "has 3 round-trip times": ["1", "2", "3"],
