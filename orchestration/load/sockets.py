@@ -38,6 +38,7 @@ from orchestration.load.drivers.base import (
     Write,
     client_of,
 )
+from orchestration.load.drivers.tls import TlsConnection
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -177,10 +178,13 @@ class SocketClient(Client):
             self._fail(connection, _failure_code(error))
             return
         if sent < len(data):
-            connection.unsent = memoryview(data)[sent:]
-            connection.is_writing = True
-            self._urgent_steps += 1
-            self._watch.write(connection.fd)
+            self._send_later(connection, memoryview(data)[sent:])
+
+    def _send_later(self, connection: OpenConnection, data: bytes | memoryview) -> None:
+        connection.unsent = data
+        connection.is_writing = True
+        self._urgent_steps += 1
+        self._watch.write(connection.fd)
 
     def _send_waiting(self) -> None:
         for node in self._all_nodes():
@@ -275,6 +279,8 @@ class SocketClient(Client):
         if not outcomes:
             if not data:
                 self._fail(connection, "connection_reset")
+            elif isinstance(connection.state, TlsConnection) and connection.state.outgoing.pending:
+                self._send_later(connection, connection.state.outgoing.read())
             return
         end_ns = now_ns()
         if messages:

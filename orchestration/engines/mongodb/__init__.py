@@ -12,14 +12,15 @@ from orchestration.engines.mongodb.address import (
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
 
-# Those that the client applies as they are given.
 MONGODB_OPTIONS: Final = (
     *("replicaSet", "authSource", "authMechanism", "appName", "journal", "readConcernLevel"),
     *("tls", "ssl", "tlsCAFile", "tlsCertificateKeyFile", "tlsCRLFile", "tlsInsecure"),
     *("tlsAllowInvalidCertificates", "tlsAllowInvalidHostnames", "tlsDisableOCSPEndpointCheck"),
     *("connectTimeoutMS", "serverSelectionTimeoutMS", "heartbeatFrequencyMS", "maxIdleTimeMS"),
     *("maxPoolSize", "maxConnecting", "waitQueueTimeoutMS", "compressors", "zlibCompressionLevel"),
-    "srvServiceName",
+    *("srvServiceName", "minPoolSize", "socketTimeoutMS", "timeoutMS", "serverMonitoringMode"),
+    *("w", "wtimeoutMS", "retryWrites", "retryReads", "uuidRepresentation"),
+    *("readPreference", "readPreferenceTags", "maxStalenessSeconds", "localThresholdMS"),
 )
 
 
@@ -86,12 +87,7 @@ MONGODB: Final = MongoEngine(
     largest_followers=6,
     url_parameters={
         **dict.fromkeys(MONGODB_OPTIONS, ()),
-        "w": ("majority",),  # --k sets any other
-        "wtimeoutMS": ("5000",),
         "directConnection": ("true", "false"),
-        "readPreference": ("primary",),
-        "retryWrites": ("false",),  # a retry would hide an error
-        "retryReads": ("false",),
     },
     manual=Manual(
         too_few="writes report a `wtimeout` error, but remain on the primary",

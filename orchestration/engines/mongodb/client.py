@@ -43,6 +43,8 @@ def create_client(
         "directConnection": is_direct,
         "serverSelectionTimeoutMS": parts.options.get("serverselectiontimeoutms", timeout_ms),
         "socketTimeoutMS": ANSWER_TIMEOUT_MS,
+        "timeoutMS": None,
+        "minPoolSize": 0,
     }
     return pymongo.MongoClient(url, **options | overrides)
 

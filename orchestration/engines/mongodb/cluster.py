@@ -46,6 +46,12 @@ if TYPE_CHECKING:
 DATABASE, COLLECTION = "quorumeter", "kv"
 # Our own writes wait for no secondary. By default, they would wait for a majority.
 ALONE = {"writeConcern": {"w": 1}}
+# For each option, the only value that the load honors, and why.
+REPLACED_OPTIONS = {
+    "w": ("majority", "each trial sets w = k + 1"),
+    "readPreference": ("primary", "--read-from selects the members"),
+    **dict.fromkeys(("retryWrites", "retryReads"), ("false", "a retry would hide an error")),
+}
 UNAUTHORIZED = 13
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
@@ -356,6 +362,12 @@ class AttachedMongo(MongoServers, AttachedCluster):
                 f"{ConnectionString.split(self.leader_url).hosts} is the current primary of "
                 f"{self.location.url}. The load does not follow a failover."
             )
+        options = ConnectionString.split(self.leader_url).options
+        sentences += [
+            f"The load does not use the URL's {name}, because {reason}."
+            for name, (honored, reason) in REPLACED_OPTIONS.items()
+            if options.get(name.lower(), honored) != honored
+        ]
         if len(self.replicas()) > len(self.counted()):
             sentences.append(
                 "With a numeric w, any secondary can acknowledge a write, even an excluded one."

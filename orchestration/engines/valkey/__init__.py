@@ -1,23 +1,27 @@
 """The engines valkey and redis."""
 
+import re
 from dataclasses import replace
 from typing import Final
 
-from orchestration.engines.address import check_parameters
+from orchestration.engines.address import check_parameters, scheme_of
 from orchestration.engines.engine import Engine, Manual, Program
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.valkey.address import (
     SENTINEL_PASSWORD_VARIABLE,
+    SENTINEL_SUFFIX,
     SENTINEL_USER,
+    Address,
     SentinelAddress,
     is_sentinel_address,
     is_tls_address,
 )
 from orchestration.errors import UsageError
+from orchestration.load.contract.valkey import TLS_PARAMETERS
 
 
 class ValkeyEngine(Engine):
-    """Also accepts the address of Sentinels."""
+    """Also accepts TLS, and the address of Sentinels."""
 
     def recognizes(self, address: str) -> bool:
         return super().recognizes(address) or (
@@ -25,21 +29,35 @@ class ValkeyEngine(Engine):
         )
 
     def parse_address(self, address: str, option: str) -> str:
-        if is_tls_address(address):
+        if scheme_of(address).removesuffix(SENTINEL_SUFFIX) not in {self.name, f"{self.name}s"}:
             raise UsageError(
-                f"{option}: TLS is not supported for {self.name}. Use {self.name}:// with a port "
-                "that accepts connections without TLS, or with a local TLS tunnel."
+                f"{option} has an unknown scheme. For TLS, use {self.name}s:// or "
+                f"{self.name}s+sentinel://."
             )
         if not is_sentinel_address(address):
-            return super().parse_address(address, option)
-        if (sentinels := SentinelAddress.parse(address)) is None:
+            super().parse_address(address, option)
+        elif (sentinels := SentinelAddress.parse(address)) is None:
             raise UsageError(
                 f"{option} must have the form {self.name}+sentinel://HOST:PORT,HOST:PORT/SERVICE, "
                 "optionally followed by /DATABASE. SERVICE is the name under which the Sentinels "
                 "monitor the primary, such as mymaster, and DATABASE is a number."
             )
-        permitted = {**(self.url_parameters or {}), SENTINEL_USER: ()}
-        check_parameters(sentinels.query, permitted, self.name, option)
+        else:
+            permitted = {**(self.url_parameters or {}), SENTINEL_USER: ()}
+            check_parameters(sentinels.query, permitted, self.name, option)
+        parts = Address.parse(address)
+        if not re.fullmatch(r"[0-9]*", parts.database):
+            raise UsageError(f"{option}: the path must be the number of a database, such as /0.")
+        if not re.fullmatch(r"[0-9]{1,3}", parts.parameters.get("replicas", "0")):
+            raise UsageError(
+                f"{option}: the URL parameter replicas must be the number of replicas that have "
+                "to acknowledge each write, such as replicas=1."
+            )
+        if not is_tls_address(address) and parts.parameters.keys() & TLS_PARAMETERS:
+            raise UsageError(
+                f"{option} has parameters for TLS, but its scheme does not use TLS. Replace "
+                f"{self.name} with {self.name}s in the scheme, or remove the parameters."
+            )
         return address
 
     def check(self, spec: ClusterSpec) -> None:
@@ -83,7 +101,7 @@ VALKEY: Final = ValkeyEngine(
     probe="orchestration.engines.valkey.probe",
     leader_noun="primary",
     follower_noun="replica",
-    url_parameters={"wait": ("aof",)},
+    url_parameters={"wait": ("aof",), "replicas": (), **TLS_PARAMETERS},
     manual=Manual(
         too_few="`WAIT` times out and returns a number below k",
         next_leader="Promote a replica manually, or use Sentinel to automate failover.",

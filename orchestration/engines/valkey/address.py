@@ -1,11 +1,13 @@
 """The addresses of Valkey and Redis: one server, or Sentinels and the name of their service."""
 
 import re
+import ssl
 from typing import Final, NamedTuple, Self
-from urllib.parse import parse_qsl, unquote, urlencode, urlsplit
+from urllib.parse import unquote, urlencode, urlsplit
 
 from orchestration.engines.address import join_host, scheme_of, split_single_host
 from orchestration.errors import UsageError
+from orchestration.load.contract.valkey import TLS_SCHEMES, parameters_of, tls_context
 
 DEFAULT_PORT: Final = 6379
 DEFAULT_SENTINEL_PORT: Final = 26379
@@ -26,17 +28,18 @@ def is_sentinel_address(address: str) -> bool:
 
 
 def is_tls_address(address: str) -> bool:
-    return scheme_of(address).partition("+")[0] in {"valkeys", "rediss"}
+    return scheme_of(address).partition("+")[0] in TLS_SCHEMES
 
 
-def user_of(address: str) -> str:
-    """Return the user that logs in to the servers; empty for the default user."""
-    sentinels = SentinelAddress.parse(address)
-    return unquote(sentinels.login[:-1] if sentinels else urlsplit(address).username or "")
+def tls_of(address: str) -> ssl.SSLContext | None:
+    try:
+        return tls_context(address.partition("?")[2]) if is_tls_address(address) else None
+    except ValueError as problem:
+        raise UsageError(f"{problem}.") from problem
 
 
 def check_login(address: str, secret: str) -> None:
-    if user_of(address) and not secret:
+    if Address.parse(address).user and not secret:
         # The message omits the URL: valkey-cli reads a single word before @ as the password.
         raise UsageError(
             "The URL has a user name, but no password is set. Set QUORUMETER_PASSWORD. "
@@ -82,14 +85,46 @@ class SentinelAddress(NamedTuple):
 
     @property
     def sentinel_user(self) -> str:
-        return next(
-            (value for name, value in parse_qsl(self.query) if name.lower() == SENTINEL_USER), ""
-        )
+        return parameters_of(self.query).get(SENTINEL_USER, "")
 
     def server_url(self, host: str, port: int) -> str:
         """Return the URL of one server, with the user, database and parameters of this address."""
         query = urlencode(
-            [pair for pair in parse_qsl(self.query.lower()) if pair[0] != SENTINEL_USER]
+            [pair for pair in parameters_of(self.query).items() if pair[0] != SENTINEL_USER],
+            safe="/",
         )
         path = self.database and f"/{self.database}"
         return f"{self.scheme}://{self.login}{join_host(host, port)}{path}{query and f'?{query}'}"
+
+
+class Address(NamedTuple):
+    """``servers`` has the Sentinels if there are any, and otherwise one server."""
+
+    servers: tuple[tuple[str, int], ...]
+    sentinels: SentinelAddress | None
+    user: str
+    database: str
+    parameters: dict[str, str]
+
+    @classmethod
+    def parse(cls, url: str) -> Self:
+        if sentinels := SentinelAddress.parse(url):
+            servers, user, database = sentinels.sentinels, sentinels.login[:-1], sentinels.database
+        else:
+            parts = urlsplit(url)
+            servers = ((parts.hostname or "", parts.port or DEFAULT_PORT),)
+            user, database = parts.username or "", parts.path.strip("/")
+        parameters = parameters_of(url.partition("?")[2])
+        # Without SELECT 0, the user needs no privilege for it.
+        return cls(servers, sentinels, unquote(user), database.lstrip("0"), parameters)
+
+    @property
+    def replicas(self) -> int:
+        return int(self.parameters.get("replicas", 0))
+
+    @property
+    def wait_command(self) -> tuple[str, ...]:
+        """What follows a drill's write, without its timeout; empty if nothing does."""
+        if "wait" in self.parameters:
+            return "WAITAOF", "1", str(self.replicas)
+        return ("WAIT", str(self.replicas)) if self.replicas else ()

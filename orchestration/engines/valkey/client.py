@@ -5,14 +5,13 @@ import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
-from urllib.parse import unquote, urlsplit
 
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from orchestration.engines.probe import Symptom
-from orchestration.engines.valkey.address import DEFAULT_PORT
+from orchestration.engines.valkey.address import Address, tls_of
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.load.contract.passwords import mask
 
@@ -74,10 +73,10 @@ def ask_all(url: str, commands: Sequence[Sequence[str]], *, secret: str = "") ->
         RefusedError: The server replies with an error.
         ClusterError: The server does not reply.
     """
-    parts = urlsplit(url)
-    server = parts.hostname or "", parts.port or DEFAULT_PORT
-    user, database = unquote(parts.username or ""), parts.path.strip("/")
-    connection = new_connection(server, ANSWER_TIMEOUT_S, user, secret, database=database)
+    (server,), _, user, database, _ = Address.parse(url)
+    connection = new_connection(
+        server, ANSWER_TIMEOUT_S, user, secret, database=database, tls=tls_of(url)
+    )
     replies = []
     try:
         for command in commands:

@@ -25,7 +25,14 @@ from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.valkey import runbook
-from orchestration.engines.valkey.address import DEFAULT_PORT, SentinelAddress, check_login
+from orchestration.engines.valkey.address import (
+    DEFAULT_PORT,
+    Address,
+    SentinelAddress,
+    check_login,
+    is_tls_address,
+    tls_of,
+)
 from orchestration.engines.valkey.client import ask, parse_info
 from orchestration.engines.valkey.safety import why_unsafe
 from orchestration.engines.valkey.sentinel import find_primary
@@ -61,6 +68,12 @@ SETTINGS = {
 }
 # The field of INFO that a promotion compares, if it is not the number of bytes received.
 OFFSETS = {"most-applied": "slave_repl_offset"}
+CLIENT_FLAGS = {
+    "ssl_ca_certs": "--cacert",
+    "ssl_ca_path": "--cacertdir",
+    "ssl_certfile": "--cert",
+    "ssl_keyfile": "--key",
+}
 
 
 class ValkeyServers(BaseCluster):
@@ -224,7 +237,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         return repr((sorted(address.sentinels), address.service, address.database))
 
     def _find_primary(self) -> str:
-        return find_primary(self._sentinels, self.secret) if self._sentinels else self.location.url
+        url = self.location.url
+        return find_primary(self._sentinels, self.secret, tls_of(url)) if self._sentinels else url
 
     def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
         # After a failover, only the new primary can delete the keys.
@@ -264,17 +278,27 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting
-        client = f"{self.engine.name}-cli -u {shlex.quote(self.leader_url)}"
+        # With -u, the client would ignore the parameters, and take the user for a password.
+        ((host, port),), _, user, database, parameters = Address.parse(self.leader_url)
+        values = {"-h": host, "-p": str(port), "-n": database, "--user": user} | {
+            flag: parameters.get(name, "") for name, flag in CLIENT_FLAGS.items()
+        }
+        client = shlex.join(
+            [f"{self.engine.name}-cli"]
+            + [word for pair in values.items() if pair[1] for word in pair]
+            + ["--tls"] * is_tls_address(self.leader_url)
+            + ["--insecure"] * (parameters.get("ssl_cert_reqs", "").lower() == "none")
+        )
         return f"{client} --scan --pattern '{PREFIX}*' | xargs {client} DEL"
 
     def quorum(self) -> Quorum:
         """The number of connected replicas; k is 0, since clients send it."""
         info = self._info(urlsplit(self.leader_url)._replace(path="").geturl())  # without SELECT
         if "sentinel" in {info.get("redis_mode"), info.get("server_mode")}:
-            sentinel = urlsplit(self.leader_url).netloc
+            scheme, sentinel, *_ = urlsplit(self.leader_url)
             raise ClusterError(
                 f"{self.leader_url} is a Sentinel. Use the URL of the primary, or "
-                f"{self.engine.name}+sentinel://{sentinel}/SERVICE with the name under which it "
+                f"{scheme}+sentinel://{sentinel}/SERVICE with the name under which it "
                 "monitors the primary."
             )
         version = info.get("redis_version", "")
@@ -312,6 +336,8 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
             "promoted (replica-priority 0). The priority is checked only for replicas "
             "that you pass with --follower."
         )
+        if Address.parse(self.leader_url).replicas:
+            any_replica += " The k of each trial replaces the URL parameter replicas."
         if self._sentinels is None:
             return [any_replica]
         primary = (

@@ -10,7 +10,6 @@ from typing import Any, Final
 import redis
 
 from orchestration.engines.address import join_host
-from orchestration.engines.engine import Engine
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -22,7 +21,7 @@ from orchestration.engines.probe import (
     first_session,
 )
 from orchestration.engines.valkey import REDIS, VALKEY, safety
-from orchestration.engines.valkey.address import SentinelAddress, check_login, is_tls_address
+from orchestration.engines.valkey.address import Address, SentinelAddress, check_login, tls_of
 from orchestration.engines.valkey.client import (
     describe_error,
     expecting_valkey,
@@ -31,7 +30,6 @@ from orchestration.engines.valkey.client import (
     parse_info,
     symptom_of,
 )
-from orchestration.engines.valkey.probe_address import ProbeAddress, check_address
 from orchestration.engines.valkey.runbook import WAIT_TIMEOUT_MS
 from orchestration.engines.valkey.sentinel import ask_sentinel
 from orchestration.errors import ClusterError
@@ -50,7 +48,7 @@ _UNSUPPORTED_MODES: Final = {
 
 
 class ValkeySession:
-    def __init__(self, connection: Any, address: ProbeAddress, key: str) -> None:
+    def __init__(self, connection: Any, address: Address, key: str) -> None:
         self._connection, self._address, self._key = connection, address, key
         self._info: dict[str, str] = {}
         self.server = ""
@@ -178,15 +176,11 @@ class ValkeyProbe(Probe):
     def __init__(self, url: str, secret: str, table: str) -> None:
         super().__init__(url, secret, table)
         check_login(url, secret)
-        self._address = ProbeAddress.parse(url)
-        self._tls = self._address.tls_context() if is_tls_address(url) else None
+        self._address = Address.parse(url)
+        self._tls = tls_of(url)
         self._timed_out_at_s: dict[tuple[str, int], float] = {}
         self.place = f"the key {table} in database {self._address.database or 0}"
         self.by_hand = f"DEL {table}"
-
-    @staticmethod
-    def parse_address(engine: Engine, address: str, option: str) -> str:
-        return check_address(engine, address, option)
 
     def connect(self, *, for_writes: bool) -> Session:
         servers, sentinels = self._address.servers, self._address.sentinels

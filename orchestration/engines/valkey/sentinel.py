@@ -25,7 +25,7 @@ from orchestration.errors import ClusterError, RefusedError
 SENTINEL_TIMEOUT_S = 2.0
 
 
-def find_primary(address: SentinelAddress, secret: str) -> str:
+def find_primary(address: SentinelAddress, secret: str, tls: ssl.SSLContext | None) -> str:
     """Return the URL of the first server that a Sentinel names and that really is a primary.
 
     Args:
@@ -38,7 +38,7 @@ def find_primary(address: SentinelAddress, secret: str) -> str:
     problems: dict[str, ClusterError] = {}
     for sentinel in address.sentinels:
         try:
-            url = address.server_url(*ask_sentinel(sentinel, address, secret))
+            url = address.server_url(*ask_sentinel(sentinel, address, secret, tls))
             # A Sentinel that has missed a failover still names the former primary.
             if ask(url, "ROLE", secret=secret)[0] == b"master":
                 return url

@@ -61,17 +61,18 @@ class MongoDriver(Driver):
         """Created on first use: it needs the password, and a target is validated without one."""
         query = urlsplit(self._target).query.replace(";", "&")  # MongoDB accepts both separators
         url_options = {name.lower(): value for name, value in parse_qsl(query)}
+        defaults: dict[str, Any] = {
+            "minPoolSize": min(CONNECTIONS, int(url_options.get("maxpoolsize", 0)) or CONNECTIONS),
+            "serverSelectionTimeoutMS": CONNECT_TIMEOUT_MS,
+            "socketTimeoutMS": CLIENT_TIMEOUT_S * 1_000,
+        }
         return pymongo.MongoClient(
             self._target,
             password=self._password,
             directConnection=True,
             retryWrites=False,
             retryReads=False,
-            minPoolSize=min(CONNECTIONS, int(url_options.get("maxpoolsize", 0)) or CONNECTIONS),
-            serverSelectionTimeoutMS=url_options.get(
-                "serverselectiontimeoutms", CONNECT_TIMEOUT_MS
-            ),
-            socketTimeoutMS=CLIENT_TIMEOUT_S * 1_000,
+            **{name: value for name, value in defaults.items() if name.lower() not in url_options},
         )
 
     @cached_property
@@ -84,7 +85,9 @@ class MongoDriver(Driver):
             raise ValueError(
                 f"{self._target} is a secondary. Pass the URL of the primary with --host"
             )
-        concern = self._client.write_concern.document | {"wtimeout": WAIT_TIMEOUT_MS}
+        concern: dict[str, Any] = {
+            "wtimeout": WAIT_TIMEOUT_MS
+        } | self._client.write_concern.document
         if write_quorum is not None and concern.get("w") != "majority":
             concern["w"] = write_quorum + 1
         self._keys = self._keys.with_options(write_concern=pymongo.WriteConcern(**concern))

@@ -16,6 +16,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote
 
+from orchestration.load.contract.valkey import TLS_SCHEMES, parameters_of, tls_context
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import (
     Committed,
@@ -27,6 +28,7 @@ from orchestration.load.drivers.base import (
     Write,
     parse_target,
 )
+from orchestration.load.drivers.tls import TlsConnection
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -48,20 +50,24 @@ class ValkeyProtocol(WireProtocol):
     """One node, at a URL like valkey://host:port."""
 
     def __init__(self, target: str, token: str | None = None) -> None:
-        parts, self.address = parse_target(target, ("redis", "valkey"), "valkey://host:6379")
+        parts, self.address = parse_target(
+            target, ("redis", "valkey", *TLS_SCHEMES), "valkey://host:6379"
+        )
         user = [unquote(parts.username)] if parts.username else []
         # These commands come first on each connection.
         self.opening = [("AUTH", *user, token)] if token else []
         self._database = parts.path.strip("/")
         if self._database:
             self.opening.append(("SELECT", self._database))
-        self.syncs = parts.query == "wait=aof"
+        self.syncs = parameters_of(parts.query).get("wait", "").lower() == "aof"
+        self._tls = tls_context(parts.query) if parts.scheme in TLS_SCHEMES else None
         self._set_quorum(0)
         self._target = target
-        self._scheme, self._path = parts.scheme, parts.path
+        self._parts, self._login = parts, f"{parts.username}@" if parts.username else ""
 
-    def connection(self) -> ValkeyConnection:
-        return ValkeyConnection(self)
+    def connection(self) -> ValkeyConnection | TlsConnection:
+        plain = ValkeyConnection(self)
+        return TlsConnection(plain, self._tls, self.address[0]) if self._tls else plain
 
     def prepare(self, ask: Callable[[Any], Any], write_quorum: int | None) -> None:
         """Refuses a replica; `write_quorum` is how many replicas each write waits for."""
@@ -84,10 +90,12 @@ class ValkeyProtocol(WireProtocol):
         self._set_quorum(write_quorum)
 
     def followers(self, ask: Callable[[Any], Any]) -> list[str]:
-        """The URLs of the connected replicas."""
+        """The URLs of the connected replicas, with the primary's user and parameters."""
         hosts = [(host.decode(), port.decode()) for host, port, _ in ask(_ROLE)[2]]
         return [
-            f"{self._scheme}://{f'[{host}]' if ':' in host else host}:{port}{self._path}"
+            self._parts._replace(
+                netloc=f"{self._login}{f'[{host}]' if ':' in host else host}:{port}"
+            ).geturl()
             for host, port in hosts
         ]
 

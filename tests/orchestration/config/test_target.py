@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestration.config.target import parse_target
+from orchestration.config.target import parse_probe_address, parse_target
 from orchestration.errors import UsageError
 from tests.orchestration.requests import sweep_request
 
@@ -68,10 +68,6 @@ def test_password_in_a_url_is_refused_and_not_repeated(url):
     [
         ("postgresql://app@db1/shop?schema=public", "schema is not supported"),
         ("valkey://cache?db=3", "db is not supported"),
-        ("rediss://cache", "TLS is not supported"),
-        ("mongodb://db1/?w=twoDC", "only as w=majority"),
-        ("mongodb://db1/?journal=true;w=2", "only as w=majority"),
-        ("mongodb://db1/?retryWrites=true", "only as retryWrites=false"),
         ("oracle://db1", "schemes are .*postgresql, .*mongodb"),
         ("Server=db1;Database=shop", "libpq connection string"),
     ],
@@ -100,3 +96,34 @@ def test_what_would_not_be_honoured_is_refused_with_the_remedy(url, remedy):
 )
 def test_url_that_is_honoured_is_accepted(url):
     assert parse_target(url, "--attach") == url
+
+
+ADDRESSES = {
+    "postgresql://app@db1,db2/shop?sslmode=require&connect_timeout=10": True,
+    "jdbc:postgresql://db1,db2/shop?user=app&targetServerType=secondary": True,
+    "host=db1 dbname=shop": True,
+    "postgresql://db1/shop?replication=true": False,
+    "mysql+pymysql://app@db1/shop?ssl_ca=ca.pem": True,
+    "jdbc:mariadb://db1,db2/shop?sslMode=trust": True,
+    "mysql://db1/shop?ssl-cipher=any": False,
+    "mongodb+srv://app@cluster.example.invalid/?retryWrites=true&w=majority": True,
+    "mongodb://db1,db2/?socketTimeoutMS=900&minPoolSize=2&w=2&readPreference=nearest": True,
+    "mongodb://db1/?loadBalanced=true": False,
+    "rediss://app@cache:6380/2?ssl_cert_reqs=none": True,
+    "valkeys+sentinel://s1,s2/shop?replicas=1&wait=aof&sentinel_user=watcher": True,
+    "redis://cache?ssl_ca_certs=ca.pem": False,
+    "redis://cache/shop": False,
+    "rediss+cluster://cache": False,
+    "http://127.0.0.1:8000": True,
+    "https://127.0.0.1:8000": False,
+}
+
+
+@pytest.mark.parametrize("parse", [parse_target, parse_probe_address])
+@pytest.mark.parametrize("address", ADDRESSES)
+def test_attach_and_drill_accept_the_same_addresses(parse, address):
+    if ADDRESSES[address]:
+        assert parse(address, "URL")
+    else:
+        with pytest.raises(UsageError):
+            parse(address, "URL")

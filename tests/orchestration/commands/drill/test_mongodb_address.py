@@ -41,10 +41,9 @@ def probe_at(address, secret=""):
         "mongodb://db1,db2/?readPreference=secondary&readPreferenceTags=dc:a&readPreferenceTags=",
     ],
 )
-def test_drill_accepts_an_address_of_an_application_that_attach_refuses(address):
+def test_drill_and_attach_accept_the_address_of_an_application(address):
     assert probe_at(address).url == address
-    with pytest.raises(UsageError, match="URL parameter"):
-        parse_target(address, "--attach")
+    assert parse_target(address, "--attach") == address
 
 
 @pytest.mark.parametrize(

@@ -7,11 +7,10 @@ import pytest
 from orchestration.config.target import (
     engine_at,
     parse_probe_address,
-    parse_target,
     passwords_in_environment,
 )
+from orchestration.engines.valkey.address import Address, tls_of
 from orchestration.engines.valkey.probe import ValkeyProbe
-from orchestration.engines.valkey.probe_address import ProbeAddress
 from orchestration.errors import UsageError
 
 TABLE = "quorumeter_drill_0123abcd"
@@ -38,7 +37,7 @@ TABLE = "quorumeter_drill_0123abcd"
 def test_address_is_understood(url, engine, servers, user, database, wait):
     assert parse_probe_address(url, "URL") == url
     assert engine_at(url).name == engine
-    address = ProbeAddress.parse(url)
+    address = Address.parse(url)
     assert (list(address.servers), address.user, address.database) == (servers, user, database)
     assert " ".join(address.wait_command) == wait
 
@@ -69,12 +68,6 @@ def test_unusable_address_is_refused_without_being_repeated(url, remedy):
     assert "db1" not in str(refusal.value)
 
 
-def test_sweep_refuses_the_parameter_of_a_drill_because_it_sets_k_itself():
-    url = parse_probe_address("redis://a?replicas=1", "URL")
-    with pytest.raises(UsageError, match="replicas is not supported"):
-        parse_target(url, "--attach")
-
-
 def test_word_before_the_at_sign_is_not_repeated_because_it_may_be_the_password():
     with pytest.raises(UsageError, match="no password is set") as refusal:
         ValkeyProbe("redis://hunter2@127.0.0.1:1", "", TABLE)
@@ -90,7 +83,7 @@ def test_word_before_the_at_sign_is_not_repeated_because_it_may_be_the_password(
     ],
 )
 def test_certificate_is_verified_unless_the_address_says_otherwise(query, mode, checks_name):
-    context = ProbeAddress.parse(f"rediss://a?{query}").tls_context()
+    context = tls_of(f"rediss://a?{query}")
     assert (context.verify_mode, context.check_hostname) == (mode, checks_name)
 
 

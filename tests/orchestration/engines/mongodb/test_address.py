@@ -56,7 +56,7 @@ def test_address_is_accepted_without_a_lookup(address, is_direct):
         ("mongodb://a/db1$", "invalid user, host or database"),
         ("mongodb://db1,db2/?directConnection=true", "requires a single host"),
         ("mongodb://db1/?srvServiceName=db", r"only to mongodb\+srv"),
-        ("mongodb://db1/?journal=true;w=2", "only as w=majority"),
+        ("mongodb://db1/?journal=true;fsync=true", "fsync is not supported"),
         ("mongodb://db1/?journal=true;tls=true&appName=a", "not mix"),
         ("mongodb://db1/?tls=true&ssl=false", "conflicting values"),
         ("mongodb://a/?tls=db1", "value of the URL parameter tls is not valid"),

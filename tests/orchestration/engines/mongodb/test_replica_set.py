@@ -258,6 +258,29 @@ def test_client_certificate_takes_the_place_of_a_password(members, fill):
         assert_load_reaches(cluster)
 
 
+@pytest.mark.parametrize(
+    "options",
+    [
+        "w=0&retryWrites=true&readPreference=secondary&readPreferenceTags=dc:a",
+        "w=twoZones&timeoutMS=20000&wtimeoutMS=9000&uuidRepresentation=standard",
+    ],
+)
+def test_load_keeps_its_own_w_and_takes_the_pool_of_the_address(members, fill, options):
+    address = fill(
+        "mongodb://quorumeter@{secondary},{primary}/?minPoolSize=2&socketTimeoutMS=7000&"
+    )
+    with attached(address + options) as cluster:
+        assert_load_reaches(cluster)
+        assert "w = k + 1" in cluster.warning()
+        with closing(client_of("mongodb")(cluster.leader_url, SECRET)) as driver:
+            driver.prepare(1)
+            pool = driver._client.options.pool_options
+            assert (pool.min_pool_size, pool.socket_timeout) == (2, 7)
+            assert driver._keys.write_concern.document["w"] == 2
+            assert not driver._client.options.retry_writes
+    assert not members.has_collection()
+
+
 def test_sweep_by_seed_list(members, fill, tmp_path):
     options = fill("replicaSet=quorumeter&tlsCAFile={ca}")
     address = fill("mongodb://quorumeter@{down},{secondary}/?") + options

@@ -48,9 +48,7 @@ def test_sentinel_address_is_understood(address, engine, sentinels, service, ser
         ("redis+sentinel://:db1@a:1,b:2/main", "contains a password"),
         ("redis+sentinel://a/main?sentinel_password=db1", "contains a password"),
         ("redis://db1?sentinel_user=app", "sentinel_user is not supported"),
-        ("rediss://db1", "TLS is not supported for redis"),
-        ("valkeys://db1", "TLS is not supported for valkey"),
-        ("rediss+sentinel://db1/main", "TLS is not supported for redis"),
+        ("redis+sentinel://db1/main?ssl_cert_reqs=none", "Replace redis with rediss"),
     ],
 )
 def test_unusable_address_is_refused_without_being_repeated(address, remedy):
