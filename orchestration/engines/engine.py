@@ -172,6 +172,8 @@ class Engine:
         how_to_set_ack: a sentence on choosing the acknowledgment level of nodes that Quorumeter
             does not start as processes.
         other_secret_variables: further variables with a password that a connection may send.
+        client_variables: prefixes of the variables that configure its client library. They are
+            meant for the user's own servers, so they are unset while a local cluster is open.
     """
 
     name: str
@@ -234,11 +236,17 @@ class Engine:
     token_variable: str = ""
     how_to_set_ack: str = ""
     other_secret_variables: tuple[str, ...] = ()
+    client_variables: tuple[str, ...] = ()
 
     @property
     def display_name(self) -> str:
         """What running text calls the engine."""
         return self.name
+
+    @property
+    def is_own(self) -> bool:
+        """Whether this is the built-in store. Only programs written for 0.2.0 ask."""
+        return False
 
     @property
     def driver(self) -> str:

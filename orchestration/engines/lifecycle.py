@@ -1,5 +1,6 @@
 """Turns a `ClusterSpec` into a running cluster: ``with open_cluster(spec) as cluster``."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
@@ -52,8 +53,9 @@ def open_cluster(spec: ClusterSpec, context: ClusterContext | None = None) -> It
 def running_cluster(cluster: Cluster, context: ClusterContext) -> Iterator[Cluster]:
     """Like `open_cluster`, for a cluster that has already been created."""
     try:
-        cluster.start()
-        yield cluster
+        with without_client_variables(cluster):
+            cluster.start()
+            yield cluster
     except BaseException:
         # The first error is the one to report, but the user must learn what is left to clean up.
         with context.held():
@@ -64,6 +66,20 @@ def running_cluster(cluster: Cluster, context: ClusterContext) -> Iterator[Clust
         raise
     with context.held():
         cluster.stop()
+
+
+@contextmanager
+def without_client_variables(cluster: Cluster) -> Iterator[None]:
+    """Unset a local cluster's `Engine.client_variables`, for this process and those it starts.
+
+    libpq reads the environment itself, and no connection parameter cancels PGSERVICE or PGTZ.
+    """
+    prefixes = getattr(cluster, "client_variables", ())
+    hidden = {name: os.environ.pop(name) for name in [*os.environ] if name.startswith(prefixes)}
+    try:
+        yield
+    finally:
+        os.environ.update(hidden)
 
 
 @contextmanager

@@ -283,3 +283,7 @@ def test_a_moved_module_is_loaded_only_once():
     assert old is importlib.import_module("orchestration.commands.sweep.results")
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("orchestration.experiments.missing")
+
+
+def test_only_the_built_in_store_is_own():
+    assert [name for name, engine in registry.ENGINES.items() if engine.is_own] == ["kv"]

@@ -19,6 +19,7 @@ from orchestration.engines.background.messages import (
     read_record,
 )
 from orchestration.engines.protocol import Cluster
+from orchestration.engines.registry import known
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.state import StateFile
 from orchestration.engines.status import ClusterInfo, Node, Quorum
@@ -43,6 +44,7 @@ class ClusterProxy(Cluster):
     def __init__(self, state: StateFile) -> None:
         self._state = state
         self._record = read_record(state)
+        self.client_variables = getattr(known(self._record.spec.engine), "client_variables", ())
         self._lease: Channel[Reply] | None = None
         self._check_supervisor()
         for name in self._record.methods:

@@ -19,7 +19,7 @@ from orchestration.engines.background.proxy import ClusterProxy
 from orchestration.engines.base import programs
 from orchestration.engines.base.administration import ClusterAdministration
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.lifecycle import running_cluster
+from orchestration.engines.lifecycle import running_cluster, without_client_variables
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import ClusterSpec
@@ -89,7 +89,8 @@ class SupervisedBackground(Background):
     @contextmanager
     def connect(self, context: ClusterContext) -> Iterator[Cluster]:
         del context
-        yield ClusterProxy(self.state)
+        with without_client_variables(cluster := ClusterProxy(self.state)):
+            yield cluster
 
     def borrow(self, context: ClusterContext) -> AbstractContextManager[Cluster]:
         return running_cluster(ClusterProxy(self.state), context)

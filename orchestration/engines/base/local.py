@@ -79,6 +79,7 @@ class LocalCluster(BaseCluster):
         self._first_port = spec.location.port if isinstance(spec.location, Local) else None
         self.folder = context.log_dir or Path()
         self.secret = context.secret or secrets.token_hex(16) if engine.has_password else ""
+        self.client_variables = engine.client_variables
         self.program = Path()
         self.home = Path()
         self.account = unprivileged() if self.refuses_root else None

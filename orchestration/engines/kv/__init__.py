@@ -16,6 +16,7 @@ FORCED: Final = "forced"
 
 class BuiltInStore(Engine):
     __slots__ = ()
+    is_own = True
 
     @property
     def display_name(self) -> str:

@@ -60,7 +60,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
     """Each node is a Patroni agent and its server; the first node is the initial primary."""
 
     refuses_root = True
-    unset = ("PATRONI", "ETCD_")
+    unset = ("PATRONI", "ETCD_", "PG")
     _server = Path()
     _etcd: processes.Child | None = None
 

@@ -92,6 +92,13 @@ POSTGRES: Final = Postgres(
     ),
     has_password=True,
     other_secret_variables=("PGPASSWORD",),
+    # Not all of PG*, because a user's workload may read a variable such as PGVECTOR_SIZE.
+    client_variables=(
+        *("PGHOST", "PGPORT", "PGDATA", "PGUSER", "PGPASS", "PGSERVICE", "PGSYSCONFDIR"),
+        *("PGSSL", "PGREQUIRE", "PGCHANNELBINDING", "PGGSS", "PGKRB", "PGCONNECT_TIMEOUT"),
+        *("PGTARGETSESSIONATTRS", "PGLOADBALANCEHOSTS", "PGMINPROTOCOL", "PGMAXPROTOCOL"),
+        *("PGOPTIONS", "PGAPPNAME", "PGCLIENTENCODING", "PGDATESTYLE", "PGTZ", "PGGEQO"),
+    ),
     needs_disk=True,
     settings={
         "synchronous_standbys": {

@@ -54,6 +54,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
     """Servers on this machine; each standby starts from a copy of the primary's files."""
 
     refuses_root = True
+    unset = ("PG",)
     ask_to_end: ClassVar[Callable[[psutil.Process], None]] = lambda process: process.send_signal(
         # SIGQUIT does not wait for clients, nor write a checkpoint of data that is deleted anyway.
         getattr(signal, "SIGQUIT", signal.SIGTERM)
