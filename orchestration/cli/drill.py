@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -24,7 +25,12 @@ if TYPE_CHECKING:
 _EXAMPLE: Final = "downtime<30s and lost=0"
 _TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})
 _OF_READER: Final = {"stale": QuantityUnits("%", {"%": 1.0}, 100.0), "visible": _TIME}
-_QUANTITIES: Final = {"downtime": _TIME, "lost": QuantityUnits("", {"": 1.0}), "rpo": _TIME}
+_QUANTITIES: Final = {
+    "downtime": _TIME,
+    "lost": QuantityUnits("", {"": 1.0}),
+    "rpo": _TIME,
+    "rto": _TIME,
+}
 _ADDRESS: Final = Parsed("URL", parse_probe_address)
 
 
@@ -33,7 +39,10 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
     for requirement in requirements:
         if requirement.comparison.startswith(">"):
             raise UsageError(f"{name} {requirement.text!r} must be an upper bound. Use < or <=.")
-    return requirements
+    return tuple(
+        replace(bound, quantity="downtime") if bound.quantity == "rto" else bound
+        for bound in requirements
+    )
 
 
 @command(
@@ -105,7 +114,8 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 type=options.FOLDER,
                 metavar="DIR",
                 help="Make the final check of the drill in DIR, and remove its table. Use this if "
-                "the database was down at the end of the drill.",
+                "the database was down at the end of the drill. Pass a URL if its address has "
+                "changed.",
             ),
         ),
         "Database": (
@@ -116,7 +126,7 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
     },
     terms={
         "Quantities of --require": {
-            "downtime": "Duration of the longest outage.",
+            "downtime": "Duration of the longest outage. Also called rto.",
             "lost": "Number of acknowledged writes that were lost in the whole drill.",
             "rpo": "Longest time span of the writes that one outage lost.",
             "stale": "Percentage of reads right after a write that missed it (with --reader).",
@@ -154,11 +164,16 @@ def drill(
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
     if folder is not None:
         source = click.get_current_context().get_parameter_source
-        if out or label or is_dry_run or ParameterSource.COMMANDLINE in map(source, chosen):
+        if (
+            out
+            or label
+            or is_dry_run
+            or ParameterSource.COMMANDLINE in map(source, chosen.keys() - {"url"})
+        ):
             raise UsageError(
-                "--resume uses the settings of the original drill. Omit the URL and other options."
+                "--resume uses the settings of the original drill. Omit the other options."
             )
-        return drill_command.resume(folder, output, password_file)
+        return drill_command.resume(folder, output, password_file, chosen["url"])
     chosen["requirements"] = sum(chosen["requirements"], ())
     _check(**chosen)
     chosen |= {

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable
 from enum import StrEnum
 from importlib import import_module
-from typing import ClassVar, Final, NamedTuple, Protocol
+from typing import ClassVar, Final, NamedTuple, Protocol, TypeVar
 
 from orchestration.engines.engine import Engine
 from orchestration.errors import ClusterError, UsageError
@@ -106,6 +106,12 @@ class Probe(ABC):
     Attributes:
         place: the table in the engine's words, such as "the table quorumeter_drill_1f0c9a7e".
         by_hand: the command with which a user removes it.
+        follows_leader: whether the engine's clients leave a read-only server by themselves.
+        host_timeout_s: how long a login waits for one of several hosts, if the address says so.
+        skips_read_only: whether the address tells clients to skip hosts that are read-only.
+        skipped: how the hosts had failed that successful logins have skipped.
+        uptimes: for each `Session.server` that a restart changes, the part that stays the same,
+            and the server's uptime in seconds at the last login.
     """
 
     bytes_per_write: ClassVar[float]
@@ -114,9 +120,13 @@ class Probe(ABC):
     """Whether a write succeeds without the table, and so can recreate it after its removal."""
     place: str
     by_hand: str
+    follows_leader = skips_read_only = False
+    host_timeout_s = 0
 
     def __init__(self, url: str, secret: str, table: str) -> None:
         self.url, self.secret, self.table = url, secret, table
+        self.skipped: set[Symptom] = set()
+        self.uptimes: dict[str, tuple[str, float]] = {}
 
     @staticmethod
     def parse_address(engine: Engine, address: str, option: str) -> str:
@@ -130,6 +140,13 @@ class Probe(ABC):
         Many threads call this at once.
         """
 
+    def connect_as_application(self) -> Session:
+        """Log in for the measured writes, and let a read-only server reject them itself.
+
+        Checks and the removal of the table use `connect`, so they never change a replica.
+        """
+        return self.connect(for_writes=True)
+
 
 def probe_class(engine: Engine) -> type[Probe]:
     if not engine.probe:
@@ -140,13 +157,20 @@ def probe_class(engine: Engine) -> type[Probe]:
     return probe
 
 
-def first_session(attempts: Iterable[Callable[[], Session]]) -> Session:
+S = TypeVar("S", bound=Session)
+
+
+def first_session(attempts: Iterable[Callable[[], S]], skipped: set[Symptom] | None = None) -> S:
     """Try the hosts of an address in order, as client libraries do."""
     errors: list[ProbeError] = []
     for attempt in attempts:
         try:
-            return attempt()
+            session = attempt()
         except ProbeError as error:
             errors.append(error)
+        else:
+            if skipped is not None:
+                skipped.update(error.symptom for error in errors)
+            return session
     symptom = Symptom.first_of(error.symptom for error in errors)
     raise ProbeError(symptom, "; ".join(dict.fromkeys(map(str, errors))), is_definite=True)

@@ -62,6 +62,10 @@ def open_probe(target: DrillPlan | DrillTable, password_file: Path | None) -> Pr
     return probe_class(engine)(target.url, secret, target.table)
 
 
+def open_limit_s(probe: Probe) -> float:
+    return OPEN_LIMIT_S + 3 * probe.host_timeout_s
+
+
 def password_source(engine_name: str) -> str:
     return find(engine_name).token_variable or f"{PASSWORD_VARIABLE} or --password-file"
 
@@ -92,7 +96,7 @@ def is_checked(run: DrillRun) -> bool:
 
 def remove(probe: Probe, limit_s: float = OPEN_LIMIT_S) -> None:
     """Remove a table without a check. The limit is short, because commits may be blocked."""
-    table.within(limit_s, lambda: table.drop(probe))
+    table.within(max(limit_s, open_limit_s(probe)), lambda: table.drop(probe))
     journal.forget_table(probe.table)
 
 
@@ -152,7 +156,7 @@ def _open_leader(probe: Probe, expected: str) -> Session:
     """Prefer the expected server, because in a split brain the address may lead to either."""
     deadline_s = time.monotonic() + SEARCH_LIMIT_S
     while True:
-        session = table.within(OPEN_LIMIT_S, lambda: table.open_leader(probe))
+        session = table.within(open_limit_s(probe), lambda: table.open_leader(probe))
         if expected in {"", session.server} or time.monotonic() > deadline_s:
             return session
         session.close()
@@ -182,7 +186,7 @@ def finish_later(probe: Probe, run: DrillRun | None, drop_limit_s: float = OPEN_
         remove(probe, drop_limit_s)
         why = "" if run else " Its run folder was not found, so nothing was checked."
         print_problem(f"Removed {where}, which an earlier drill had left.{why}")
-    elif table.within(OPEN_LIMIT_S, lambda: table.exists(probe)):
+    elif table.within(open_limit_s(probe), lambda: table.exists(probe)):
         finish(probe, run, is_deferred=True)
         print_problem(f"Made the final check of the drill in {run.folder}, and removed {where}.")
     else:
@@ -204,7 +208,10 @@ def advice(entry: DrillTable) -> str:
     """Return what to do about a table that has not been removed."""
     step = "run another drill at that address"
     if entry.folder and Path(entry.folder).exists():
-        step = f"run `quorumeter drill --resume {shlex.quote(entry.folder)}`"
+        step = (
+            f"run `quorumeter drill --resume {shlex.quote(entry.folder)}` "
+            "(add a URL if the database has moved)"
+        )
     if entry.password_source:
         step += f", with the same credentials in {entry.password_source},"
     return (

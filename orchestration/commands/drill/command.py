@@ -19,7 +19,7 @@ from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import HISTORY_BYTES_PER_WRITE, DrillPlan, DrillRun
 from orchestration.commands.drill.sentences import resolution
 from orchestration.commands.drill.writers import MAX_POOL
-from orchestration.config.target import mask_passwords
+from orchestration.config.target import engine_at, mask_passwords
 from orchestration.engines import journal
 from orchestration.engines.probe import (
     RESPONSE_TIMEOUT_S,
@@ -27,6 +27,7 @@ from orchestration.engines.probe import (
     Probe,
     ProbeError,
     ServerInfo,
+    Symptom,
 )
 from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached, ClusterSpec
@@ -103,13 +104,15 @@ def drill(
         return exit_code or (ExitCode.UNKNOWN if journal.recorded_table(plan.table) else 0)
 
 
-def resume(folder: Path, output: OutputOptions, password_file: Path | None) -> int:
+def resume(
+    folder: Path, output: OutputOptions, password_file: Path | None, url: str | None = None
+) -> int:
     """Make the final check of a drill that could not make it, and report again."""
     folder, own_table = folder.resolve(), ""
     try:
         run = _read_original(folder)
         own_table = run.manifest.plan.table
-        _finish_again(run, password_file)
+        _finish_again(run, password_file, url or run.manifest.plan.url)
         root = None if run.folder == folder else folder.parent  # to update the copy
         exit_code = report_run(run.folder, RunOutcome("complete"), output, root=root)
         cleanup.update_index(run)
@@ -129,13 +132,26 @@ def _read_original(folder: Path) -> DrillRun:
     return run
 
 
-def _finish_again(run: DrillRun, password_file: Path | None) -> None:
-    plan = run.manifest.plan
+def _finish_again(run: DrillRun, password_file: Path | None, url: str) -> None:
+    plan, is_moved = (
+        msgspec.structs.replace(run.manifest.plan, url=url),
+        url != run.manifest.plan.url,
+    )
+    if is_moved and engine_at(url).probe != find(plan.engine).probe:
+        raise UsageError(f"This drill ran on {plan.engine}. Pass a URL of the same database.")
     with _owning_table(plan):
         if journal.recorded_table(plan.table) or not cleanup.is_checked(run):
             probe = cleanup.open_probe(plan, password_file)
-            cleanup.register(plan, probe, run.folder)  # it may have been moved
             try:
+                # The table's name is random, so only this database and its copies have it.
+                if is_moved and not table.within(
+                    cleanup.open_limit_s(probe), lambda: table.exists(probe)
+                ):
+                    raise UsageError(
+                        f"{url} does not have {probe.place}. Pass a URL of the database on which "
+                        "this drill ran."
+                    )
+                cleanup.register(plan, probe, run.folder)  # the folder may have been moved
                 cleanup.finish_later(probe, run, RESPONSE_TIMEOUT_S)
             except ProbeError as problem:
                 raise _unusable(plan, probe, problem) from problem
@@ -174,7 +190,7 @@ def _describe(plan: DrillPlan, probe: Probe, *, for_writes: bool) -> ServerInfo:
             return session.describe()
 
     try:
-        return table.within(cleanup.OPEN_LIMIT_S, describe)
+        return table.within(cleanup.open_limit_s(probe), describe)
     except ProbeError as problem:
         raise _unusable(plan, probe, problem) from problem
 
@@ -182,10 +198,12 @@ def _describe(plan: DrillPlan, probe: Probe, *, for_writes: bool) -> ServerInfo:
 def _unusable(plan: DrillPlan, probe: Probe, problem: ProbeError) -> ClusterError:
     secret = "token" if find(plan.engine).token_variable else "password"
     reason = mask_passwords(problem, probe.secret)
-    return ClusterError(
-        f"Cannot use {probe.url}: {reason}. Check that the address is correct, that the database "
-        f"is available, and that any {secret} is in {cleanup.password_source(plan.engine)}."
-    )
+    hint = {
+        Symptom.READ_ONLY: f"Use an address that leads to the {find(plan.engine).leader_noun}",
+        Symptom.ERROR: f"Check that the address is correct, and that any {secret} is in "
+        + cleanup.password_source(plan.engine),
+    }.get(problem.symptom, "Check that the address is correct, and that the database is available")
+    return ClusterError(f"Cannot use {probe.url}: {reason}. {hint}.")
 
 
 def _warning(plan: DrillPlan, probe: Probe) -> str:
@@ -215,7 +233,7 @@ def _refuse_harm(plan: DrillPlan, probe: Probe) -> None:
             return session.why_unsafe(round(writes * probe.bytes_per_write))
 
     try:
-        reason = table.within(cleanup.OPEN_LIMIT_S, why_unsafe)
+        reason = table.within(cleanup.open_limit_s(probe), why_unsafe)
     except ProbeError as problem:
         raise _unwritable(probe, problem) from problem
     if reason:
@@ -225,7 +243,7 @@ def _refuse_harm(plan: DrillPlan, probe: Probe) -> None:
 def _test_removal(probe: Probe) -> None:
     """Drop the table before it exists, so that none is created that the user cannot remove."""
     try:
-        table.within(cleanup.OPEN_LIMIT_S, lambda: table.drop(probe))
+        table.within(cleanup.open_limit_s(probe), lambda: table.drop(probe))
     except ProbeError as problem:
         raise _unwritable(probe, problem) from problem
 
@@ -240,7 +258,7 @@ def _create_table(probe: Probe) -> None:
             session.read(table.MARKER, table.MARKER + 1)
 
     try:
-        table.within(cleanup.OPEN_LIMIT_S, create)
+        table.within(cleanup.open_limit_s(probe), create)
     except ProbeError as problem:
         if problem.is_definite:  # otherwise the table may yet appear, and a later command finds it
             with suppress(ProbeError):

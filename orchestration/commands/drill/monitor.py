@@ -219,7 +219,8 @@ class Monitor:
 
     def _announce_outages(self) -> None:
         for number, outage in enumerate(self._writers.outages, 1):
-            server = f"a new server ({outage.new_server})" if outage.new_server else ""
+            successor = outage.successor(self._writers.starts)
+            server = f"a new server ({successor})" if successor else ""
             self._say_once(
                 ("outage", outage.end_ns),
                 f"Outage {number} began at {self._clock_time(outage.start_ns)} and lasted "

@@ -1,9 +1,10 @@
 """Finds the outages in a stream of writes, for the live view and for the report; pure."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt
+from orchestration.commands.drill.records import NS_PER_MS, NS_PER_S, Attempt, Start
 from orchestration.engines.probe import Symptom
 
 # A gap between acknowledgments is an outage if it exceeds the interval between writes by this much.
@@ -41,6 +42,15 @@ class Outage:
     @property
     def downtime_s(self) -> float:
         return sum(end_ns - start_ns for start_ns, end_ns in self.gaps) / NS_PER_S
+
+    def successor(self, starts: Mapping[str, Start]) -> str:
+        """Return the new server, unless it is the old one after a restart.
+
+        Behind local poolers all servers have one address, but a standby predates the outage.
+        """
+        old, new = starts.get(self.old_server), starts.get(self.new_server)
+        is_restart = old and new and old.address == new.address and new.at_ns > self.start_ns
+        return "" if is_restart else self.new_server
 
 
 @dataclass(slots=True)
@@ -90,7 +100,12 @@ class OutageTracker:
         server, at_ns = attempt.node or "", attempt.end_ns
         self._paused_ns += attempt.paused_ns
         if not attempt.is_ok:
-            self._has_errors |= attempt.symptom is not Symptom.TIMED_OUT
+            # Connections that stay on a former leader say nothing about the current one.
+            self._has_errors |= attempt.symptom is not Symptom.TIMED_OUT and not (
+                attempt.symptom is Symptom.READ_ONLY
+                and server in self.replaced
+                and not attempt.is_fresh
+            )
             return
         self.server = self.server or server
         is_new = server != self.server and server not in self.replaced

@@ -132,7 +132,21 @@ class Reads(msgspec.Struct, kw_only=True, tag="reads"):
     errors: int = 0
 
 
-Event = Check | Round | Reads
+class Start(msgspec.Struct, frozen=True, tag="start"):
+    """When a server process started. ``address`` is the part of its name that a restart keeps."""
+
+    server: str
+    address: str
+    at_ns: int
+
+
+class Skip(msgspec.Struct, frozen=True, tag="skip"):
+    """A login skipped a host with this symptom, although the address does not ask for that."""
+
+    symptom: Symptom
+
+
+Event = Check | Round | Reads | Start | Skip
 
 
 class DrillRun(msgspec.Struct, frozen=True):

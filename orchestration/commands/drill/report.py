@@ -108,7 +108,8 @@ def _warnings(manifest: DrillManifest, summary: DrillSummary) -> Iterator[str]:
             f"The drill itself was suspended or starved of CPU time for {seconds(summary.paused_s)}"
             ", and observed nothing meanwhile."
         )
-    if (reader := summary.reader) and reader.writes and reader.on_leader:
+    # The right address also leads to the leader for a while, if its replica is promoted.
+    if (reader := summary.reader) and reader.writes and reader.on_leader and not summary.failovers:
         yield (
             f"{share(reader.on_leader / reader.writes)} of the reads went to the server that had "
             "acknowledged the write. Check that `--reader` leads to a replica."
@@ -118,7 +119,7 @@ def _warnings(manifest: DrillManifest, summary: DrillSummary) -> Iterator[str]:
 def _remarks(summary: DrillSummary) -> Iterator[str]:
     if summary.losing_share_at_most is not None and summary.failovers > 1:
         yield (
-            f"{summary.losing_failovers:,} of {summary.failovers:,} failovers or restarts lost "
+            f"{summary.losing_failovers:,} of {summary.failovers:,} failovers lost "
             f"data (95% upper bound: {share(summary.losing_share_at_most)} per failover)."
         )
     if same := sum(outage.is_over and not outage.new_server for outage in summary.outages):
@@ -271,7 +272,7 @@ def _servers(summary: DrillSummary) -> Table:
     if summary.failovers > 1:
         legend = (
             f"With 95% confidence, at most {share(greatest_share(0, summary.failovers))} of such "
-            "failovers or restarts take longer than the longest one here."
+            "failovers take longer than the longest one here."
         )
     return Table(
         heading="Servers",
@@ -303,8 +304,8 @@ def _method(manifest: DrillManifest) -> list[str]:
             "write to the last. A requirement on `rpo` also allows for the time between writes."
         ),
         (
-            "A failover is an outage after which another server process acknowledged writes, so "
-            "a restart can count as one. The confidence bounds assume that failovers are "
+            "A failover is an outage after which another server acknowledged writes. "
+            "The confidence bounds assume that failovers are "
             "independent, and apply only to the kind that was tested: a planned switchover waits "
             "for replication, but a crash does not."
         ),

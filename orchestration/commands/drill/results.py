@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from orchestration.commands.drill.attribution import Causes, Checks, Symptoms
+from orchestration.commands.drill.delays import Delays
 from orchestration.commands.drill.outages import Outage, OutageTracker
 from orchestration.commands.drill.records import (
     HISTORY_FILE,
@@ -20,6 +21,8 @@ from orchestration.commands.drill.records import (
     DrillRun,
     Reads,
     Round,
+    Skip,
+    Start,
     contains,
     size,
 )
@@ -52,15 +55,17 @@ def summarise(run: DrillRun) -> DrillSummary:
     manifest, plan = run.manifest, run.manifest.plan
     # The drill may still be running, so no check must be newer than the history that is read.
     check_count = sum(1 for _ in run.events(Check))
-    tracker = OutageTracker(plan.interval_ns)
+    tracker, delays = OutageTracker(plan.interval_ns), Delays()
     attempts = end_ns = paused_ns = longest_pause_ns = 0
     for attempt in run.attempts():
         tracker.add(attempt)
+        delays.add(attempt)
         attempts, end_ns = attempts + 1, attempt.end_ns
         paused_ns += attempt.paused_ns
         longest_pause_ns = max(longest_pause_ns, attempt.paused_ns)
     tracker.finish(end_ns)
     checks = Checks(islice(run.events(Check), check_count), tracker)
+    starts = {start.server: start for start in run.events(Start)}
     summary = DrillSummary(
         run=manifest.run,
         status=manifest.status,
@@ -73,10 +78,12 @@ def summarise(run: DrillRun) -> DrillSummary:
         is_verified=checks.last.is_final,
         is_check_misdirected=checks.is_misdirected,
         outages=[
-            _outage_result(number, outage, manifest.began_at, checks.last)
+            _outage_result(number, outage, outage.successor(starts), manifest.began_at, checks.last)
             for number, outage in enumerate(tracker.outages, 1)
         ],
-        failovers=sum(bool(outage.new_server) for outage in tracker.outages),
+        delays=[*delays.longest(tracker, end_ns)],
+        skipped_hosts=[skip.symptom for skip in run.events(Skip)],
+        failovers=sum(bool(outage.successor(starts)) for outage in tracker.outages),
         rounds=[*run.events(Round)],
         reader=_reader_result(run.events(Reads)) if plan.reader_url else None,
         timeline=_empty_timeline(end_ns, plan.interval_ns),
@@ -96,7 +103,9 @@ def _rounded_s(duration_ns: float) -> float:
     return round(duration_ns / NS_PER_S, 3)
 
 
-def _outage_result(number: int, outage: Outage, began_at: datetime, last: Check) -> OutageResult:
+def _outage_result(
+    number: int, outage: Outage, successor: str, began_at: datetime, last: Check
+) -> OutageResult:
     is_checked = last.is_final or last.at_ns > outage.end_ns
     return OutageResult(
         number=number,
@@ -106,7 +115,7 @@ def _outage_result(number: int, outage: Outage, began_at: datetime, last: Check)
         downtime_s=round(outage.downtime_s, 3),
         is_over=outage.is_over,
         old_server=outage.old_server,
-        new_server=outage.new_server,
+        new_server=successor,
         split_brain_s=_rounded_s(outage.split_brain_ns),
         lost=0 if is_checked else None,
         committed=0 if is_checked else None,
@@ -158,6 +167,8 @@ def _count_writes(
         result.seconds_by_symptom = {name: _rounded_s(ns) for name, ns in durations_ns.items()}
     for index, loss in losses.items():
         result = summary.outages[index]
+        # Replication keeps the order of writes, so none has arrived if the first has not.
+        result.is_unreplicated = bool(result.new_server) and loss.survivor_ns is None
         result.lost_span_at_most_s = _longest_span_s(
             result, loss, tracker.interval_ns, summary.duration_s
         )

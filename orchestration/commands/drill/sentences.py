@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Final
 
+from orchestration.commands.drill.delays import LOGINS, OPEN_CONNECTIONS
 from orchestration.commands.drill.outages import MIN_STALL_NS
 from orchestration.commands.drill.records import NS_PER_S, DrillPlan
 from orchestration.commands.drill.summary import (
@@ -25,6 +26,17 @@ SYMPTOMS: Final[dict[str, str]] = {
     Symptom.ERROR: "other errors",
     UNOBSERVED: "not observed",
 }
+_DELAYS: Final = {
+    LOGINS: "New connections failed for {}, while open ones worked for some of that time.",
+    OPEN_CONNECTIONS: "Open connections stayed on a read-only or silent server, such as the old "
+    "primary, for {}. An application that keeps them is down for that long.",
+}
+_SKIPS: Final[dict[str, str]] = {
+    Symptom.TIMED_OUT: f"The drill skipped a silent host after {CONNECT_TIMEOUT_S} s. The URL sets "
+    "no timeout, so an application can wait much longer.",
+    Symptom.READ_ONLY: "The drill skipped a read-only host. The URL does not ask for that, so an "
+    "application can connect to that host and fail.",
+}
 SMALLEST_SHARE: Final = 0.0001
 
 
@@ -35,8 +47,8 @@ def seconds(value: float) -> str:
 def resolution(plan: DrillPlan) -> str:
     error_s = (plan.interval_ns + PROBE_NS) / NS_PER_S
     return (
-        f"While writes fail, a new connection is tried every {PROBE_NS / NS_PER_S:g} s, with a "
-        f"timeout of {CONNECT_TIMEOUT_S} s per host. Downtime is usually overstated by at most "
+        f"While writes fail, a new connection is tried every {PROBE_NS / NS_PER_S:g} s. "
+        "Downtime is usually overstated by at most "
         f"{error_s:.2f} s plus one login, but a paused pooler or a silent host in a list can add "
         f"more. A stall shorter than {MIN_STALL_NS / NS_PER_S:g} s without errors or a change of "
         "server is not reported."
@@ -63,6 +75,11 @@ def why_unverified(summary: DrillSummary) -> str:
     return "the final check has not been made"
 
 
+def replication_note(summary: DrillSummary) -> str:
+    text = " The drill's table was not replicated to the new server; your own tables may have been."
+    return text if any(outage.is_unreplicated for outage in summary.outages) else ""
+
+
 def is_split_brain_open(outage: OutageResult, duration_s: float) -> bool:
     """Whether the old server still acknowledged writes when the drill stopped following it."""
     watched_s = min(MAX_SPLIT_BRAIN_NS / NS_PER_S, duration_s - outage.end_s)
@@ -78,7 +95,12 @@ def main_results(summary: DrillSummary, plan: DrillPlan) -> Iterator[str]:
     elif not plan.is_about_reads:
         yield f"No outage was seen in {seconds(summary.duration_s)}."
     if summary.outages or summary.lost or not summary.is_verified:
-        yield f"Data loss (RPO): {_loss(summary)}."
+        yield f"Data loss (RPO): {_loss(summary)}.{replication_note(summary)}"
+    for delay in summary.delays:
+        yield _DELAYS[delay.cause].format(
+            "at least " * (not delay.is_over) + seconds(delay.duration_s)
+        )
+    yield from (text for symptom, text in _SKIPS.items() if symptom in summary.skipped_hosts)
     if split := [outage for outage in summary.outages if outage.split_brain_s]:
         yield _split_brain(split, summary.duration_s)
     if summary.reader is not None:
@@ -136,6 +158,8 @@ def _reads(reader: ReaderResult) -> str:
         text += " of reads right after a write missed it"
         if reader.p99_ms is not None:
             text += f"; 99% saw it within {exact(reader.p99_ms)} ms"
+    if reader.on_leader == reader.writes:
+        text += ", but none of them went to a replica"
     if reader.never_visible:
         text += f". The reader gave up waiting for {count(reader.never_visible, 'write')}"
     if reader.errors:

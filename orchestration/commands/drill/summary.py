@@ -32,6 +32,15 @@ class OutageResult(msgspec.Struct, kw_only=True):
     lost_span_at_most_s: float | None = 0.0
     unknown: int = 0
     committed: int | None = None
+    is_unreplicated: bool = False
+
+
+class Delay(msgspec.Struct, frozen=True):
+    """How long one kind of client failed, including the outages in that time."""
+
+    cause: str
+    duration_s: float
+    is_over: bool
 
 
 class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,6 +97,8 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     unknown: int = 0
     committed: int = 0
     outages: list[OutageResult]
+    delays: list[Delay] = []
+    skipped_hosts: list[str] = []
     failovers: int
     losing_failovers: int = 0
     losing_share_at_most: float | None = None

@@ -6,7 +6,7 @@ from typing import NamedTuple, get_args
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.drill.reader import DRAIN_NS
 from orchestration.commands.drill.records import NS_PER_MS, DrillPlan
-from orchestration.commands.drill.sentences import measured_value, why_unverified
+from orchestration.commands.drill.sentences import measured_value, replication_note, why_unverified
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
     DrillSummary,
@@ -55,7 +55,8 @@ def conclude(summary: DrillSummary, **_: bool) -> tuple[ExitCode, str]:
         lead = (
             "The database lost" if summary.is_verified else "A check during the drill did not find"
         )
-        return ExitCode.VIOLATED, f"{lead} {count(summary.lost, 'acknowledged write')}."
+        lost = count(summary.lost, "acknowledged write")
+        return ExitCode.VIOLATED, f"{lead} {lost}.{replication_note(summary)}"
     if breached := [test for test in summary.requirements if test.result == "breached"]:
         texts = (f"{test.text} (measured: {measured_value(test, summary)})" for test in breached)
         return ExitCode.BREACHED, f"Not met: {series(texts)}."
@@ -106,7 +107,12 @@ def _downtime(summary: DrillSummary) -> _Measurement | None:
     least_s = max(
         outage.downtime_s - outage.seconds_by_symptom.get(UNOBSERVED, 0.0) for outage in outages
     )
-    most_s = max(longest_s, summary.longest_pause_s) if outages[-1].is_over else math.inf
+    most_s = max(
+        longest_s, summary.longest_pause_s, *(delay.duration_s for delay in summary.delays)
+    )
+    is_over = outages[-1].is_over and all(delay.is_over for delay in summary.delays)
+    if summary.skipped_hosts or not is_over:
+        most_s = math.inf
     return _Measurement(*(round(1_000 * time_s, 0) for time_s in (longest_s, least_s, most_s)))
 
 
@@ -131,6 +137,7 @@ def _reads(quantity: str, reader: ReaderResult | None) -> _Measurement | None:
         return None
     value = {"stale": 100 * reader.stale / reader.writes, "visible": reader.p99_ms}.get(quantity)
     if value is not None:
-        return _Measurement(value, value, value)
+        # Reads from the leader say nothing about a replica.
+        return _Measurement(value, value, math.inf if reader.on_leader == reader.writes else value)
     waited_ms = DRAIN_NS / NS_PER_MS
     return _Measurement(waited_ms, waited_ms, math.inf) if reader.never_visible else None

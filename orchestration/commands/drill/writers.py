@@ -28,6 +28,8 @@ from orchestration.commands.drill.records import (
     NS_PER_S,
     Attempt,
     DrillRun,
+    Skip,
+    Start,
 )
 from orchestration.config.target import mask_passwords
 from orchestration.engines.probe import Probe, ProbeError, Session, Symptom
@@ -48,7 +50,7 @@ MAX_LOGINS: Final = 100
 MAX_OPEN: Final = 300
 # A connection can take two descriptors, and macOS allows only 256 by default.
 OPEN_FILES: Final = 1_024
-# The pool then leaves an old leader that still acknowledges writes.
+# The pool then leaves an old leader that still acknowledges writes, or a read-only server.
 MAX_SPLIT_BRAIN_NS: Final = 60 * NS_PER_S
 # If the schedule is this late, the process or its machine was suspended.
 PAUSE_NS: Final = 500 * NS_PER_MS
@@ -67,6 +69,8 @@ class _Pending:
     number: int = 0
     server: str = ""
     sent_ns: int = 0
+    # Since when the server has been rejecting the writes of this connection as read-only.
+    rejected_ns: int = 0
 
 
 _Inbox = SimpleQueue[_Pending | None]
@@ -77,6 +81,7 @@ class _Idle(NamedTuple):
 
     server: str
     inbox: _Inbox
+    rejected_ns: int = 0
 
 
 def _raise_file_limit() -> None:
@@ -104,7 +109,10 @@ class Writers:
         self.acknowledged = 0
         self.last_failure: Attempt | None = None
         self.crash: BaseException | None = None
-        self._probe, self._now_ns, self._on_ack = probe, now_ns, on_ack
+        self.starts: dict[str, Start] = {}
+        self._probe, self._run, self._now_ns, self._on_ack = probe, run, now_ns, on_ack
+        asked = {Symptom.TIMED_OUT: probe.host_timeout_s, Symptom.READ_ONLY: probe.skips_read_only}
+        self._skips_to_record = {symptom for symptom, is_asked in asked.items() if not is_asked}
         self._history = (run.folder / HISTORY_FILE).open("ab")
         self._lock = threading.Lock()
         self._numbers = itertools.count(table.MARKER + 1)
@@ -216,7 +224,8 @@ class Writers:
         """The connections to an old leader, working or not, take no write from the new one."""
         for connection in {idle.server: idle for idle in reversed(self._idle)}.values():
             self._idle.remove(connection)
-            self._pending.add(pending := _Pending(self._tick_ns, is_fresh=False))
+            pending = _Pending(self._tick_ns, is_fresh=False, rejected_ns=connection.rejected_ns)
+            self._pending.add(pending)
             self._mark_sent(pending, connection.server)
             connection.inbox.put(pending)
 
@@ -246,8 +255,9 @@ class Writers:
         pending, inbox = login, _Inbox()
         session = None
         try:
-            session = self._probe.connect(for_writes=True)
+            session = self._probe.connect_as_application()
             with self._lock:
+                self._record_login(session.server)
                 self._admit(login, session.server)
             while self._write(session, pending, inbox) and (following := inbox.get()):
                 pending = following
@@ -260,17 +270,42 @@ class Writers:
             if session:
                 session.close()
 
+    def _record_login(self, server: str) -> None:
+        if server in self._probe.uptimes and server not in self.starts:
+            address, uptime_s = self._probe.uptimes[server]
+            self.starts[server] = Start(server, address, self._tick() - round(uptime_s * NS_PER_S))
+            self._run.add(self.starts[server])
+        for symptom in self._skips_to_record & self._probe.skipped:
+            self._skips_to_record.remove(symptom)
+            self._run.add(Skip(symptom))
+
     def _write(self, session: Session, pending: _Pending, inbox: _Inbox) -> bool:
         """Send a write if the attempt has one, and return whether the connection is in the pool."""
-        if pending.number:
-            table.write(session, pending.number, self.has_ended)
+        try:
+            if pending.number:
+                table.write(session, pending.number, self.has_ended)
+        except ProbeError as error:
+            if error.symptom is not Symptom.READ_ONLY or self._probe.follows_leader:
+                raise
+            return self._keep_rejected(pending, error, inbox)
         with self._lock:
             # If a pooler has chosen another server, that shows where the address leads now.
-            pending.is_fresh |= pending.server != session.server
+            # A server that accepts writes again was promoted, and is not in a split brain.
+            pending.is_fresh |= pending.server != session.server or bool(pending.rejected_ns)
             pending.server = session.server
             self._finish(pending, None)
             if is_kept := self._belongs_in_pool(session.server, pending):
                 self._idle.append(_Idle(session.server, inbox))
+            return is_kept
+
+    def _keep_rejected(self, pending: _Pending, error: ProbeError, inbox: _Inbox) -> bool:
+        """An application's pool keeps a connection to a read-only server, since it is healthy."""
+        with self._lock:
+            self._finish(pending, error)
+            since_ns = pending.rejected_ns or self._tick_ns
+            is_followed = self._tick_ns - since_ns < MAX_SPLIT_BRAIN_NS and not self._is_stopping
+            if is_kept := is_followed and self._has_room(pending.server):
+                self._idle.append(_Idle(pending.server, inbox, since_ns))
             return is_kept
 
     def _finish(self, pending: _Pending, error: ProbeError | None) -> None:
@@ -336,7 +371,8 @@ class Writers:
             has_timed_out = outcome is Outcome.UNKNOWN and error.symptom is Symptom.TIMED_OUT
             if has_timed_out and pending.sent_ns > self._overtaken_ns[pending.server]:
                 self._blocked_server = pending.server
-            if not pending.is_fresh:  # a dead connection must not use up a turn
+            # A dead connection must not use up a turn.
+            if not pending.is_fresh and not pending.rejected_ns:
                 self._due_ns = min(self._due_ns, self._end_ns)
             return
         self.acknowledged += 1

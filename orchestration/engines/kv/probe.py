@@ -200,7 +200,7 @@ class KvProbe(Probe):
     """
 
     bytes_per_write = 650
-    is_created_by_writes = True
+    is_created_by_writes = follows_leader = True
 
     def __init__(self, url: str, secret: str, table: str) -> None:
         super().__init__(url, secret, table)

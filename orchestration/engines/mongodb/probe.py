@@ -41,7 +41,6 @@ _OVERRIDES: Final[Mapping[str, Any]] = {
     "retryWrites": False,
     "retryReads": False,
     "timeoutMS": None,
-    "connectTimeoutMS": CONNECT_TIMEOUT_S * 1_000,
     "socketTimeoutMS": RESPONSE_TIMEOUT_S * 1_000,
     "serverSelectionTimeoutMS": 0,  # only the login waits for a member
     "serverMonitoringMode": "poll",  # streaming takes two threads and two sockets per member
@@ -275,6 +274,7 @@ class MongoProbe(Probe):
     def __init__(self, url: str, secret: str, table: str) -> None:
         super().__init__(url, secret, table)
         self._parts = ConnectionString.split(url)
+        self.follows_leader = not self._parts.is_direct
         database = _database_of(self._parts)
         self.place = f"the collection {database}.{table}"
         self.by_hand = f"db.getSiblingDB({json.dumps(database)}).{table}.drop()"

@@ -4,6 +4,7 @@ A writer does everything in transactions. A proxy that splits reads from writes 
 transaction to the primary, and the next transaction perhaps to a new one.
 """
 
+import random
 import re
 import ssl
 from collections.abc import Collection
@@ -46,9 +47,16 @@ _UNAVAILABLE: Final = frozenset({1_047, 1_053, 1_927, 2_003, 2_006, 2_013, 3_032
 
 class MysqlSession:
     def __init__(
-        self, connector: Connector, database: str, table: str, *, for_writes: bool
+        self,
+        connector: Connector,
+        database: str,
+        table: str,
+        *,
+        for_writes: bool,
+        accepts_read_only: bool,
     ) -> None:
         self._table, self._is_writer = table, for_writes
+        self.avoids_read_only = for_writes and not accepts_read_only
         self._connector, self._database = connector, database
         timeouts = {"connect_timeout": CONNECT_TIMEOUT_S, "read_timeout": CONNECT_TIMEOUT_S}
         try:
@@ -135,7 +143,7 @@ class MysqlSession:
         ((host, port, server_id, *read_only),) = self._execute(_IDENTITY)
         self.server = f"{host}:{port}, server_id {server_id}"
         # The server itself would let an administrator write, and so diverge from its primary.
-        if self._is_writer and set(read_only) - {0, "OFF"}:
+        if self.avoids_read_only and set(read_only) - {0, "OFF"}:
             detail = f"the server ({self.server}) is read-only"
             raise ProbeError(Symptom.READ_ONLY, detail, is_definite=True)
 
@@ -195,9 +203,23 @@ class MysqlProbe(Probe):
         return address
 
     def connect(self, *, for_writes: bool) -> Session:
+        return self._connect(for_writes=for_writes, accepts_read_only=False)
+
+    def connect_as_application(self) -> Session:
+        session = self._connect(for_writes=True, accepts_read_only=len(self._connectors) == 1)
+        session.avoids_read_only = False
+        return session
+
+    def _connect(self, *, for_writes: bool, accepts_read_only: bool) -> MysqlSession:
+        hosts, scheme = self._connectors, self.url.partition("://")[0]
+        # In these modes, JDBC chooses at random. The first host of "replication" is the primary.
+        if scheme.endswith(":loadbalance"):
+            hosts = random.sample(hosts, len(hosts))
+        elif scheme.endswith(":replication") and not for_writes:
+            hosts = [*random.sample(hosts[1:], len(hosts) - 1), hosts[0]]
+        session = partial(MysqlSession, for_writes=for_writes, accepts_read_only=accepts_read_only)
         return first_session(
-            partial(MysqlSession, connector, self._database, self.table, for_writes=for_writes)
-            for connector in self._connectors
+            (partial(session, host, self._database, self.table) for host in hosts), self.skipped
         )
 
 

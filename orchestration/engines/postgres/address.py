@@ -38,17 +38,27 @@ _DRIVER_TUNING: Final = (
     *("prepareThreshold", "preparedStatementCacheQueries", "reWriteBatchedInserts"),
     *("socketTimeout", "tcpKeepAlive", "prepared_statement_cache_size"),
 )
+_JDBC_ROUTING: Final = {
+    ("targetServerType", "secondary"): {"target_session_attrs": "standby"},
+    ("targetServerType", "slave"): {"target_session_attrs": "standby"},
+    ("targetServerType", "preferSecondary"): {"target_session_attrs": "prefer-standby"},
+    ("targetServerType", "preferSlave"): {"target_session_attrs": "prefer-standby"},
+    ("loadBalanceHosts", "true"): {"load_balance_hosts": "random"},
+}
 _NO_VERIFICATION: Final = "org.postgresql.ssl.NonValidatingFactory"
 
 
-def parse(address: str, option: str) -> str:
+def parse(address: str, option: str, *, keeps_routing: bool = False) -> str:
     """Return an address as a libpq URL that names its hosts. A URL that does so stays as it is.
+
+    Args:
+        keeps_routing: whether the URL may lead to a standby, or to another server each time.
 
     Raises:
         UsageError: The address cannot be used; the message does not repeat it.
     """
     if without_driver(address) != address:
-        address = _from_driver_url(address)
+        address = _from_driver_url(address, keeps_routing=keeps_routing)
     if scheme_of(address):
         query = address.partition("?")[2]
         check_parameters(query, POSTGRES.url_parameters or {}, POSTGRES.name, option)
@@ -64,8 +74,11 @@ def parse(address: str, option: str) -> str:
         _split(parameters)
     except ValueError as problem:
         raise UsageError(f"{option} cannot be used: {problem}.") from None
-    # Otherwise successive connections could go to different servers behind one name.
-    parameters = {name: text for name, text in parameters.items() if name != "load_balance_hosts"}
+    parameters = {
+        name: text
+        for name, text in parameters.items()
+        if keeps_routing or name != "load_balance_hosts"
+    }
     return address if scheme_of(address) and parameters == explicit else _url_of(parameters)
 
 
@@ -116,13 +129,18 @@ def server_urls(address: str, *, of_standbys: bool = False) -> list[str]:
     return [*dict.fromkeys(_url_of(shared | server) for server in servers)]
 
 
+def effective_parameters(url: str) -> Parameters:
+    """Return the parameters of a URL that `server_urls` accepts, with libpq's defaults."""
+    return _with_defaults(_parameters_of(url))
+
+
 def host_and_port(url: str) -> tuple[str, str]:
     """Return the host and the port of a URL from `server_urls`."""
     server = _split(_parameters_of(url))[0]
     return server.get("host") or server.get("hostaddr", ""), server["port"]
 
 
-def _from_driver_url(address: str) -> str:
+def _from_driver_url(address: str, *, keeps_routing: bool) -> str:
     """Translate a URL of JDBC or SQLAlchemy. Unknown parameters stay, to be refused by name."""
     base, _, query = without_driver(address).partition("?")
     pairs = parse_qsl(query, keep_blank_values=True)
@@ -132,6 +150,8 @@ def _from_driver_url(address: str) -> str:
     if address.startswith("jdbc:"):
         if parameters.pop("targetServerType", "") in {"primary", "master"}:
             parameters["target_session_attrs"] = "primary"
+        for pair in pairs if keeps_routing else ():
+            parameters |= _JDBC_ROUTING.get(pair, {})
         is_verified = parameters.get("sslfactory") != _NO_VERIFICATION
         if not is_verified:
             del parameters["sslfactory"]

@@ -1,11 +1,12 @@
-"""The probe of PostgreSQL. Each statement is one simple query, which any pooler can route."""
+"""The probe of PostgreSQL. Each statement is one simple query, so that poolers can route it."""
 
+import random
 import re
 import selectors
 import time
 from collections import defaultdict, deque
 from collections.abc import Collection
-from functools import cached_property, partial
+from functools import partial
 from typing import Any, Final
 
 import psycopg
@@ -15,7 +16,12 @@ from psycopg.pq import ExecStatus
 from orchestration.engines.address import join_host
 from orchestration.engines.engine import Engine
 from orchestration.engines.postgres import POSTGRES, safety
-from orchestration.engines.postgres.address import server_urls, with_environment
+from orchestration.engines.postgres.address import (
+    effective_parameters,
+    parse,
+    server_urls,
+    with_environment,
+)
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -27,7 +33,6 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
-from orchestration.errors import ClusterError
 from orchestration.load.contract.postgres import APPLICATION, GOING_AWAY, is_canceled_wait
 
 # Behind local poolers all servers have the same address, so the start time tells them apart.
@@ -36,6 +41,9 @@ _SERVER: Final = (
     "current_setting('port'), "
     "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.MS'))"
 )
+_UPTIME_S: Final = "extract(epoch FROM now() - pg_postmaster_start_time())"
+# Pgpool-II would otherwise send a writer's SELECT to a standby.
+_TO_PRIMARY: Final = "/*NO LOAD BALANCE*/ "
 _SETTINGS: Final = ("server_version", "synchronous_commit", "synchronous_standby_names")
 _MAY_CREATE: Final = (
     "SELECT has_schema_privilege(current_schema(), 'CREATE'), format('GRANT USAGE, CREATE ON "
@@ -70,34 +78,37 @@ class PostgresSession:
         asked_s: deque[float],
         *,
         for_writes: bool,
+        accepts_read_only: bool,
     ) -> None:
         self._table, self._address = table, _address_of(parameters)
-        self._canceled_waits = 0
+        self._canceled_waits, self._prefix = 0, _TO_PRIMARY if for_writes else ""
         parameters = {"fallback_application_name": APPLICATION, **parameters}
-        parameters |= {"password": secret or None, "connect_timeout": CONNECT_TIMEOUT_S}
+        parameters["password"] = secret or None
         try:
             self._client = psycopg.connect(**parameters)
         except (psycopg.Error, OSError, UnicodeError) as error:
             raise self._failure(error, is_definite=True) from error
         self._client.add_notice_handler(self._note)
         try:
-            self.server, read_only = self._identify(asked_s)
+            self.server, read_only, self.uptime_s = self._identify(
+                asked_s, parameters["connect_timeout"]
+            )
         except ProbeError:
             self.close()
             raise
-        if for_writes and read_only == "on":
+        if read_only == "on" and not accepts_read_only:
             self.close()
             raise self._failure("the server is read-only", Symptom.READ_ONLY, is_definite=True)
 
-    def _identify(self, asked_s: deque[float]) -> list[str]:
+    def _identify(self, asked_s: deque[float], timeout_s: int) -> list[str]:
         """A pooler accepts the login, and lets this first query wait until it has a server."""
         now_s, earlier_s = time.monotonic(), list(asked_s)
         if len(earlier_s) == _MAX_UNANSWERED and now_s - earlier_s[-1] < _ASK_AGAIN_S:
             raise self._failure("logins succeed, but queries get no response", Symptom.TIMED_OUT)
         asked_s.append(now_s)
-        query = f"SELECT {_SERVER}, current_setting('transaction_read_only')"
+        query = f"SELECT {_SERVER}, current_setting('transaction_read_only'), {_UPTIME_S}"
         try:
-            row = self._query(query, CONNECT_TIMEOUT_S)
+            row = self._query(query, timeout_s)
         except ProbeError as error:
             if error.symptom is not Symptom.TIMED_OUT:
                 asked_s.clear()
@@ -107,9 +118,17 @@ class PostgresSession:
 
     def describe(self) -> ServerInfo:
         settings = ", ".join(f"current_setting('{name}')" for name in _SETTINGS)
-        version, level, standbys, database = self._query(f"SELECT {settings}, current_database()")
+        version, level, standbys, database, schema = self._query(
+            f"SELECT {settings}, current_database(), current_schema()"
+        )
         durability = f"synchronous_commit = {level}, synchronous_standby_names = '{standbys}'"
-        return ServerInfo(POSTGRES.name, f"PostgreSQL {version.split()[0]}", durability, database)
+        return ServerInfo(
+            POSTGRES.name,
+            f"PostgreSQL {version.split()[0]}",
+            durability,
+            database,
+            caveat=f"The drill uses the schema {schema}.",
+        )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
         self._check_privilege()
@@ -163,7 +182,7 @@ class PostgresSession:
         try:
             with selectors.DefaultSelector() as selector:
                 selector.register(connection.socket, selectors.EVENT_READ)
-                connection.send_query(statement.encode())
+                connection.send_query((self._prefix + statement).encode())
                 while True:
                     if connection.is_busy():
                         if not selector.select(deadline_s - time.monotonic()):
@@ -215,38 +234,59 @@ class PostgresProbe(Probe):
         self.place = f"the table {table} in database {conninfo_to_dict(url).get('dbname')}"
         self.by_hand = f"DROP TABLE IF EXISTS {table}"
         self._asked_s = defaultdict[str, deque[float]](partial(deque, maxlen=_MAX_UNANSWERED))
-
-    @staticmethod
-    def parse_address(engine: Engine, address: str, option: str) -> str:
-        return with_environment(engine.parse_address(address, option), option)
-
-    @cached_property
-    def _servers(self) -> list[dict[str, Any]]:
         # The session tests for itself whether a server is read-only. libpq would trust what a
         # pooler remembers from before the failover.
-        try:
-            urls = server_urls(self.url)
-        except ClusterError as error:
-            raise ProbeError(Symptom.ERROR, error, is_definite=True) from error
-        return [conninfo_to_dict(url, target_session_attrs="any") for url in urls]
+        self._servers = [
+            conninfo_to_dict(server, target_session_attrs="any") for server in server_urls(url)
+        ]
+        effective = effective_parameters(url)
+        timeout_s = effective.get("connect_timeout", "")
+        self.host_timeout_s = int(timeout_s) if timeout_s.isdecimal() else 0
+        self.skips_read_only = effective.get("target_session_attrs") in {"read-write", "primary"}
+        self._is_balanced = effective.get("load_balance_hosts") == "random"
 
-    def connect(self, *, for_writes: bool) -> Session:
+    @staticmethod
+    def parse_address(engine: Engine, address: str, option: str) -> str:  # noqa: ARG004 - inherited
+        return with_environment(parse(address, option, keeps_routing=True), option)
+
+    def connect(self, *, for_writes: bool, is_measured: bool = False) -> Session:
         # A reader's target_session_attrs decides among its hosts, so they stay together.
         servers = self._servers if for_writes else [conninfo_to_dict(self.url)]
-        return first_session(
-            partial(self._log_in, server, for_writes=for_writes) for server in servers
-        )
+        if self._is_balanced:
+            servers = random.sample(servers, len(servers))
+        log_in = partial(self._log_in, for_writes=for_writes, is_measured=is_measured)
+        session = first_session((partial(log_in, server) for server in servers), self.skipped)
+        self.uptimes[session.server] = session.server.split()[0], float(session.uptime_s)
+        return session
 
-    def _log_in(self, parameters: dict[str, Any], *, for_writes: bool) -> Session:
+    def connect_as_application(self) -> Session:
+        return self.connect(for_writes=True, is_measured=True)
+
+    def _log_in(
+        self, parameters: dict[str, Any], *, for_writes: bool, is_measured: bool
+    ) -> PostgresSession:
         """Resolve the names, and try each of their addresses."""
         try:
             attempts = conninfo_attempts(parameters)
         except (psycopg.Error, UnicodeError) as error:
             raise ProbeError(Symptom.ERROR, error, is_definite=True) from error
-        session = partial(PostgresSession, for_writes=for_writes)
+        is_list = len(self._servers) > 1 or len(attempts) > 1
+        # Logins overlap, so with one host a longer timeout would only let more of them pile up.
+        timeout = {"connect_timeout": (is_list and self.host_timeout_s) or CONNECT_TIMEOUT_S}
+        accepts_read_only = not for_writes or (
+            is_measured and not (is_list or self.skips_read_only)
+        )
+        session = partial(
+            PostgresSession, for_writes=for_writes, accepts_read_only=accepts_read_only
+        )
         return first_session(
-            partial(session, attempt, self.secret, self.table, self._asked_s[str(attempt)])
-            for attempt in attempts
+            (
+                partial(
+                    session, attempt | timeout, self.secret, self.table, self._asked_s[str(attempt)]
+                )
+                for attempt in attempts
+            ),
+            self.skipped,
         )
 
 

@@ -8,10 +8,10 @@ POSTGRES_PRIVILEGES = "GRANT USAGE, CREATE ON SCHEMA public TO app"
 MYSQL_PRIVILEGES = "GRANT CREATE, DROP, INSERT, UPDATE, SELECT ON shop.* TO app"
 MONGODB_PRIVILEGES = 'db.grantRolesToUser("app", [{role: "readWrite", db: "shop"}])'
 VALKEY_PRIVILEGES = "ACL SETUSER app ~quorumeter_drill_* +setbit +getrange +del +info"
-VALKEY_WAIT_PRIVILEGES = "ACL SETUSER app +wait +waitaof"
+VALKEY_WAIT_PRIVILEGES = "ACL SETUSER app +wait"
 VALKEY_TRIGGER = "valkey-cli -e -h s1.example -p 26379 SENTINEL FAILOVER mymaster"
 
-POSTGRES_OTHER_SCHEMA = "?options=-csearch_path%3Ddrills"
+POSTGRES_OTHER_SCHEMA = "ALTER ROLE drill SET search_path = drills"
 PGBOUNCER_LOGIN_RETRY = "server_login_retry = 1"
 PATRONI_SWITCHOVER = "patronictl switchover --force"
 REQUIREMENTS = "downtime<30s and lost=0"

@@ -1,8 +1,9 @@
-"""Runs HAProxy and PgBouncer on loopback. A test asks for them with `require_program(*HAPROXY)`."""
+"""Runs proxies and poolers on loopback. A test asks for one with `require_program(*HAPROXY)`."""
 
 import csv
 import os
 import shutil
+import signal
 import socket
 import sys
 import tempfile
@@ -17,9 +18,10 @@ from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill.drills import TIMEOUT_S, wait_for
 
-# Debian installs both where only root's PATH leads.
+# Debian installs these where only root's PATH leads.
 HAPROXY = ("haproxy", "/usr/sbin/haproxy")
 PGBOUNCER = ("pgbouncer", "/usr/sbin/pgbouncer")
+PGPOOL = ("pgpool", "/usr/sbin/pgpool")
 
 HAPROXY_CONFIG = """\
 global
@@ -145,6 +147,37 @@ def running_pgbouncer(backend, user, password, **settings):
 
 
 @contextmanager
+def running_pgpool(primary, standby, user, password):
+    """Yields the port of a Pgpool-II that sends every query that it may balance to the standby."""
+    with tempfile.TemporaryDirectory(prefix="pgpool-") as name:
+        folder, (port, control_port) = Path(name), free_ports(2)
+        settings = {
+            "backend_clustering_mode": "streaming_replication",
+            "port": port,
+            "pcp_port": control_port,
+            "pid_file_name": folder / "pid",
+            "num_init_children": 14,
+            "sr_check_user": user,
+            "sr_check_password": password,
+            **dict.fromkeys(("listen_addresses", "pcp_listen_addresses"), HOST),
+            **dict.fromkeys(("socket_dir", "pcp_socket_dir", "logdir"), folder),
+        }
+        for index, backend in enumerate((primary, standby)):
+            values = {"hostname": HOST, "port": backend, "weight": index}
+            settings |= {f"backend_{key}{index}": value for key, value in values.items()}
+        config, admins = folder / "pgpool.conf", folder / "pcp.conf"
+        config.write_text("".join(f"{key} = '{value}'\n" for key, value in settings.items()))
+        admins.touch()
+        (folder / "pool_passwd").write_text(f"{user}:TEXT{password}\n")
+        with _running(PGPOOL, ["-n", "-f", config, "-F", admins], folder, port) as child:
+            try:
+                yield port
+            finally:
+                child.send_signal(signal.SIGINT)  # also ends its workers, and frees shared memory
+                child.wait(TIMEOUT_S)
+
+
+@contextmanager
 def _running(names, arguments, folder, port, account=None):
     program, log = next(filter(None, map(shutil.which, names))), folder / "log"
     child = processes.spawn([program, *map(str, arguments)], os.environ, log, account=account)
@@ -157,7 +190,7 @@ def _running(names, arguments, folder, port, account=None):
 
     try:
         wait_for(is_listening, f"{program} to listen")
-        yield
+        yield child
     finally:
         child.kill()
         child.wait()

@@ -220,7 +220,7 @@ def test_description_has_the_product_and_what_a_commit_waits_for(servers):
     ("engine", "variable"),
     [("mariadb", "read_only"), ("mysql", "read_only"), ("mysql", "super_read_only")],
 )
-def test_read_only_server_is_not_written_to_even_by_an_administrator(shared, engine, variable):
+def test_check_avoids_a_read_only_server_even_as_an_administrator(shared, engine, variable):
     servers = shared(engine)
     probe = servers.probe(user=ADMINISTRATOR)
     with writer(probe) as session, servers.setting("read_only"), servers.setting(variable):
@@ -228,6 +228,27 @@ def test_read_only_server_is_not_written_to_even_by_an_administrator(shared, eng
             assert (failure.symptom, failure.is_definite) == (Symptom.READ_ONLY, True)
         with closing(probe.connect(for_writes=False)) as reader:
             assert (reader.server, reader.read(0, 2)) == (session.server, set())
+
+
+def test_server_decides_whether_a_measured_write_ignores_read_only(servers):
+    probe = servers.probe()
+    with writer(probe), servers.setting("read_only"):
+        with closing(probe.connect_as_application()) as session:
+            for number in (1, 2):
+                failure = failure_of(session.write, number)
+                assert (failure.symptom, failure.is_definite) == (Symptom.READ_ONLY, True)
+        privileged = servers.probe(user=ADMINISTRATOR, table=probe.table)
+        with closing(privileged.connect_as_application()) as session:
+            session.write(3)
+        assert servers.numbers(probe.table, PRIMARY) == {3}
+
+
+def test_reader_of_a_replication_url_uses_a_replica(servers):
+    hosts = ",".join(f"{HOST}:{port}" for port in servers.ports)
+    url = f"jdbc:mysql:replication://{hosts}/shop?user=app"
+    probe = probe_class(servers.cluster.engine)(url, SECRET, new_table_name())
+    with closing(probe.connect(for_writes=False)) as session:
+        assert f":{servers.ports[REPLICA]}," in session.server
 
 
 def test_only_a_reader_sends_queries_that_a_proxy_could_route_to_a_replica(servers):
@@ -381,6 +402,7 @@ def test_mariadb_switchover_by_host_list_leaves_the_read_only_primary(shared, tm
         on_old, on_new = (servers.numbers(drill.table, index) for index in (PRIMARY, REPLICA))
         assert drill.finish() == 0
     assert on_old < on_new
+    assert drill.summary["skipped_hosts"] == ["read_only"]
     summary = drill.summary
     (failover,) = (outage for outage in summary["outages"] if outage["new_server"])
     assert failover["seconds_by_symptom"]["read_only"] > 0
@@ -391,3 +413,17 @@ def test_mariadb_switchover_by_host_list_leaves_the_read_only_primary(shared, tm
     assert {write["outcome"] for write in rejected} == {Outcome.FAILED}
     assert not servers.sql(f"SHOW TABLES FROM shop LIKE '{drill.table}'", REPLICA)
     assert SECRET not in drill.output
+
+
+def test_administrator_loses_what_a_read_only_primary_acknowledged(shared, tmp_path):
+    servers = shared("mariadb", for_failover=True)
+    url = servers.probe(user=ADMINISTRATOR, ports=servers.ports).url
+    with running_drill(tmp_path, url, "--require", "lost=0") as drill:
+        drill.wait_for_writes()
+        servers.sql("SET GLOBAL read_only = ON")
+        servers.wait_for_replica()
+        servers.promote_replica()
+        drill.wait_for_output("Split brain")
+        on_new = servers.numbers(drill.table, REPLICA)
+        assert drill.finish() == 1
+    assert drill.summary["lost"] == len(servers.numbers(drill.table, PRIMARY) - on_new) > 0

@@ -69,6 +69,7 @@ def test_frozen_primary_is_down_until_its_standby_is_promoted(start_chain):
         symptoms = outage["seconds_by_symptom"]
         assert symptoms["timed_out"] > 0.8 * outage["downtime_s"] > 2
         assert outage["unknown"] > 0
+        assert drill.summary["skipped_hosts"] == ["timed_out"]
         assert drill.summary["outages"][-1]["is_over"]
         assert not servers.has(1, drill.table)
 
@@ -143,6 +144,7 @@ def test_two_failovers_have_their_own_loss_and_a_read_only_server_is_down(start_
         first, second = failovers(drill)
         assert [first["lost"], second["lost"]] == [*map(len, losses)]
         assert all(losses)
+        assert not first["is_unreplicated"]
         assert first["seconds_by_symptom"]["read_only"] >= 0.3
         assert first["seconds_by_symptom"]["refused"] > 0
         assert "read_only" not in second["seconds_by_symptom"]
@@ -170,6 +172,7 @@ def test_database_that_stays_down_is_unknown_until_the_drill_is_resumed(start_ch
         assert drill.run_later("drill", "--resume", drill.folder).returncode == 1
         assert reported_lost(drill) == {write["key"] for write in writes_on(drill, servers.port(0))}
         assert drill.summary["is_verified"]
+        assert failovers(drill)[0]["is_unreplicated"]
         assert not servers.has(1, drill.table)
 
 
@@ -293,13 +296,18 @@ def test_live_view_follows_an_outage_but_a_suspended_drill_is_none(start_chain, 
         assert process.wait(90) == 0
     summary = json.loads((tmp_path / "out" / "latest" / "summary.json").read_bytes())
     assert summary["paused_s"] >= 2.9
-    assert all(outage["new_server"] or outage["downtime_s"] < 3 for outage in summary["outages"])
+    assert all(
+        "refused" in outage["seconds_by_symptom"] or outage["downtime_s"] < 3
+        for outage in summary["outages"]
+    )
 
 
-def test_reader_on_the_primary_sees_every_write(start_chain):
+def test_reader_on_the_primary_sees_every_write_and_proves_nothing(start_chain):
     servers = start_chain(0)
-    with servers.drill(servers.address, "--reader", servers.url(0), "--duration", "1s") as drill:
-        assert drill.wait() == 0
+    with servers.drill(
+        servers.address, "--reader", servers.url(0), "--duration", "1s", "--require", "stale<1%"
+    ) as drill:
+        assert (drill.wait(), drill.summary["result"]) == (2, "unknown")
         reader = drill.summary["reader"]
     assert reader["on_leader"] == reader["writes"] > 0
     assert (reader["stale"], reader["never_visible"]) == (0, 0)

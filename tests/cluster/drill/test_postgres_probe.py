@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from orchestration.config.target import parse_probe_address
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.postgres.local import USER
 from orchestration.engines.probe import MissingTableError, ProbeError, Symptom, probe_class
@@ -20,7 +21,14 @@ from orchestration.engines.registry import find
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill import advice
 from tests.cluster.drill.drills import TIMEOUT_S, running_drill, wait_for
-from tests.cluster.drill.proxies import HAPROXY, PGBOUNCER, running_haproxy, running_pgbouncer
+from tests.cluster.drill.proxies import (
+    HAPROXY,
+    PGBOUNCER,
+    PGPOOL,
+    running_haproxy,
+    running_pgbouncer,
+    running_pgpool,
+)
 from tests.orchestration.clusters import described
 
 SECRET = "hush-4711-hush"
@@ -178,6 +186,40 @@ def test_reader_chooses_among_its_hosts_as_the_address_says(servers):
             assert session.server.startswith(f"{HOST}:{port} ")
 
 
+def ports_reached(probe, *, for_writes):
+    ports = set()
+    for _ in range(24):
+        with closing(probe.connect(for_writes=for_writes)) as session:
+            ports.add(int(re.search(r":(\d+) ", session.server)[1]))
+    return ports
+
+
+@pytest.mark.parametrize(
+    ("prefix", "query", "names"),
+    [
+        ("jdbc:", "?targetServerType=secondary", ["standby"]),
+        ("jdbc:", "?targetServerType=preferSecondary", ["standby"]),
+        ("jdbc:", "?loadBalanceHosts=true", ["primary", "standby"]),
+        ("", "?load_balance_hosts=random", ["primary", "standby"]),
+    ],
+)
+def test_reader_is_routed_as_by_its_driver(servers, prefix, query, names):
+    url = prefix + url_of(servers.primary, servers.standby, query=query)
+    probe = probe_at(parse_probe_address(url, "--reader"))
+    assert ports_reached(probe, for_writes=False) == {getattr(servers, name) for name in names}
+
+
+def test_pgpool_sends_only_the_reader_to_a_standby(servers, require_program, tmp_path):
+    require_program(*PGPOOL)
+    with running_pgpool(servers.primary, servers.standby, USER, SECRET) as port:
+        url, variables = url_of(port), {"QUORUMETER_PASSWORD": SECRET}
+        assert ports_reached(probe_at(url), for_writes=False) == {servers.standby}
+        with running_drill(tmp_path, url, variables=variables) as drill:
+            drill.wait_for_writes()
+            drill.finish()
+    assert (drill.summary["is_verified"], drill.summary["lost"]) == (True, 0)
+
+
 def test_name_is_resolved_for_each_connection(servers, monkeypatch):
     answers = [[HOST], [], [HOST]]
 
@@ -229,15 +271,20 @@ def test_error_says_what_to_grant_and_that_suffices(servers, tmp_path):
         assert servers.sql(f"SELECT to_regclass('public.{drill.table}')") == [(None,)]
 
 
-def test_another_schema_works_through_the_search_path(servers):
+def test_another_schema_works_through_the_search_path(servers, require_program):
     servers.sql(
-        f"CREATE ROLE tenant LOGIN PASSWORD '{SECRET}'; CREATE SCHEMA drills; "
-        "GRANT USAGE, CREATE ON SCHEMA drills TO tenant; REVOKE CREATE ON SCHEMA public FROM public"
+        f"CREATE ROLE drill LOGIN PASSWORD '{SECRET}'; CREATE SCHEMA drills; "
+        "GRANT USAGE, CREATE ON SCHEMA drills TO drill; REVOKE CREATE ON SCHEMA public FROM public"
     )
-    with closing(connect(url_of(servers.primary, user="tenant"))) as session:
-        assert "SCHEMA public TO tenant`, or start its search_path" in failure_of(session.create)[2]
-    probe = probe_at(url_of(servers.primary, user="tenant", query=advice.POSTGRES_OTHER_SCHEMA))
-    with session_with_table(probe) as session:
+    with closing(connect(url_of(servers.primary, user="drill"))) as session:
+        assert "SCHEMA public TO drill`, or start its search_path" in failure_of(session.create)[2]
+    require_program(*PGBOUNCER)
+    servers.sql(advice.POSTGRES_OTHER_SCHEMA)
+    with (
+        running_pgbouncer(servers.primary, "drill", SECRET) as pooler,
+        session_with_table(probe := probe_at(url_of(pooler.port, user="drill"))) as session,
+    ):
+        assert "drills" in session.describe().caveat
         session.write(1)
         assert servers.sql(f"TABLE drills.{probe.table}") == [(1,)]
         session.drop()

@@ -338,7 +338,7 @@ def test_write_on_a_broken_connection_is_unknown_and_is_not_repeated(servers):
 @pytest.mark.parametrize("query", ["replicas=1", "replicas=1&wait=aof"])
 def test_write_with_too_few_acknowledgments_is_unknown(servers, monkeypatch, query):
     primary, replica = servers.pair(APP, "appendonly yes", "appendfsync always")
-    primary.ask(advice.VALKEY_WAIT_PRIVILEGES)
+    primary.ask(advice.VALKEY_WAIT_PRIVILEGES + "aof" * ("aof" in query))
     session = servers.session(f"valkey://app@{primary.address}?{query}", SECRET)
     session.create()
     session.write(1)

@@ -9,7 +9,7 @@ import pytest
 
 from orchestration.commands.drill import cleanup, records
 from orchestration.engines import journal
-from orchestration.engines.probe import ProbeError, ServerInfo, Symptom
+from orchestration.engines.probe import Probe, ProbeError, ServerInfo, Symptom
 from orchestration.runs.folder import COPY_MARK
 from tests.cluster.drill.in_process import quorumeter  # noqa: F401 - a fixture
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, write_run
@@ -21,13 +21,14 @@ FOLDER = Path("out/drill/20250601T100200Z")
 OLD, NEW = "db1.example:5432", "db2.example:5432"
 
 
-class Database:
+class Database(Probe):
     """A probe. ``hooks`` has, by the name of an operation, what to call before it."""
 
-    url, secret, place, by_hand = URL, "", "the key", "DEL key"
+    place, by_hand = "the key", "DEL key"
     bytes_per_write, is_created_by_writes = 1, True
 
     def __init__(self):
+        super().__init__(URL, "", "")
         self.rows, self.route = {OLD: set(), NEW: set()}, itertools.repeat(NEW)
         self.calls, self.hooks = [], {}
 

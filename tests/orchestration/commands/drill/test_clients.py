@@ -16,18 +16,17 @@ from rich.console import Console
 from orchestration.commands.drill import monitor, reader, table, writers
 from orchestration.commands.drill.outages import OutageTracker
 from orchestration.commands.drill.records import DrillPlan, DrillRun, Reads
-from orchestration.engines.probe import MissingTableError, ProbeError, Symptom
+from orchestration.engines.probe import MissingTableError, Probe, ProbeError, Symptom
 from orchestration.errors import QuorumeterError
 from orchestration.histories.operation import Outcome
 from tests.cluster.drill.drills import wait_for
 
 
-class Database:
+class Database(Probe):
     """A probe. Its hooks run before each login, write and read, and may wait or raise."""
 
-    secret = "hunter2"
-
     def __init__(self):
+        super().__init__("", "hunter2", "")
         self.server, self.rows, self.sessions = "a", set(), set()
         self.logins = 0
         self.on_login = self.on_write = self.on_read = lambda _session: None

@@ -43,7 +43,7 @@ def test_console_has_the_outages_and_then_the_results_within_80_columns(tmp_path
         "2 10:02:48 2.02 s 2.02 s \N{EN DASH} \N{EN DASH} 25 2 (1)",
         "Downtime (RTO): 43.0 s in the longest of 2 outages (median: 22.5 s).",
         "Data loss (RPO): 25 of 452 acknowledged writes, spanning 0.48 s.",
-        "1 of 2 failovers or restarts lost data (95% upper bound: 97% per failover).",
+        "1 of 2 failovers lost data (95% upper bound: 97% per failover).",
         "A planned switchover says little about a crash or a network partition.",
         "Verdict: data loss",
     ]

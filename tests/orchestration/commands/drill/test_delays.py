@@ -1,0 +1,47 @@
+"""Failures outside an outage, and restarts, in simulated histories."""
+
+import pytest
+
+from orchestration.commands.drill.records import Start
+from orchestration.commands.drill.results import summarise
+from tests.orchestration.commands.drill.scripted import Incident, S, Simulation
+
+OLD, NEW = "db1.example:5432", "db2.example:5432"
+
+
+@pytest.mark.parametrize(
+    ("node", "times_s", "at_most_s", "result"),
+    [
+        (None, range(20, 22), 2, "passed"),
+        (None, range(18, 20), 4, "passed"),
+        (None, range(10, 20), 12, "unknown"),
+        (None, range(40, 51), 10, "unknown"),
+        (None, range(30, 90, 10), 2, "passed"),
+        (None, range(99, 102), None, "unknown"),
+        (OLD, range(20, 31), 10, "unknown"),
+        (OLD, range(20, 81), None, "unknown"),
+    ],
+)
+def test_failures_beside_working_writes_widen_the_downtime(
+    node, times_s, at_most_s, result, tmp_path
+):
+    """The outage lasts from 20 s to 22 s, and the drill for 102 s."""
+    simulation = Simulation([Incident(steady_s=80)], warmup_s=20)
+    for at_s in times_s:
+        simulation._add(at_s * S, "failed", node, symptom="read_only")
+    simulation.writes.sort()
+    (test,) = summarise(simulation.save(tmp_path, require="downtime<5s")).requirements
+    assert (test.at_most and round(test.at_most / 1_000), test.result) == (at_most_s, result)
+
+
+@pytest.mark.parametrize(
+    ("address", "start_s", "failovers"), [("same", 4, 0), ("same", -9, 1), ("other", 4, 1)]
+)
+def test_restart_has_the_same_address_and_began_in_the_outage(
+    address, start_s, failovers, tmp_path
+):
+    run = Simulation([Incident()]).save(tmp_path)
+    run.add(Start(OLD, "same", -60 * S))
+    run.add(Start(NEW, address, start_s * S))
+    summary = summarise(run)
+    assert (summary.failovers, summary.outages[0].new_server) == (failovers, NEW * failovers)
