@@ -90,6 +90,32 @@ def guarantees(layout: Layout, k: int) -> Guarantees:
     return Guarantees(failures_without_loss=k, failures_without_blocking=spare, zones=zones)
 
 
+@dataclass(frozen=True, slots=True)
+class QuorumSetting:
+    """Whom the leader of an existing cluster waits for, according to that leader.
+
+    Attributes:
+        k: how many acknowledgments a write needs.
+        followers: the connected followers that can give one.
+        others: receivers of the log that can also give one, but cannot be promoted.
+        is_by_priority: whether writes wait for particular ones, until those disconnect.
+    """
+
+    k: int
+    followers: tuple[str, ...]
+    others: tuple[str, ...] = ()
+    is_by_priority: bool = False
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return self.followers + self.others
+
+    @property
+    def guarantees(self) -> Guarantees:
+        """Failures without blocking are among `names`, and negative if writes block already."""
+        return Guarantees(max(self.k - len(self.others), 0), len(self.names) - self.k, zones=())
+
+
 def _zone_failure(layout: Layout, k: int, zone: str) -> ZoneFailure:
     has_leader = zone == layout.leader_zone
     nodes = len(layout.zones) + 1

@@ -62,6 +62,24 @@ def estimate(per_trial: Sequence[float]) -> Estimate:
     return Estimate(mean, (mean - half, mean + half))
 
 
+Effect = Literal["higher", "lower", "none", "noisy", "untested"]
+NEGLIGIBLE_PERCENT = 10.0
+NEGLIGIBLE_MS = 0.5
+
+
+def effect_of(interval: Sequence[float] | None, negligible: float = NEGLIGIBLE_PERCENT) -> Effect:
+    """Return what the interval of a difference shows; a single trial has none, and is "untested".
+
+    An interval around 0 shows that there is no effect only if all of it is negligible: -2% to +3%
+    is "none", but -60% to +70% is "noisy".
+    """
+    if interval is None:
+        return "untested"
+    if min(interval) > 0 or max(interval) < 0:
+        return "higher" if min(interval) > 0 else "lower"
+    return "none" if max(map(abs, interval)) <= negligible else "noisy"
+
+
 def half_width(standard_error: float, freedom: float, confidence: float = CONFIDENCE) -> float:
     """Return half the width of an interval, for Student's t with these degrees of freedom."""
     # scipy.stats takes three times as long to import, and its t-tests warn if all trials are equal,

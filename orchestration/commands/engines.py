@@ -23,7 +23,7 @@ from orchestration.engines.registry import all_engines, find, known
 from orchestration.engines.spec import NO_DELAY_MS
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.findings.configurations import Configuration, configurations_of
+from orchestration.findings.configurations import Configuration, configurations_of, latency_effect
 from orchestration.findings.notes import merge_notes
 from orchestration.findings.threshold_results import foreseen
 from orchestration.findings.wording import ack_meaning, load, with_interval
@@ -49,8 +49,8 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from orchestration.analysis.stats import Effect
     from orchestration.config.request import SweepRequest
-    from orchestration.findings.configurations import Difference
     from orchestration.runs.records import Run
 
 
@@ -275,26 +275,37 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 
 # With more engines than this, the first sentence gives only the range.
 NAMED_IN_HEADING = 2
+WITHOUT_DIFFERENCE = {
+    "none": "k has no measurable effect on median latency",
+    "noisy": "the trials are too noisy to tell what k adds",
+    "untested": "there are too few valid trials to tell what k adds",
+}
 NOT_SIGNIFICANT = "\N{ALMOST EQUAL TO}"
 
 
 def sentence(comparison: EngineComparison) -> str:
     """Return the latency that each engine adds from its smallest k to the next."""
-    first_steps: dict[str, Difference] = {}
+    first_steps: dict[str, tuple[float, Effect]] = {}
     steps = set()
     for result in comparison.measured:
         if result.cell.cost_ms is not None and result.engine not in first_steps:
-            first_steps[result.engine] = result.cell.cost_ms
+            first_steps[result.engine] = (
+                result.cell.cost_ms.p50 or 0.0,
+                latency_effect(result.cell, "p50"),
+            )
             steps.add((result.cell.cost_ms.against, result.cell.k))
-    significant, others = [], []
-    for engine, difference in first_steps.items():
-        added = difference.estimate("p50")
-        if added and added.interval and not added.interval[0] <= 0.0 <= added.interval[1]:
-            significant.append((added.value, engine))
-        else:
-            others.append(engine)
+    significant = [
+        (added, engine)
+        for engine, (added, effect) in first_steps.items()
+        if effect not in WITHOUT_DIFFERENCE
+    ]
+    rest = [
+        f"On {series(engines)}, {clause}."
+        for kind, clause in WITHOUT_DIFFERENCE.items()
+        if (engines := [engine for engine, (_, effect) in first_steps.items() if effect == kind])
+    ]
     if not significant:
-        return "None of these engines shows a statistically significant added latency."
+        return " ".join(rest) or "No added latency is known for these engines."
     decimals = _decimals(comparison.measured)
     significant.sort()
     amounts = series(f"{fixed(added, decimals)} ms on {name}" for added, name in significant)
@@ -304,8 +315,7 @@ def sentence(comparison: EngineComparison) -> str:
     step = "Raising k from its smallest measured value to the next"
     if len(steps) == 1:
         step = "Raising k from {} to {}".format(*steps.pop())
-    rest = f" On {series(others)}, the difference is not statistically significant."
-    return f"{step} increases median latency by {amounts}.{rest * bool(others)}"
+    return " ".join([f"{step} increases median latency by {amounts}.", *rest])
 
 
 def _decimals(measured: Sequence[Measured]) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
 from orchestration.engines.status import (
     Acknowledgments,
@@ -141,6 +142,17 @@ class ReportsPositions(Protocol):
 
 
 @runtime_checkable
+class DescribesQuorum(Protocol):
+    """An existing cluster whose setting can leave out followers, or name other receivers."""
+
+    def quorum_setting(self) -> QuorumSetting | None:
+        """Return whom writes wait for now; None if they do not wait."""
+
+    def round_trip_ms(self) -> float | None:
+        """Return how long the quorum took to receive the latest write; None if that is unknown."""
+
+
+@runtime_checkable
 class CountsWrites(Protocol):
     def written(self) -> Written | None:
         """Return the leader's own count of writes, against which a trial's count is checked."""
@@ -180,3 +192,8 @@ class RanksFollowers(Protocol):
 def positions_of(cluster: object) -> Positions | None:
     """Return the replicas' log positions; None if the cluster does not report them."""
     return cluster.positions() if isinstance(cluster, ReportsPositions) else None
+
+
+def quorum_setting_of(cluster: object) -> QuorumSetting | None:
+    """Return whom writes wait for; None if that is any k of the followers."""
+    return cluster.quorum_setting() if isinstance(cluster, DescribesQuorum) else None

@@ -4,7 +4,12 @@ from collections import Counter
 from collections.abc import Collection
 from contextlib import suppress
 
-from orchestration.engines.capabilities import ElectsLeader, ReportsStatus, positions_of
+from orchestration.engines.capabilities import (
+    ElectsLeader,
+    ReportsStatus,
+    positions_of,
+    quorum_setting_of,
+)
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.status import (
     ClusterStatus,
@@ -39,10 +44,11 @@ def observe(
     """
     quorum = previous.quorum if previous else Quorum(0, len(cluster.follower_urls))
     nodes, leader_url = list(cluster.nodes), cluster.leader_url
-    positions, problem, has_leader = None, "", False
+    positions, setting, problem, has_leader = None, None, "", False
     if not any(node.process_state for node in nodes if node.url == leader_url):
         try:
             cluster.check()
+            setting = quorum_setting_of(cluster)
             quorum, positions, has_leader = cluster.quorum(), positions_of(cluster), True
         except ClusterError as error:
             problem = str(error)
@@ -85,6 +91,7 @@ def observe(
         leader_url=leader_url if has_leader else "",
         quorum=quorum,
         nodes=tuple(map(describe, nodes)),
+        quorum_setting=setting,
     )
 
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import msgspec
 import psutil
 
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
@@ -142,6 +143,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
         links: the injected delays, as in `ClusterSpec.links`; empty if none are known.
         epoch: the leader's epoch; 0 if the engine does not report one.
         committed: the leader's committed position; 0 if positions do not count writes.
+        quorum_setting: None if writes wait for any k of the followers.
     """
 
     leader_url: str
@@ -152,6 +154,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     delay_model: str = "independent"
     epoch: int = 0
     committed: int = 0
+    quorum_setting: QuorumSetting | None = None
 
     def node(self, name: str) -> NodeStatus:
         return next(node for node in self.nodes if node.name == name)

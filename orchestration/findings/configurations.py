@@ -94,7 +94,7 @@ class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_significant(self) -> bool:
-        return self.ci95 is not None and not self.ci95[0] <= 0 <= self.ci95[1]
+        return stats.effect_of(self.ci95) in {"higher", "lower"}
 
 
 class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -142,6 +142,17 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     def is_quotable(self) -> bool:
         """Whether there is a valid mean response time."""
         return self.response_ms.mean is not None
+
+
+def latency_effect(
+    result: Configuration | Operation, statistic: str, cost: Difference | None = None
+) -> stats.Effect:
+    """Return the effect of k on a statistic, or that of another difference from a baseline."""
+    if (added := (cost or result.cost_ms or Difference()).estimate(statistic)) is None:
+        return "untested"
+    base_ms = (getattr(result.response_ms, statistic) or added.value) - added.value
+    negligible_ms = max(base_ms * stats.NEGLIGIBLE_PERCENT / 100, stats.NEGLIGIBLE_MS)
+    return stats.effect_of(added.interval, negligible_ms)
 
 
 def configurations_of(rows: Sequence[TrialRow], ack: str) -> list[Configuration]:

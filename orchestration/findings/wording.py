@@ -6,6 +6,7 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from orchestration.analysis.stats import Effect, effect_of
 from orchestration.config.scenario import BURN_IN
 from orchestration.runs.engines import recorded_engine
 from orchestration.runs.reasons import merge_reasons
@@ -92,6 +93,13 @@ def load_options(manifest: Manifest) -> dict[str, str]:
     return {option: exact(value).replace(",", "") for option, value in values.items() if value}
 
 
+def no_difference(effect: Effect, subject: str, metric: str) -> str:
+    """Return a sentence without its period on an effect that is "none" or "noisy"."""
+    if effect == "none":
+        return f"{subject} has no measurable effect on {metric}"
+    return f"The trials are too noisy to tell how {subject} changes {metric}"
+
+
 def throughput_effect(k: int, change: ThroughputChange, noun: str) -> tuple[str, str]:
     """Return "k=2 cuts throughput from 609 to 133 requests/s (-78%)", and the whole sentence."""
     decimals = decimals_for([change.base_rate, change.rate])
@@ -105,7 +113,7 @@ def throughput_effect(k: int, change: ThroughputChange, noun: str) -> tuple[str,
             "confidence interval."
         )
     if not change.is_significant:
-        title = f"k={k} shows no statistically significant change in throughput"
+        title = no_difference(effect_of(change.ci95), f"k={k}", "throughput")
         return title, f"{title} compared with k={change.against} (95% CI: {interval})."
     effect = f"k={k} {'cuts' if change.percent < 0 else 'raises'} throughput {rates}"
     return (

@@ -22,7 +22,7 @@ from orchestration.report.document import (
 )
 from orchestration.report.markup import code, literal
 from orchestration.report.settings import describe, flattened
-from orchestration.text import ABSENT, count, fixed
+from orchestration.text import ABSENT, count, fixed, plural
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -58,19 +58,19 @@ def measured(verdict: str, status: str, statuses: Sequence[str] = ()) -> Judgeme
     return Judgement("Measurement", text, tone)
 
 
-def acknowledgment(run: Run, *more: str) -> Prose:
-    """Return what an acknowledgment guarantees in this run; `more` adds consequences."""
+def acknowledgment(run: Run) -> Prose:
+    """Return what an acknowledgment means in this run."""
     manifest = run.manifest
     engine = wording.engine_of(manifest)
     text = (
-        f"With write quorum k, a write succeeds once k of "
-        f"{count(manifest.followers, engine.follower_noun)} have acknowledged it. The "
+        f"With write quorum k, a write succeeds once k synchronous "
+        f"{plural(engine.follower_noun)} have acknowledged it. The "
         f"{engine.leader_noun} does not count toward k. Meaning of an acknowledgment in this run: "
         f"{wording.ack_meaning(manifest.ack, manifest.engine)}."
     )
     return Prose(
         heading="What an acknowledgment means",
-        paragraphs=[" ".join((text, *more)), *_engine(run)],
+        paragraphs=[text, *_engine(run)],
     )
 
 
@@ -81,6 +81,8 @@ def _engine(run: Run) -> list[str]:
     if not engine.program.name:
         return []
     waits_for = engine.who_counts("k", manifest.cluster.assignments)
+    if any(row.quorum_setting for row in run.rows):
+        waits_for = f"k of the {plural(engine.follower_noun)} that its setting names"
     program = f" ({code(manifest.engine_program)})" if manifest.engine_program else ""
     text = (
         f"With k above 0, a write on {engine.name} waits for {waits_for}. This run used "

@@ -46,6 +46,7 @@ class ListedRun(msgspec.Struct, kw_only=True):
     label: str = ""
     command: str = ""
     verdict: str = ""
+    doubt: str | None = None
     is_loss_expected: bool = False
     sentence: str = ""
     has_page: bool = False
@@ -54,13 +55,19 @@ class ListedRun(msgspec.Struct, kw_only=True):
 
     @property
     def tone(self) -> Tone:
-        return "good" if self.is_loss_expected else TONES.get(self.verdict, "doubtful")
+        return (
+            "good"
+            if self.is_loss_expected
+            else TONES.get(self.verdict if self.kind == DRILL else self.status, "doubtful")
+        )
 
     @property
     def status(self) -> str:
         """The verdict as the run's own page presents it."""
         if self.kind == DRILL:
             return DRILL_VERDICTS.get(self.verdict, self.verdict)
+        if self.doubt and self.verdict == "valid":
+            return "inconclusive"
         return "data loss (expected)" if self.is_loss_expected else self.verdict
 
     @property
@@ -187,6 +194,7 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
         summary = msgspec.json.decode(results.read_bytes())
         yield {
             "sentence": summary["headline" if "headline" in summary else "sentence"],
+            "doubt": summary.get("doubt"),
             **({} if kind == DRILL else _figures(summary)),  # a drill does not vary k
         }
         if summary["verdict"] == "violated":

@@ -14,7 +14,13 @@ from orchestration.compat import renamed
 from orchestration.config.scenario import (
     BURN_IN,
 )
-from orchestration.engines.capabilities import ReportsWaits, SetsQuorum, positions_of
+from orchestration.engines.capabilities import (
+    DescribesQuorum,
+    ReportsWaits,
+    SetsQuorum,
+    positions_of,
+    quorum_setting_of,
+)
 from orchestration.errors import ClusterError
 from orchestration.runner.custom import check_unchanged
 from orchestration.runner.lifecycle import now
@@ -72,6 +78,7 @@ class _LoadRun(NamedTuple):
     Attributes:
         waits: only in a quick sweep, see `Cluster.waits`.
         failure: why the load generator left no result; else empty.
+        quorum_fields: the fields of a `TrialRow` on whom writes waited for.
     """
 
     started_at: str
@@ -79,6 +86,7 @@ class _LoadRun(NamedTuple):
     observed: Observations
     waits: Counter[tuple[int, float]]
     failure: str
+    quorum_fields: dict[str, Any]
 
 
 class Measurement:
@@ -165,7 +173,7 @@ class Measurement:
         row = trial_row(self.scenario, trial, result, info, run.observed, run.started_at)
         if run.failure:
             row |= reason_fields(Reason(Code.LOAD_FAILED, {"text": run.failure}), row["engine"])
-        return row
+        return row | {name: value for name, value in run.quorum_fields.items() if value}
 
     def keep(self, row: dict[str, Any]) -> None:
         append_row(self._folder.rows, row)
@@ -233,7 +241,15 @@ class Measurement:
             watch = self._watches[spec] = TrialWatch(cluster, attached, has_own_data=has_own_data)
         started_at, failure = timestamp(now()), ""
         before = self._waits(cluster)
-        position = self._position(cluster)
+        position, setting = self._position(cluster), quorum_setting_of(cluster)
+        round_trips_ms: list[float | None] = []
+
+        def sample(pids: Iterable[int]) -> None:
+            watch.sample(pids)
+            if custom and isinstance(cluster, DescribesQuorum):
+                with suppress(ClusterError):
+                    round_trips_ms.append(cluster.round_trip_ms())
+
         watch.begin()
         try:
             result = self._run_trial(
@@ -241,16 +257,21 @@ class Measurement:
                 cluster.leader_url,
                 self._folder.trial(trial),
                 self.progress.row,
-                watch.sample,
+                sample,
             )
         except LoadgenError as error:
             self.progress.say(str(error))
             result, failure = empty_result(), error.reason
-        if position is not None and result.ok_in_window and position == self._position(cluster):
-            self._warn_of_no_writes()
+        fields = {
+            "quorum_setting": msgspec.to_builtins(setting),
+            "round_trip_ms": min(filter(None, round_trips_ms), default=None),
+            "is_log_unchanged": position is not None and position == self._position(cluster),
+        }
         self.progress.comparing()
         observed = watch.observations(result)  # once the followers have acknowledged all writes
-        return _LoadRun(started_at, result, observed, self._waits(cluster) - before, failure)
+        return _LoadRun(
+            started_at, result, observed, self._waits(cluster) - before, failure, fields
+        )
 
     def _with_load(self, trial: PlannedTrial) -> PlannedTrial:
         """The load generator knows only the scenario as it was before the pilot."""
@@ -261,19 +282,11 @@ class Measurement:
 
     def _position(self, cluster: Cluster) -> int | None:
         """Return the leader's log position, if the load may not reach the cluster at all."""
+        custom = self.scenario.custom
         with suppress(ClusterError):
-            if self.scenario.has_plain_users and (positions := positions_of(cluster)):
+            if custom and custom.kind != "key-value" and (positions := positions_of(cluster)):
                 return positions.leader
         return None
-
-    def _warn_of_no_writes(self) -> None:
-        warning = (
-            f"The {self._engine.leader_noun} logged no write during a trial, so k had no effect on "
-            "it. Check that your application writes to this cluster."
-        )
-        if warning not in self._run.warnings:
-            self._run.warnings.append(warning)
-            self.progress.say(warning)
 
     def _waits(self, cluster: Cluster) -> Counter[tuple[int, float]]:
         is_needed = self.scenario.is_quick

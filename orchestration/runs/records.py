@@ -13,6 +13,7 @@ import msgspec
 from hdrh.histogram import HdrHistogram
 from msgspec.structs import force_setattr, replace
 
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat import manifests, renamed
 from orchestration.compat import reasons as old_reasons
@@ -147,6 +148,9 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     receive_delay_ms: TrialLatency = TrialLatency()
     operations: dict[str, OperationRow] = {}
     chunks_per_write: float | None = None
+    quorum_setting: QuorumSetting | None = None
+    round_trip_ms: float | None = None
+    is_log_unchanged: bool = False
     machine: MachineUse = MachineUse()
     pause_ms: float | None = None
     parity: Parity = Parity("error")

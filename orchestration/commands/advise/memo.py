@@ -13,7 +13,8 @@ from orchestration.commands.sweep.requests import most_affected
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.runbook import Policy, runbook_of
-from orchestration.findings.wording import throughput_effect
+from orchestration.findings.configurations import latency_effect
+from orchestration.findings.wording import no_difference, throughput_effect
 from orchestration.report.document import Passage, Section
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
@@ -22,7 +23,7 @@ from orchestration.text import count, fixed, latency_decimals, plural, series, s
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from orchestration.analysis.stats import Estimate
+    from orchestration.analysis.stats import Effect, Estimate
     from orchestration.commands.advise.results import Advice, Option, OwnWorkload
     from orchestration.engines.runbook import Runbook, Step
 
@@ -125,7 +126,9 @@ def reasons(option: Option, advice: Advice) -> str:
     if own:
         sentences.append(f"The cost was measured with {literal(own.description)}.")
         sentences += _throughput(equivalent, own)
-    if cost is not None and cost.p50 is not None:
+    if unclear := _no_rise(equivalent, "p50"):
+        sentences.append(unclear)
+    elif cost is not None and cost.p50 is not None:
         about = "about " * bool(policy.wait.among)
         sentences.append(
             f"It adds {about}{_ms(cost.p50)} ms to median latency compared with k={cost.against}."
@@ -190,9 +193,20 @@ def _option_with_same_latency(option: Option, advice: Advice, policy: Policy) ->
     return next(same, None)
 
 
-def is_noise(cost: Estimate | None) -> bool:
-    """Whether an added latency may be zero; waiting for more followers makes no write faster."""
-    return bool(cost and cost.interval and cost.interval[0] < 0)
+def effect_on(option: Option | None, statistic: str) -> Effect:
+    """Return the effect of a k. Waiting makes no write faster, so a lower latency is noise."""
+    effect = latency_effect(option.price, statistic) if option and option.price else "untested"
+    return "noisy" if effect == "lower" else effect
+
+
+def _no_rise(option: Option | None, statistic: str) -> str:
+    """Return what to say in place of an added latency that the trials do not show; else ""."""
+    if option is None or (effect := effect_on(option, statistic)) not in {"none", "noisy"}:
+        return ""
+    is_median = statistic == "p50"
+    metric = f"{'median' if is_median else statistic} latency"
+    remedy = " Repeat the sweep with more or longer trials." * (is_median and effect == "noisy")
+    return f"{no_difference(effect, f'k={option.k}', metric)}.{remedy}"
 
 
 def has_p99_baseline(option: Option, advice: Advice) -> bool:
@@ -214,19 +228,25 @@ def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[s
         return
     if equivalent.k != option.k:
         yield f"The results are those of k={equivalent.k}, which also waits for another zone."
-    yield f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
+    yield (
+        _no_rise(equivalent, "p50")
+        or f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
+    )
     if not has_p99_baseline(equivalent, advice):
         yield (
             "The change in p99 latency is not known: the sweep has no valid p99 at "
             f"k={cost.against}."
         )
-    elif is_noise(p99):
-        yield "The change in p99 latency is not statistically significant."
     elif p99 is not None:
-        yield f"p99 latency rises by {_with_interval(p99)}."
+        yield _no_rise(equivalent, "p99") or f"p99 latency rises by {_with_interval(p99)}."
     if own and equivalent.price:
         yield from filter(None, [most_affected(equivalent.price, own.noun)])
-    elif policy.engine.has_row_locks and cost.mean and cost.mean > 0:
+    elif (
+        policy.engine.has_row_locks
+        and cost.mean
+        and cost.mean > 0
+        and not _no_rise(equivalent, "mean")
+    ):
         yield (
             "A commit holds its row locks while it waits, so transactions that update the same row "
             f"cannot exceed about {MS_PER_S / cost.mean:,.0f} commits per second in total. The "

@@ -52,6 +52,7 @@ if TYPE_CHECKING:
 
 
 TONES: dict[str, Tone] = {MET: "good", MISSED: "bad", UNKNOWN: "doubtful"}
+NO_RISE: Final = {"none": "no effect", "noisy": "too noisy"}
 ASSESSMENTS: Final = {MET: "safe", MISSED: "unsafe", UNKNOWN: "inconclusive"}
 NOT_TESTED = "not tested"
 EVIDENCE = (
@@ -278,9 +279,7 @@ def _added(option: Option, name: str, decimals: int) -> str:
     if option.price.cost_ms is None:
         return fixed(option.added_ms, decimals, sign=True)
     estimate = option.price.cost_ms.estimate(name)
-    if name == "p99" and memo.is_noise(estimate):
-        return "not significant"
-    return with_ends(estimate, decimals)
+    return NO_RISE.get(memo.effect_on(option, name)) or with_ends(estimate, decimals)
 
 
 def _losses_per_year(advice: Advice) -> list[Column]:
@@ -373,7 +372,7 @@ def _reasons(advice: Advice) -> list[Column]:
 def _describe_alternative(option: Option) -> str:
     """Return what this larger k would cost, and what it would add."""
     text = "also qualifies"
-    if option.added_ms is not None:
+    if option.added_ms is not None and memo.effect_on(option, "p50") not in NO_RISE:
         text += f", and adds {ms(option.added_ms)}"
     if option.goods is not None:
         engine = recorded_engine(option.engine)

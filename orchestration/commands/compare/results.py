@@ -16,11 +16,13 @@ from msgspec.structs import asdict, replace
 
 from orchestration.analysis.stats import (
     ASSUMED_PERCENT,
+    NEGLIGIBLE_PERCENT,
     STATISTICS,
     TRIALS_NEEDED,
     Calibrated,
     calibrated,
     change,
+    effect_of,
     geometric_mean,
     judge,
     noise_floor,
@@ -82,6 +84,10 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     floor_source: str | None = None
     verdict: ChangeVerdict = "unknown"
     reason: str = ""
+
+    @property
+    def is_noisy(self) -> bool:
+        return self.verdict == "within noise" and effect_of(self.change_percent) == "noisy"
 
 
 class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_defaults=True):
@@ -623,10 +629,20 @@ def headline(
         comparable
     ):
         return f"Nothing changed by more than {exact(margin_percent)}%", f"{compared}."
+    return _without_change(comparable, compared)
+
+
+def _without_change(metrics: Sequence[MetricChange], compared: str) -> tuple[str, str]:
     if unclear := _count_verdicts(metrics, ("unclear",)):
         return "No change is confirmed", (
             f"{compared}. The result is unclear for {unclear} of them, where the difference is "
             "statistically significant but smaller than the noise floor."
+        )
+    if noisy := sum(metric.is_noisy for metric in metrics):
+        finding = "No change was detected"
+        return "The runs are too noisy to compare" if 2 * noisy > len(metrics) else finding, (
+            f"{compared}. For {noisy} of them, noise could hide a change of more than "
+            f"{exact(NEGLIGIBLE_PERCENT)}%. Run more or longer trials."
         )
     return "No change was detected", f"{compared}, and every difference is within the noise."
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis import search
 from orchestration.analysis.search import Attempt, Finding
-from orchestration.analysis.stats import FIGURES
+from orchestration.analysis.stats import FIGURES, Effect, effect_of
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
@@ -235,6 +235,14 @@ def _with_shares(results: Sequence[QuorumResult]) -> list[QuorumResult]:
     ]
 
 
+def effect_on_rate(result: QuorumResult, base: QuorumResult) -> Effect:
+    """Compare two limits. If both are at the same rate, they can differ by a step of the search."""
+    if result.share_is != "exact" or not (result.rate and base.rate and base.next_rate):
+        return "untested"
+    step = round(100 * (base.next_rate / base.rate - 1))
+    return effect_of([-step, step] if result.rate == base.rate else [result.rate - base.rate])
+
+
 def _verdict(rows: Sequence[TrialRow], results: Sequence[QuorumResult]) -> RunVerdict:
     if any(row.parity.status == "mismatch" for row in rows):
         return "violated"
@@ -395,6 +403,8 @@ def _headline(summary: SaturationSummary, manifest: Manifest) -> str:
     if result.share is not None:
         share = f"{SHARES[result.share_is or 'exact']}{result.share:.0%}"
         sentences.append(f"That is {share} of the throughput at k={summary.results[0].k}")
+    if effect_on_rate(result, summary.results[0]) == "noisy":
+        sentences[-1] = "The search is too coarse to tell what k costs; pass a smaller --precision"
     met, trials = result.confirmed
     if trials:
         sentences.append(f"The SLO was met in {met} of {count(trials, 'confirmation trial')}")

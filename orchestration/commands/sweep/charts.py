@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.stats import estimate
 from orchestration.analysis.wait import standard_errors, tail_of
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
-from orchestration.commands.sweep.protection import layout_in
+from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.findings import wording
 from orchestration.findings.configurations import response_times
@@ -455,8 +454,7 @@ def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
     unsafe = [
         trial.k
         for trial in run.rows
-        if (zone := guarantees(layout_in(trial, engine), trial.k).leader_zone)
-        and not zone.keeps_writes
+        if (zone := guarantees_in(trial, engine).leader_zone) and not zone.keeps_writes
     ]
     if not unsafe:
         return

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from orchestration.commands.sweep.requests import most_affected
 from orchestration.findings import wording
-from orchestration.findings.configurations import throughput_change
+from orchestration.findings.configurations import latency_effect, throughput_change
 from orchestration.findings.notes import why_missing
 from orchestration.runs.records import WRITE
 from orchestration.text import count, fixed, latency_decimals, ms
@@ -16,7 +16,7 @@ from orchestration.text import count, fixed, latency_decimals, ms
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from orchestration.analysis.stats import Estimate
+    from orchestration.analysis.stats import Effect, Estimate
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import Manifest, Run, TrialRow, TrialStatus
 
@@ -43,6 +43,14 @@ class Headline(NamedTuple):
     about: Configuration | None = None
     was_busy: bool = False
     has_no_costs: bool = False
+
+
+NO_WAIT: Final = Headline(
+    "The workload does not seem to wait for the quorum",
+    "The workload does not seem to wait for the quorum. No request was delayed by a round trip, so "
+    "this run shows neither a cost nor a guarantee. Check that the workload writes to this "
+    "cluster, and that it does not commit asynchronously.",
+)
 
 
 def page_decimals(configurations: Sequence[Configuration]) -> int:
@@ -154,7 +162,12 @@ def _measured_cost(
     was_busy = False
     if configuration.cost_ms and (cost := configuration.cost_ms.estimate("mean")):
         title, interval = _effect(
-            f"k={configuration.k}", cost, metric, f"k={configuration.cost_ms.against}", decimals
+            f"k={configuration.k}",
+            cost,
+            latency_effect(configuration, "mean"),
+            metric,
+            f"k={configuration.cost_ms.against}",
+            decimals,
         )
         sentences = [f"{title} ({interval})."]
     else:
@@ -170,9 +183,10 @@ def _measured_cost(
                 f"no valid latency, because {why_not(baseline)}."
             )
     if disk := configuration.disk_cost_ms and configuration.disk_cost_ms.estimate("mean"):
-        subject = f"At k={configuration.k}, --ack {configuration.ack}"
-        effect, interval = _effect(subject, disk, metric, "--ack memory", decimals)
-        sentences.append(f"{effect} ({interval}).")
+        subject = f"--ack {configuration.ack}"
+        kind = latency_effect(configuration, "mean", configuration.disk_cost_ms)
+        effect, interval = _effect(subject, disk, kind, metric, "--ack memory", decimals)
+        sentences.append(f"At k={configuration.k}, {effect[0].lower()}{effect[1:]} ({interval}).")
     return Headline(title, " ".join(sentences), was_busy=was_busy)
 
 
@@ -181,7 +195,9 @@ def _was_busy(configuration: Configuration) -> bool:
     return configuration.stamp != "invalid" and configuration.headline_ok > 0
 
 
-def _effect(subject: str, cost: Estimate, metric: str, base: str, decimals: int) -> tuple[str, str]:
+def _effect(
+    subject: str, cost: Estimate, kind: Effect, metric: str, base: str, decimals: int
+) -> tuple[str, str]:
     """Return a difference in latency as a sentence without its period, and its uncertainty."""
     if not round(cost.value, decimals):
         decimals = max(decimals, latency_decimals(cost.interval or [cost.value]))
@@ -191,14 +207,12 @@ def _effect(subject: str, cost: Estimate, metric: str, base: str, decimals: int)
         effect = f"{subject} had a {size} {direction} {metric} than {base}"
         return effect, "one trial, so there is no confidence interval"
     low, high = cost.interval
-    if low > 0:
+    if kind == "higher":
         effect = f"{subject} adds {size} to {metric} compared with {base}"
-    elif high < 0:
+    elif kind == "lower":
         effect, low, high = f"{subject} has a {size} lower {metric} than {base}", -high, -low
     else:
-        effect = (
-            f"{subject} shows no statistically significant change in {metric} compared with {base}"
-        )
+        effect = f"{wording.no_difference(kind, subject, metric)} compared with {base}"
     ends = (fixed(end, decimals, sign=low <= 0) for end in (low, high))
     return effect, f"95% CI: {' to '.join(ends)} ms"
 

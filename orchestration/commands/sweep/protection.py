@@ -2,47 +2,56 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from orchestration.analysis.guarantees import guarantees, layout_of
 from orchestration.analysis.links import links_per_follower, same_links
 from orchestration.engines.engine import OWN_RULE
+from orchestration.findings.wording import engine_of, is_attached
 from orchestration.report.markup import literal
 from orchestration.text import count, plural, series
 
 if TYPE_CHECKING:
-    from orchestration.analysis.guarantees import Guarantees, Layout
+    from orchestration.analysis.guarantees import Guarantees
     from orchestration.engines.engine import Engine
-    from orchestration.runs.records import TrialRow
+    from orchestration.runs.records import Run, TrialRow
 
 # The acknowledgment modes in which followers have a write on disk.
 ON_DISK: Final = frozenset({"fsync", "apply", "waitaof"})
 
 
-class Protection(NamedTuple):
-    """Two paragraphs on a write quorum, and a warning per zone failure that it cannot survive."""
-
-    durability: str
-    availability: str
-    warnings: list[str]
-
-
-def layout_in(trial: TrialRow, engine: Engine) -> Layout:
-    """Return where the nodes of a trial were; without a link for each follower, in no zone."""
+def guarantees_in(trial: TrialRow, engine: Engine) -> Guarantees:
+    """Return what a trial's quorum guarantees. Without a link per follower, no zone is known."""
+    if trial.quorum_setting:
+        return trial.quorum_setting.guarantees
     links = links_per_follower(trial.links, trial.followers)
     if len(links) != trial.followers:
         links = same_links(trial.followers, (0.0, 0.0))
-    return layout_of(links, needs_majority=engine.needs_majority)
+    return guarantees(layout_of(links, needs_majority=engine.needs_majority), trial.k)
 
 
-def protection(trial: TrialRow, ack: str, engine: Engine) -> Protection:
-    """Return what the write quorum of a trial guarantees, with the conditions."""
-    guaranteed = guarantees(layout_in(trial, engine), trial.k)
-    return Protection(
-        durability=_durability(guaranteed, ack, engine),
-        availability=_availability(guaranteed, trial, engine),
-        warnings=_zone_warnings(guaranteed, trial.k, engine),
-    )
+def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
+    """Return a paragraph each on durability and availability, and warnings about zones."""
+    engine, setting = engine_of(run.manifest), trial.quorum_setting
+    guaranteed = guarantees_in(trial, engine)
+    durability = _durability(guaranteed, ack, engine)
+    availability = _availability(guaranteed, trial, engine)
+    # A majority has the write whoever acknowledged it, and an election needs a majority too.
+    others = setting.others if setting else run.manifest.left_out_names * (ack != "majority")
+    if trial.k and others:
+        durability += (
+            f" {literal(series(others))} can acknowledge a write in place of a "
+            f"{engine.follower_noun} that you would promote."
+        )
+    if trial.is_custom and guaranteed.failures_without_loss:
+        durability += " Writes that the workload commits asynchronously are not covered."
+    if engine.needs_majority and is_attached(run.manifest):
+        availability += " A majority of all voting members must be up, including unmeasured ones."
+    # A run that varied k has listed all followers itself.
+    is_owners = is_attached(run.manifest) and {row.k for row in run.rows} == {trial.k}
+    if trial.k and is_owners and engine.takes_names and not setting:
+        availability = "Availability: unknown, because the run did not record whom writes wait for."
+    return [durability, availability, *_zone_warnings(guaranteed, trial.k, engine)]
 
 
 def _durability(guaranteed: Guarantees, ack: str, engine: Engine) -> str:
@@ -75,12 +84,20 @@ def _durability(guaranteed: Guarantees, ack: str, engine: Engine) -> str:
 
 def _availability(guaranteed: Guarantees, trial: TrialRow, engine: Engine) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
-    if not trial.followers:
+    setting, spare = trial.quorum_setting, guaranteed.failures_without_blocking
+    if not trial.followers and not setting:
         return f"Availability: writes stop while the {leader} is down."
-    if not (spare := guaranteed.failures_without_blocking):
-        return f"Availability: if any {follower} is down, {engine.manual.too_few}."
-    text = f"Availability: writes continue with up to {spare} of {count(trial.followers, follower)}"
-    if trial.k and engine.waits_for_first(trial.engine_settings):
+    if spare < 0:
+        return (
+            f"Availability: too few {plural(follower)} are connected, so {engine.manual.too_few}."
+        )
+    if not spare:
+        needed = literal(series(setting.names, "or")) if setting else f"any {follower}"
+        return f"Availability: if {needed} is down, {engine.manual.too_few}."
+    among = literal(series(setting.names)) if setting else count(trial.followers, follower)
+    text = f"Availability: writes continue with up to {spare} of {among}"
+    is_first = setting.is_by_priority if setting else engine.waits_for_first(trial.engine_settings)
+    if trial.k and is_first:
         return f"{text} down. They pause until a failed synchronous {follower} is replaced."
     return f"{text} down."
 

@@ -60,6 +60,10 @@ QUICK: Final = (
     "plus the time that k followers took to acknowledge them. This method cannot show the highest "
     "throughput at a k, or the behavior while followers are down."
 )
+DOUBTS: Final[Mapping[results.Doubt, str]] = {
+    "no-wait": "no wait for the quorum",
+    "noisy": "too noisy; increase --trials or --duration",
+}
 GENERATORS: Final[Mapping[CustomKind, str]] = {
     "locust": (
         "Locust ran its users unchanged. Each request counts under the name, and with the "
@@ -103,6 +107,8 @@ def document(run: Run, summary: Summary) -> Document:
 
 def _measurement(summary: Summary) -> Judgement:
     """Return the verdict. It is "valid" only if every configuration has a valid latency."""
+    if summary.doubt and summary.verdict == "valid" and summary.status == "complete":
+        return Judgement("Measurement", f"inconclusive ({DOUBTS[summary.doubt]})", "doubtful")
     keys = [configuration.key for configuration in summary.cells]
     invalid = [
         configuration.key for configuration in summary.cells if not configuration.is_quotable
@@ -148,7 +154,7 @@ def _is_quick(run: Run) -> bool:
 
 
 def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
-    configurations, engine = summary.cells, wording.engine_of(run.manifest)
+    configurations = summary.cells
     is_custom = run.manifest.custom is not None
     by_request = _request_tables(run, configurations) if is_custom else []
     guarantees = Section(
@@ -183,11 +189,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
             is_empty=not configurations,
         ),
         sections.over_time(run),
-        sections.acknowledgment(
-            run,
-            f"An acknowledged write is therefore on the {engine.leader_noun} and on at least k "
-            f"{plural(engine.follower_noun)}.",
-        ),
+        sections.acknowledgment(run),
         method(run, configurations),
         limits(run),
         sections.settings(run),
@@ -197,6 +199,7 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 
 
 def _request_tables(run: Run, configurations: Sequence[Configuration]) -> list[Table]:
+    configurations = requests.with_rare_names_pooled(run, configurations)
     chosen, noun = (
         main_configuration(configurations, run.manifest),
         wording.request_noun(run.manifest),

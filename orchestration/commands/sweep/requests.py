@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from orchestration.analysis.stats import SAMPLES_NEEDED, STATISTICS
+from msgspec.structs import replace
+
+from orchestration.analysis.stats import SAMPLES_NEEDED, STATISTICS, merge_histograms
+from orchestration.findings.configurations import configurations_of
 from orchestration.findings.wording import labels, listed, with_ends, with_interval
 from orchestration.load.contract.results import MAX_REQUEST_NAMES, OTHER_REQUESTS
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
 from orchestration.report.markup import code, literal
+from orchestration.runs.records import OperationRow, Run, TrialRow, response_histogram
 from orchestration.text import ABSENT, count, fixed, latency_decimals, ms, plural, series
 
 if TYPE_CHECKING:
@@ -25,6 +30,36 @@ CONFLICTS: Final = {"deadlock": "deadlock", "serialization": "serialization fail
 # A table with a row for each name and k is folded on a page if it is longer.
 MOST_ROWS: Final = 30
 NAMES_IN_NOTE: Final = 3
+
+
+def with_rare_names_pooled(
+    run: Run, configurations: Sequence[Configuration]
+) -> Sequence[Configuration]:
+    """Merge the names that are too rare to compare at any k, such as URLs that contain an ID."""
+    measured = Counter(
+        name
+        for configuration in configurations
+        for name, operation in configuration.operations.items()
+        if "mean" not in operation.too_few_for
+    )
+    needed = min(2, len(configurations))
+    rare = {name for name in _succeeded(configurations) if measured[name] < needed}
+    if len(rare) <= NAMES_IN_NOTE:
+        return configurations
+    rows = [_pooled(row, rare | {OTHER_REQUESTS}) for row in run.rows]
+    return configurations_of(rows, run.manifest.ack)
+
+
+def _pooled(row: TrialRow, names: set[str]) -> TrialRow:
+    kept = {name: part for name, part in row.operations.items() if name not in names}
+    parts = [part for name, part in row.operations.items() if name in names]
+    histogram = merge_histograms(response_histogram(part) for part in parts if part.ok)
+    kept[OTHER_REQUESTS] = OperationRow(
+        ok=sum(part.ok for part in parts),
+        errors=sum((Counter(part.errors) for part in parts), Counter()),
+        histograms={"response": histogram.encode().decode()},
+    )
+    return replace(row, operations=kept)
 
 
 def names_by_cost(configurations: Sequence[Configuration], main: Configuration | None) -> list[str]:

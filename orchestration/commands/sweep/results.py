@@ -6,17 +6,22 @@ docs/reference/run-files.md explains each field of the file.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 from msgspec.structs import replace
 
-from orchestration.commands.sweep.headline import headline, same_except_k
+from orchestration.commands.sweep.headline import NO_WAIT, headline, same_except_k
 from orchestration.commands.sweep.next_command import Suggestion, suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
-from orchestration.findings.configurations import Configuration, RunVerdict, configurations_of
+from orchestration.findings.configurations import (
+    Configuration,
+    RunVerdict,
+    configurations_of,
+    latency_effect,
+)
 from orchestration.findings.threshold_results import (
     RunResult,
     ThresholdResult,
@@ -25,6 +30,7 @@ from orchestration.findings.threshold_results import (
     result_of,
 )
 from orchestration.findings.threshold_results import exit_code as of_thresholds
+from orchestration.findings.waiting import skips_quorum
 from orchestration.findings.wording import listed
 from orchestration.runs.reasons import merge_reasons
 from orchestration.text import count, series
@@ -36,12 +42,14 @@ if TYPE_CHECKING:
 
 
 SCHEMA = 2
+Doubt = Literal["no-wait", "noisy"]
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """The results of a sweep; written as ``summary.json``.
 
     Attributes:
+        doubt: why even valid latencies do not show what ``main_k`` costs.
         sentence: the whole conclusion: the headline, the guarantees and the next command.
         headline: the measured result.
         guarantees: paragraphs on the durability and availability at ``main_k``.
@@ -55,6 +63,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     seed: int | None
     ack: str
     verdict: RunVerdict
+    doubt: Doubt | None = None
     result: RunResult | None
     status: str
     planned_trials: int | None
@@ -76,8 +85,11 @@ def summarise(run: Run) -> Summary:
     configurations = configurations_of(rows, manifest.ack)
     outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], configurations, rows)
     result = headline(run, configurations)
+    doubt = _doubt(rows, result.about) if result.about else None
+    if doubt == "no-wait":
+        result = NO_WAIT._replace(about=result.about)
     advice, command = suggest(run, configurations) if result.was_busy else Suggestion("", None)
-    guarantees = _guarantees(run, result.about) if result.about else []
+    guarantees = _guarantees(run, result.about) if result.about and doubt != "no-wait" else []
     return Summary(
         run=manifest.run,
         engine=manifest.engine,
@@ -85,6 +97,7 @@ def summarise(run: Run) -> Summary:
         seed=manifest.seed,
         ack=manifest.ack,
         verdict=_verdict(configurations, has_thresholds=bool(outcomes)),
+        doubt=doubt,
         result=result_of(outcomes),
         status=manifest.status,
         planned_trials=manifest.planned_trials,
@@ -107,15 +120,21 @@ def summarise(run: Run) -> Summary:
     )
 
 
+def _doubt(rows: Sequence[TrialRow], main: Configuration) -> Doubt | None:
+    if skips_quorum(rows):
+        return "no-wait"
+    has_answer = (main.throughput and main.throughput.is_significant) or any(
+        latency_effect(request, "mean") == "higher" for request in main.operations.values()
+    )
+    return "noisy" if latency_effect(main, "mean") == "noisy" and not has_answer else None
+
+
 def _guarantees(run: Run, configuration: Configuration) -> list[str]:
     # A run in which replicas differ has refuted what its write quorum should guarantee.
     if any(row.parity.status == "mismatch" for row in run.rows):
         return []
-    trial = next(row for row in run.rows if configuration.has(row))
-    durability, availability, warnings = protection(
-        trial, configuration.ack, wording.engine_of(run.manifest)
-    )
-    return [durability, availability, *warnings]
+    trial = next(row for row in reversed(run.rows) if configuration.has(row))
+    return protection(run, trial, configuration.ack)
 
 
 def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:

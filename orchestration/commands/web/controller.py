@@ -89,6 +89,7 @@ class Controller:
             cards=[self._card(node) for node in status.nodes],
             leader_url=status.leader_url,
             k=status.quorum.k,
+            quorum_setting=status.quorum_setting,
             delays=as_option(status.links),
             delay_model=status.delay_model,
             longest_delay_ms=range_of(status.links)[1] if status.links else None,

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
 from orchestration.engines.status import NodeState
 
@@ -41,6 +42,7 @@ class View:
     cards: list[Card] = field(default_factory=list)
     leader_url: str = ""
     k: int = 0
+    quorum_setting: QuorumSetting | None = None
     delays: str = ""
     delay_model: str = "independent"
     longest_delay_ms: float | None = None

@@ -22,6 +22,9 @@ class Status(NamedTuple):
 def status_of(view: View, engine: Engine) -> Status:
     leader, follower = engine.leader_noun, engine.follower_noun
     k, followers, reachable = view.k, len(view.cards) - 1, len(view.reachable)
+    if setting := view.quorum_setting:
+        k, followers, reachable = setting.k, len(setting.names), len(setting.names)
+        follower = f"synchronous {follower}"
     if view.leader is None:
         return Status(
             f"There is no {leader}, so writes fail.", {"Next step": _how_to_fail_over(view, engine)}
@@ -44,27 +47,26 @@ def status_of(view: View, engine: Engine) -> Status:
             {"Availability": f"Without a quorum, {engine.manual.too_few}.", "Next step": restore},
         )
     zones = [card.zone for card in view.cards if not card.leads]
-    guaranteed = guarantees(
-        Layout(zones, view.leader.zone, needs_majority=engine.needs_majority), k
+    guaranteed = (
+        setting.guarantees
+        if setting
+        else guarantees(Layout(zones, view.leader.zone, needs_majority=engine.needs_majority), k)
     )
     spare = guaranteed.failures_without_blocking - (followers - reachable)
     if spare < 0:
         return Status("Writes stop without a majority of the nodes.", {"Next step": restore})
     if k == 0:
-        risk = f"If the {leader} fails, acknowledged writes can be lost."
-        return Status(f"Writes do not wait for any {follower}.", {"Durability": risk})
+        return Status(
+            f"Writes do not wait for any {follower}.", {"Durability": _durability(0, engine)}
+        )
     durability = [_durability(guaranteed.failures_without_loss, engine)]
     if zone := guaranteed.leader_zone:
         verb = "also survives" if zone.keeps_writes else "can be lost in"
         durability.append(f"It {verb} a failure of the {leader}'s whole zone, {zone.zone}.")
     another = f"more {follower}" if reachable < followers else follower
-    if spare > 1:
-        availability = [f"Writes keep their quorum if up to {count(spare, another)} fail."]
-    else:
-        availability = [
-            f"Writes {'keep' if spare else 'lose'} their quorum if one {another} fails."
-        ]
-    needed = followers - guaranteed.failures_without_loss + 1
+    failing = f"up to {count(spare, another)} fail" if spare > 1 else f"one {another} fails"
+    availability = [f"Writes {'keep' if spare else 'lose'} their quorum if {failing}."]
+    needed = followers - k + 1
     if "quorum" in engine.promotes and reachable < needed:
         availability.append(
             f"If the {leader} fails, a safe promotion requires {needed} reachable "
@@ -78,6 +80,8 @@ def status_of(view: View, engine: Engine) -> Status:
 
 def _durability(failures: int, engine: Engine) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
+    if not failures:
+        return f"If the {leader} fails, acknowledged writes can be lost."
     others = f" plus {count(failures - 1, follower)}" if failures > 1 else ""
     conditions = []
     if not engine.keeps_acknowledged:

@@ -20,12 +20,15 @@ from orchestration.engines.postgres.queries import (
     listed_names,
     quorum_of,
 )
+from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.errors import ClusterError, RefusedError
 from orchestration.text import exact, series
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+
+    from orchestration.analysis.guarantees import QuorumSetting
 
 
 ROLE = "SELECT pg_is_in_recovery(), extract(epoch FROM pg_postmaster_start_time())"
@@ -83,6 +86,15 @@ SELECT application_name, pid, sync_state,
   CASE WHEN replay_lsn < flush_lsn
     THEN extract(epoch FROM replay_lag - coalesce(flush_lag, '0')) END
 FROM pg_stat_replication ORDER BY application_name, pid
+"""
+SETTINGS = """
+SELECT current_setting('synchronous_standby_names'), reset_val FROM pg_settings
+WHERE name = 'synchronous_commit'
+"""
+# Standbys report this lag whether or not commits wait for them.
+ROUND_TRIPS = """
+SELECT 1000 * extract(epoch FROM write_lag)::float8, current_setting('synchronous_standby_names')
+FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum') ORDER BY 1
 """
 # The primary cannot see recovery_min_apply_delay, only how long a standby holds WAL unapplied.
 DELAYED_S = 5.0
@@ -251,21 +263,43 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def ack(self) -> str:
         """From ``synchronous_commit`` as this user's sessions have it."""
-        query = "SELECT reset_val FROM pg_settings WHERE name = 'synchronous_commit'"
-        (level,) = self._ask(self.leader_url, query)[0]
+        level = self.replication().synchronous_commit
         kinds = {value: kind for kind, value in runbook.SYNCHRONOUS_COMMIT.items()}
         return kinds.get(level, f"synchronous_commit={level}")
 
     def quorum(self) -> Quorum:
         """How many standbys this user's commits wait for, and how many are connected."""
         self.refuse(NOT_READABLE | NOT_WRITABLE)
-        standbys = self._counted_standbys()
-        counted = {standby.pid for standby in standbys}
-        # With k=2 and one pg_receivewal among the receivers, only one standby surely has a write.
-        others = sum(r.sync_state != "async" and r.pid not in counted for r in self.receivers())
-        k = min(max(quorum_of(self._value()[0]) - others, 0), len(standbys))
-        is_local = self.ack() in {"synchronous_commit=off", "synchronous_commit=local"}
-        return Quorum(0 if is_local else k, len(standbys), is_fixed=bool(self.why_fixed()))
+        standbys, setting = len(self._counted_standbys()), self.quorum_setting()
+        k = min(setting.k, standbys) if setting else 0
+        return Quorum(k, standbys, is_fixed=bool(self.why_fixed()))
+
+    def replication(self) -> State:
+        """The settings of this user's sessions, and who receives the WAL."""
+        ((names, level),) = self._ask(self.leader_url, SETTINGS)
+        receivers: dict[bool, list[StandbyState]] = {True: [], False: []}
+        for receiver in self.receivers():
+            delay_s = float(receiver.unapplied_s or 0) if receiver.is_delayed else None
+            receivers[receiver.is_standby].append(
+                StandbyState(
+                    name=receiver.name, sync_state=receiver.sync_state, apply_delay_s=delay_s
+                )
+            )
+        return State(
+            synchronous_standby_names=names,
+            synchronous_commit=level,
+            standbys=receivers[True],
+            other_receivers=receivers[False],
+        )
+
+    def quorum_setting(self) -> QuorumSetting | None:
+        state = self.replication()
+        return state.quorum_setting if state.waits else None
+
+    def round_trip_ms(self) -> float | None:
+        rows = self._ask(self.leader_url, ROUND_TRIPS)
+        lags_ms, k = [lag_ms for lag_ms, _ in rows], quorum_of(rows[0][1]) if rows else 0
+        return lags_ms[k - 1] if 0 < k <= len(lags_ms) and None not in lags_ms else None
 
     def receivers(self) -> list[Receiver]:
         return [Receiver(*row) for row in self._ask(self.leader_url, RECEIVERS)]
@@ -309,8 +343,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         if MARK in listed_names(value):
             raise ClusterError(
                 f"{self.leader_url} has {SETTING} = {runbook.literal(value)}, which another "
-                "Quorumeter run has set. To restore the original value, attach with the URL "
-                "of that run, or change the setting manually."
+                "Quorumeter run has set. If it is in progress, wait for it. If it was killed, "
+                "attach with its URL to restore the original value, or change it manually."
             )
         return {SETTING: value, "file": file}
 

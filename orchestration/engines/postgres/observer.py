@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
+from msgspec.structs import replace
 
 from orchestration.engines.observer import Sessions
 from orchestration.engines.postgres.attached import NOT_READABLE, AttachedPostgres
-from orchestration.engines.postgres.queries import SETTING, error_of
-from orchestration.engines.postgres.state import StandbyState, State
+from orchestration.engines.postgres.queries import error_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
     from orchestration.engines.observer import Observer
+    from orchestration.engines.postgres.state import State
     from orchestration.engines.spec import ClusterSpec
 
 # By what an acknowledgment means: the position that counts, and that of the step before it.
@@ -73,29 +74,16 @@ class WatchedPostgres(AttachedPostgres):
 
     def state(self) -> State:
         self.refuse(NOT_READABLE)
-        ((names, level),) = self._ask(
-            self.leader_url,
-            f"SELECT current_setting('{SETTING}'), current_setting('synchronous_commit')",
-        )
-        receivers: dict[bool, list[StandbyState]] = {True: [], False: []}
-        for receiver in self.receivers():
-            delay_s = float(receiver.unapplied_s or 0) if receiver.is_delayed else None
-            receivers[receiver.is_standby].append(
-                StandbyState(
-                    name=receiver.name, sync_state=receiver.sync_state, apply_delay_s=delay_s
-                )
-            )
-        overrides = [row for row in self._ask(self.leader_url, OVERRIDES) if row[0] != level]
-        return State(
-            synchronous_standby_names=names,
-            synchronous_commit=level,
+        state = self.replication()
+        rows = self._ask(self.leader_url, OVERRIDES)
+        overrides = [row for row in rows if row[0] != state.synchronous_commit]
+        return replace(
+            state,
             overrides=[
                 value + f" for role {role}" * bool(role) + f" in database {name}" * bool(name)
                 for value, role, name in overrides
             ],
             override_levels=[value for value, _, _ in overrides],
-            standbys=receivers[True],
-            other_receivers=receivers[False],
             blocked_commits=self._blocked_commits(),
         )
 
@@ -152,7 +140,7 @@ class WatchedPostgres(AttachedPostgres):
 
     def _stream(self, query: str) -> Iterator[tuple[Any, ...]]:
         """Rows as they come: if all were read at the end, the next query would begin later."""
-        import psycopg  # noqa: PLC0415 - an extra brings it
+        import psycopg  # noqa: PLC0415 - slow to import
 
         try:
             yield from self._connections[self.leader_url].cursor().stream(query)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.engines.postgres.queries import listed_names, quorum_of
 from orchestration.engines.postgres.runbook import SYNCHRONOUS_COMMIT, literal
 from orchestration.text import count
@@ -68,9 +68,14 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         return [name for name in listed if name != "*" and name.lower() not in connected]
 
     @property
+    def quorum_setting(self) -> QuorumSetting:
+        standbys, others = _synchronous(self.standbys), _synchronous(self.other_receivers)
+        return QuorumSetting(self.k, standbys, others, self.is_by_priority)
+
+    @property
     def candidates(self) -> int:
         """How many connected receivers can acknowledge a commit."""
-        return _synchronous(self.standbys) + _synchronous(self.other_receivers)
+        return len(self.quorum_setting.names)
 
     @property
     def levels_wait(self) -> set[bool]:
@@ -156,8 +161,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         return f"ANY k and synchronous_commit = {SYNCHRONOUS_COMMIT[ack]}"
 
 
-def _synchronous(receivers: list[StandbyState]) -> int:
-    return sum(receiver.sync_state != "async" for receiver in receivers)
+def _synchronous(receivers: list[StandbyState]) -> tuple[str, ...]:
+    return tuple(receiver.name for receiver in receivers if receiver.sync_state != "async")
 
 
 def _survival(state: State) -> Iterator[str]:
@@ -174,10 +179,8 @@ def _survival(state: State) -> Iterator[str]:
     if not state.waits:
         yield "Commits wait for no standby, so a failover can lose acknowledged commits."
         return
-    guaranteed = guarantees(Layout([""] * state.candidates), state.k)
-    # A receiver that cannot be promoted may have given one of the acknowledgments.
-    copies = guaranteed.failures_without_loss - _synchronous(state.other_receivers)
-    if copies > 0:
+    guaranteed = state.quorum_setting.guarantees
+    if copies := guaranteed.failures_without_loss:
         yield (
             f"Each new commit is on at least {count(copies, 'standby')}. It survives the failure "
             "of the primary if a standby that has it is promoted."

@@ -584,10 +584,10 @@ def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
     advised = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
     assert (
         next(column for column in columns(advised) if "p99" in column.heading).texts[1]
-        == "not significant"
+        == "too noisy"
     )
     assert "--kills 60`" in memo_of(advised)["Data loss (RPO)"]
-    assert "p99 latency is not statistically significant" in memo_of(advised)["Added latency"]
+    assert "p99 latency rises" not in memo_of(advised)["Added latency"]
 
 
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():

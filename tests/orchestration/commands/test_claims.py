@@ -20,6 +20,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.runbook import runbook_of
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import NodeState
+from orchestration.runs.records import Manifest, Run, TrialRow
 from tests.orchestration.analysis import enumeration
 
 LAYOUTS = 1_000
@@ -90,10 +91,11 @@ def test_predict(cases, monkeypatch):
 def test_sweep_headline(cases):
     for case in cases:
         layout, k = case.layout, case.k
-        trial = SimpleNamespace(
-            links=case.links, followers=len(case.links), k=k, engine_settings=()
-        )
-        durability, availability, warnings = protection(trial, "fsync", case.engine)
+        followers = len(case.links)
+        trial = TrialRow(scenario="", block=0, links=case.links, followers=followers, k=k)
+        spec = ClusterSpec(engine=case.engine.name, followers=followers)
+        run = Run(Manifest(run="", engine=spec.engine, clusters=(spec,)), [trial])
+        durability, availability, *warnings = protection(run, trial, "fsync")
         survived = 1 + number_in(r"failure of the \w+ and (\d)", durability)
         assert survived == enumeration.failures_without_loss(layout, k)
         assert ("survive the failure of zone" in durability) == keeps_leader_zone(layout, k)

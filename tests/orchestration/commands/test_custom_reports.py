@@ -155,7 +155,7 @@ def test_no_loss_of_throughput_is_claimed_if_the_load_generator_set_it(tmp_path,
 def test_users_who_mostly_wait_get_a_headline_on_latency(tmp_path):
     _, summary, _ = reported(tmp_path, sweep(achieved_rate=8.0))
     assert "ms to mean request latency" in summary.title
-    assert "no statistically significant change in throughput" in summary.headline
+    assert "no measurable effect on throughput" in summary.headline
 
 
 def test_a_built_in_closed_loop_states_a_significant_loss_of_throughput(tmp_path):

@@ -275,7 +275,7 @@ def cluster(tmp_path_factory, require_server):
 @pytest.fixture
 def writer(cluster):
     """Another client, which commits all the time."""
-    import psycopg  # noqa: PLC0415 - an extra brings it
+    import psycopg  # noqa: PLC0415 - slow to import
 
     is_over = threading.Event()
 
@@ -509,7 +509,7 @@ def test_level_comes_from_the_server_and_a_delayed_standby_is_named(cluster, est
 @contextmanager
 def committing(cluster, statement, *, clients=1, options=""):
     """Clients that commit as fast as they can; yields the count of their commits so far."""
-    import psycopg  # noqa: PLC0415 - an extra brings it
+    import psycopg  # noqa: PLC0415 - slow to import
 
     is_over, commits = threading.Event(), itertools.count()
 

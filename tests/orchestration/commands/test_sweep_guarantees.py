@@ -6,6 +6,7 @@ import pytest
 from orchestration.analysis.links import Link
 from orchestration.commands.sweep.results import summarise
 from orchestration.findings import wording
+from tests.orchestration.clusters import described
 from tests.orchestration.report import simulated
 
 LOSES = "a failure of the leader's zone (a) can lose acknowledged writes"
@@ -77,3 +78,18 @@ def test_a_run_whose_engine_is_not_installed_is_not_described_as_the_built_in_st
     assert "the leader rejects writes" not in " ".join(
         guarantees(make_run, [""], 1, engine="absent")
     )
+
+
+@pytest.mark.parametrize(
+    ("engine", "ack", "is_named"),
+    [("valkey", "memory", True), ("mongodb", "fsync", True), ("mongodb", "majority", False)],
+)
+def test_an_excluded_replica_that_can_acknowledge_is_named(make_run, engine, ack, is_named):
+    manifest = {"engine": engine, "ack": ack, "left_out_names": ["backup"]}
+    assert ("backup" in guarantees(make_run, ["", ""], 1, **manifest)[0]) is is_named
+
+
+def test_an_old_run_under_the_owners_setting_claims_no_availability(make_run):
+    spec, _ = described("postgres", url="postgresql://app@127.0.0.1/shop", followers=2)
+    manifest = {"engine": "postgres", "clusters": [msgspec.to_builtins(spec)]}
+    assert "unknown" in guarantees(make_run, ["", ""], 1, **manifest)[1]

@@ -1,0 +1,132 @@
+"""Sweeps that do not show what k costs: the workload did not wait, or the trials were too noisy."""
+
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from orchestration.analysis.stats import effect_of
+from orchestration.commands import engines
+from orchestration.commands.advise import memo
+from orchestration.commands.advise.results import Conditions, advise
+from orchestration.commands.compare.results import compare
+from orchestration.commands.saturate.results import effect_on_rate
+from orchestration.commands.sweep import report
+from orchestration.commands.sweep.results import exit_code
+from orchestration.errors import ExitCode
+from orchestration.findings.waiting import skips_quorum
+from orchestration.load.contract.results import OTHER_REQUESTS
+from orchestration.runner.index import find_runs
+from orchestration.runs.records import OperationRow, TrialRow
+from tests.orchestration.commands.test_advise import KNOWN, losses
+from tests.orchestration.commands.test_custom_reports import reported
+from tests.orchestration.report import simulated
+from tests.orchestration.report.simulated_custom import SHOP, Request, sweep, trial
+
+LOCAL, ATTACHED = {"delay_ms": (20.0, 20.0)}, {"round_trip_ms": 20.0}
+WORK_MS = np.linspace(100, 104, 400)
+
+
+def row(k, latencies_ms, **fields):
+    encoded = simulated.histogram_of(latencies_ms).encode().decode()
+    operations = {"all": OperationRow(len(latencies_ms), {}, {"response": encoded})}
+    custom = {"workload": "custom", "operation": "all", "operations": operations}
+    return TrialRow(scenario="", k=k, block=0, followers=1, **custom, **fields)
+
+
+@pytest.mark.parametrize("link", [LOCAL, ATTACHED])
+@pytest.mark.parametrize("writes", [0, 1, 20, 400])
+def test_one_waiting_write_among_reads_of_the_same_name_is_enough(link, writes):
+    waits_ms = 20 * (np.arange(400) < writes)
+    rows = [row(0, WORK_MS, **link), row(1, WORK_MS + waits_ms, **link)]
+    assert skips_quorum(rows) is (writes == 0)
+
+
+@pytest.mark.parametrize(
+    ("base_ms", "latencies_ms", "fields", "expected"),
+    [
+        pytest.param([0], [0], {"round_trip_ms": 0.2}, False, id="loopback"),
+        pytest.param([0], [0], {}, False, id="unknown round trip"),
+        pytest.param([0], [0], {"is_log_unchanged": True}, True, id="nothing logged"),
+        pytest.param([0, 20], [20, 20], LOCAL, False, id="one slow baseline"),
+        pytest.param([50], [20], LOCAL, False, id="only a slow baseline"),
+        pytest.param([0, 0], [0, 30], LOCAL, True, id="one slow trial"),
+        pytest.param([], [-99], ATTACHED, True, id="fixed k, fast requests"),
+        pytest.param([], [0], ATTACHED, False, id="fixed k, slow requests"),
+        pytest.param([0], [0], LOCAL | {"stamp": "invalid"}, False, id="failed trials"),
+    ],
+)
+def test_missing_wait_needs_evidence(base_ms, latencies_ms, fields, expected):
+    shifts = enumerate((base_ms, latencies_ms))
+    rows = [row(k, WORK_MS + shift, **fields) for k, each in shifts for shift in each]
+    assert skips_quorum(rows) is expected
+
+
+@pytest.mark.parametrize(("commits", "doubt"), [(0, "no-wait"), (1, None)])
+def test_workload_that_does_not_wait_gets_no_guarantee_or_advice(tmp_path, commits, doubt):
+    requests = {"read": Request(0, work_ms=1.0), "write": Request(commits, 30, work_ms=1.0)}
+    run, summary, _ = reported(tmp_path, sweep(requests))
+    advice = advise([run], [losses(10)], Conditions(**KNOWN))
+    assert summary.doubt == doubt
+    assert bool(summary.guarantees) is bool(advice.chosen) is (doubt is None)
+
+
+@given(st.floats(0, 100), st.floats(0, 100))
+def test_only_a_narrow_interval_around_zero_shows_that_there_is_no_effect(below, above):
+    assert effect_of((-below, above)) == ("none" if max(below, above) <= 10 else "noisy")
+    assert effect_of((below + 1, below + above + 1)) == "higher"
+    assert effect_of((-below - above - 1, -below - 1)) == "lower"
+
+
+@pytest.mark.parametrize(
+    ("added_ms", "effect"),
+    [
+        ((-6, 1.3, 8), "noisy"),
+        ((-0.1, 0, 0.1), "none"),
+        ((5, 5.1, 5.2), "higher"),
+        ((5,), "untested"),
+    ],
+)
+def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
+    rows = [
+        trial(k, block, {"order": Request(0, work_ms=20 + k * added)}, achieved_rate=100.0)
+        | {"delay_ms": None}
+        for block, added in enumerate(added_ms)
+        for k in (0, 1)
+    ]
+    run, summary, document = reported(tmp_path / "run", rows)
+    is_noisy = effect == "noisy"
+    assert (summary.verdict, exit_code(summary)) == ("valid", ExitCode.OK)
+    assert (summary.doubt == "noisy") is (document.judgements[0].tone != "good") is is_noisy
+    (tmp_path / "run" / "summary.json").write_bytes(report.files(run, summary)["summary.json"])
+    assert find_runs(tmp_path)[0].status == ("inconclusive" if is_noisy else "valid")
+    advice = advise([run], [losses(10)], Conditions(**KNOWN))
+    assert memo.effect_on(advice.options[1], "p50") == effect
+    assert (" ms" in memo.reasons(advice.options[1], advice)) is (effect in {"higher", "untested"})
+    assert ("noisy" in engines.sentence(engines.compare_engines([run]))) is is_noisy
+    assert compare(run, run).cells[1].figures["p50"].is_noisy is is_noisy
+
+
+@pytest.mark.parametrize(
+    ("rate", "missed", "effect"), [(100, 105, "none"), (100, 150, "noisy"), (95, 105, "lower")]
+)
+def test_equal_limits_of_a_coarse_search_do_not_show_that_k_is_free(rate, missed, effect):
+    result = SimpleNamespace(rate=rate, share_is="exact")
+    assert effect_on_rate(result, SimpleNamespace(rate=100, next_rate=missed)) == effect
+
+
+@pytest.mark.parametrize("blocks", [1, 2])
+def test_names_that_cannot_be_compared_share_a_row(tmp_path, blocks):
+    rows = [
+        trial(k, block, SHOP | {f"PUT /{k}/{block}/{n}": Request(1, 1, 0.1) for n in range(9)})
+        for block in range(blocks)
+        for k in (0, 1)
+    ]
+    _, summary, document = reported(tmp_path, rows)
+    table = next(table for table in document.tables if table.heading == "Latency by request")
+    added_ms = {name: float(added.split()[0]) for name, added, *_ in table.rows}
+    assert added_ms.keys() == {*SHOP, OTHER_REQUESTS}
+    assert added_ms[OTHER_REQUESTS] == pytest.approx(added_ms["POST /cart"], abs=0.2)
+    assert "PUT /1/0/0" in summary.cells[1].operations
