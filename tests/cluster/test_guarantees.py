@@ -110,7 +110,7 @@ def number_in(pattern, text):
 def statements(tool, servers):
     """By command, which standbys matter, and how many of those can be down."""
     swept = sweep(tool, servers.monitor_url, "--rate", "20")["guarantees"][1]
-    options = ("--attach", servers.monitor_url, "--duration", "1")
+    options = (servers.monitor_url, "--duration", "2")
     done = tool.run("estimate", *options, QUORUMETER_PASSWORD=SECRET)
     assert "synchronous_standby_names" in done.stdout + done.stderr, done.stderr
     estimated = " ".join((done.stdout + done.stderr).split())
