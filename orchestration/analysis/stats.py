@@ -1,15 +1,20 @@
 """Intervals, proportions, histograms, changes between runs and their noise."""
 
+from __future__ import annotations
+
 import math
-from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
-from hdrh.histogram import HdrHistogram
-from numpy.typing import NDArray
 
 from orchestration.load.contract.results import LatencyCounts, new_histogram
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from hdrh.histogram import HdrHistogram
+    from numpy.typing import NDArray
 
 # --------------------------------------------------------------------------------------------------
 # Estimates over trials and their 95% intervals.
@@ -39,12 +44,12 @@ class Estimate:
         """The value after "±"."""
         return None if self.interval is None else (self.interval[1] - self.interval[0]) / 2
 
-    def not_below(self, least: float) -> "Estimate":
+    def not_below(self, least: float) -> Estimate:
         """Return the estimate for a metric that cannot be less than `least`."""
         interval = self.interval and (max(least, self.interval[0]), self.interval[1])
         return Estimate(self.value, interval)
 
-    def shifted(self, by: float) -> "Estimate":
+    def shifted(self, by: float) -> Estimate:
         """Return the estimate of value + `by`, where `by` is exact."""
         interval = self.interval and (self.interval[0] + by, self.interval[1] + by)
         return Estimate(self.value + by, interval)

@@ -93,6 +93,13 @@ def load_options(manifest: Manifest) -> dict[str, str]:
     return {option: exact(value).replace(",", "") for option, value in values.items() if value}
 
 
+WAIT_DOUBTS = {
+    "no-wait": "the workload does not seem to wait for the quorum",
+    "noisy": "the trials are too noisy to tell whether the workload waits for the quorum",
+}
+CHECK_WAIT = "check that it writes to this cluster and commits synchronously, then repeat the sweep"
+
+
 def no_difference(effect: Effect, subject: str, metric: str) -> str:
     """Return a sentence without its period on an effect that is "none" or "noisy"."""
     if effect == "none":

@@ -7,10 +7,9 @@ import csv
 import dataclasses
 import math
 from pathlib import Path
-from typing import Annotated, Any, Literal, cast, get_args
+from typing import TYPE_CHECKING, Annotated, Any, Literal, cast, get_args
 
 import msgspec
-from hdrh.histogram import HdrHistogram
 from msgspec.structs import force_setattr, replace
 
 from orchestration.analysis.guarantees import QuorumSetting
@@ -26,6 +25,9 @@ from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason, Value
 from orchestration.text import exact
+
+if TYPE_CHECKING:
+    from hdrh.histogram import HdrHistogram
 
 # From best to worst: a configuration has the status of its worst trial.
 TrialStatus = Literal["ok", "saturated", "machine-bound", "generator-bound", "invalid"]
@@ -326,7 +328,7 @@ class Run(msgspec.Struct, frozen=True):
     timeline: list[TrialSecond] = []
 
 
-def response_histogram(part: OperationRow) -> HdrHistogram:
+def response_histogram(part: OperationRow) -> "HdrHistogram":
     """Return the histogram of an operation's response times."""
     try:
         return decode_histogram(part.histograms["response"])

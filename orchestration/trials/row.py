@@ -73,7 +73,12 @@ def trial_row(
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
     evidence = _evidence(result, observed, latencies, wait, main.ok if main else 0)
     if scenario.custom is not None:
-        evidence = replace(evidence, is_custom=True, has_think_time=scenario.has_plain_users)
+        evidence = replace(
+            evidence,
+            is_custom=True,
+            has_think_time=scenario.has_plain_users,
+            is_pgbench=not scenario.uses_locust,
+        )
     status, reason = audit(evidence)
     return {
         "scenario": scenario.name,

@@ -32,8 +32,14 @@ from orchestration.config.thresholds import TIME, QuantityUnits
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.findings.configurations import Configuration, configurations_of
-from orchestration.findings.waiting import skips_quorum
-from orchestration.findings.wording import piloted_options, request_noun, workload
+from orchestration.findings.waiting import Doubt, doubt_about_wait
+from orchestration.findings.wording import (
+    CHECK_WAIT,
+    WAIT_DOUBTS,
+    piloted_options,
+    request_noun,
+    workload,
+)
 from orchestration.load.contract.clients import WATCHED_SHARE
 from orchestration.report.markup import code, literal
 from orchestration.runs.engines import recorded_engine
@@ -230,7 +236,7 @@ def advise(
         for run in timed
         if run.manifest.custom
     }
-    not_waiting = {name_of(run): skips_quorum(run.rows) for run in sweeps}
+    doubts = {name_of(run): doubt_about_wait(run.rows) for run in sweeps}
     options = [
         check_requirements(
             _option(
@@ -243,7 +249,7 @@ def advise(
             ),
             conditions,
             is_searched=at[0] in searched,
-            is_quorum_skipped=not_waiting.get(at[0], False),
+            doubt=doubts.get(at[0]),
             zones=zones.get(at[0], {}),
             rate_unit=_rate_unit(workloads.get(at[0])),
         )
@@ -485,10 +491,6 @@ MAX_LOSS_PROBABILITY: Final = 0.3
 NOT_TESTED = "failovers were not tested; run `quorumeter chaos` with this k"
 NOT_MEASURED = "not measured; run `quorumeter sweep`"
 NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
-NOT_WAITING = (
-    "the workload does not seem to wait for the quorum; check that it writes to this cluster and "
-    "commits synchronously, then repeat the sweep"
-)
 AT_K0 = "at k=0 any failover can lose data, depending on replication lag"
 BELOW_MAJORITY = (
     "less than a majority, which is the engine's default; an election can roll such writes back"
@@ -502,7 +504,7 @@ def check_requirements(
     is_searched: bool,
     zones: Mapping[str, str],
     rate_unit: str = "writes/s",
-    is_quorum_skipped: bool = False,
+    doubt: Doubt | None = None,
 ) -> Option:
     """Return the option with an answer to each requirement, and the reasons.
 
@@ -521,8 +523,8 @@ def check_requirements(
     engine = recorded_engine(option.engine)
     if engine.needs_majority and option.k < _majority(option.followers):
         answers.append((MISSED, BELOW_MAJORITY))
-    if is_quorum_skipped and option.k:
-        answers.append((UNKNOWN, NOT_WAITING))
+    if doubt and option.k:
+        answers.append((UNKNOWN, f"{WAIT_DOUBTS[doubt]}; {CHECK_WAIT}"))
     if all(answer == MET for answer, _ in answers):
         # A recommendation needs both: what k costs, and what it protects.
         answers += [

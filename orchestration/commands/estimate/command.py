@@ -19,6 +19,7 @@ from orchestration.config.limits import WATCHED
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
+from orchestration.load.contract.results import new_histogram
 from orchestration.report.document import Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runner.clusters import password_of
@@ -81,6 +82,7 @@ def run(
     try:
         state = primary.state()
         _show_state(console, state, primary.leader_url)
+        new_histogram()  # fails now, not after the observation, if hdrhistogram is missing
         estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, invocation)
     finally:
         primary.stop()

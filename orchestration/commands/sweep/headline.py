@@ -45,14 +45,6 @@ class Headline(NamedTuple):
     has_no_costs: bool = False
 
 
-NO_WAIT: Final = Headline(
-    "The workload does not seem to wait for the quorum",
-    "The workload does not seem to wait for the quorum. No request was delayed by a round trip, so "
-    "this run shows neither a cost nor a guarantee. Check that the workload writes to this "
-    "cluster, and that it does not commit asynchronously.",
-)
-
-
 def page_decimals(configurations: Sequence[Configuration]) -> int:
     """Return the decimals of all latencies in a report."""
     return latency_decimals(configuration.response_ms.mean for configuration in configurations)

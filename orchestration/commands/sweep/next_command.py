@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import shlex
 from statistics import fmean
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -37,6 +38,7 @@ WORKER_OPTIONS: Final = ("--workers", "--expect-workers")
 # The values of these options may look like options.
 FREE_TEXT_OPTIONS: Final = frozenset(
     {
+        "-H",
         "--label",
         "--out",
         "--scenario",
@@ -219,7 +221,8 @@ def _options(words: Sequence[str], names: Collection[str]) -> Iterator[tuple[ran
     """Yield the positions and the value of each use of these options, with or without "="."""
     position = 0
     while position < len(words):
-        name, has_value, value = words[position].partition("=")
+        word = re.sub(r"^-u(?=\d)", "--users=", words[position])
+        name, has_value, value = ("--users" if word == "-u" else word).partition("=")
         takes_next = not has_value and (name in names or name in FREE_TEXT_OPTIONS)
         end = position + 1 + takes_next
         if name in names and end <= len(words):

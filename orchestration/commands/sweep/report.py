@@ -60,7 +60,7 @@ QUICK: Final = (
     "plus the time that k followers took to acknowledge them. This method cannot show the highest "
     "throughput at a k, or the behavior while followers are down."
 )
-DOUBTS: Final[Mapping[results.Doubt, str]] = {
+DOUBTS: Final[Mapping[str, str]] = {
     "no-wait": "no wait for the quorum",
     "noisy": "too noisy; increase --trials or --duration",
 }
@@ -86,6 +86,7 @@ def document(run: Run, summary: Summary) -> Document:
     if summary.result is not None:
         text, tone = result_line(summary.thresholds), sections.TONES[summary.result]
         judgements.insert(0, Judgement("Result", text, tone))
+    named = requests.with_rare_names_pooled(run, summary.cells) if run.manifest.custom else []
     return Document(
         name=summary.run,
         sentence=f"{summary.headline} {summary.advice}".rstrip(),
@@ -97,10 +98,10 @@ def document(run: Run, summary: Summary) -> Document:
             *([QUICK] if _is_quick(run) else []),
             *filter(None, [pilot.describe() if (pilot := run.manifest.pilot) else ""]),
             *tables.configuration_notes(run, summary.cells),
-            *(requests.notes(summary.cells, noun) if run.manifest.custom else []),
+            *requests.notes(named, noun),
             *wording.repeat_notes(run),
         ],
-        blocks=_blocks(run, summary),
+        blocks=_blocks(run, summary, named),
         footnote=wording.footnote(run),
     )
 
@@ -153,10 +154,10 @@ def _is_quick(run: Run) -> bool:
     return bool(run.manifest.scenario.get("is_quick"))
 
 
-def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
+def _blocks(run: Run, summary: Summary, named: Sequence[Configuration]) -> Sequence[Block]:
     configurations = summary.cells
     is_custom = run.manifest.custom is not None
-    by_request = _request_tables(run, configurations) if is_custom else []
+    by_request = _request_tables(run, named) if is_custom else []
     guarantees = Section(
         heading=f"What k={summary.main_k} guarantees (this run tested no failures)",
         passages=[Passage(text) for text in summary.guarantees],
@@ -199,7 +200,6 @@ def _blocks(run: Run, summary: Summary) -> Sequence[Block]:
 
 
 def _request_tables(run: Run, configurations: Sequence[Configuration]) -> list[Table]:
-    configurations = requests.with_rare_names_pooled(run, configurations)
     chosen, noun = (
         main_configuration(configurations, run.manifest),
         wording.request_noun(run.manifest),

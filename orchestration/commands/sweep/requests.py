@@ -42,7 +42,7 @@ def with_rare_names_pooled(
         for name, operation in configuration.operations.items()
         if "mean" not in operation.too_few_for
     )
-    needed = min(2, len(configurations))
+    needed = min(2, sum(configuration.stamp != "invalid" for configuration in configurations))
     rare = {name for name in _succeeded(configurations) if measured[name] < needed}
     if len(rare) <= NAMES_IN_NOTE:
         return configurations
@@ -276,7 +276,7 @@ def failures(
 
 def notes(configurations: Sequence[Configuration], noun: str) -> list[str]:
     pooled = (
-        f"A trial keeps only its {MAX_REQUEST_NAMES} most frequent names, and counts all others as "
+        f"Rare names, and all but the {MAX_REQUEST_NAMES} most frequent names of a trial, count as "
         f"{OTHER_REQUESTS}. Give similar {plural(noun)} one name, such as with Locust's `name=`."
     )
     is_pooled = any(OTHER_REQUESTS in configuration.operations for configuration in configurations)

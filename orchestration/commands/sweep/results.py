@@ -6,12 +6,12 @@ docs/reference/run-files.md explains each field of the file.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
 
-from orchestration.commands.sweep.headline import NO_WAIT, headline, same_except_k
+from orchestration.commands.sweep.headline import Headline, headline, same_except_k
 from orchestration.commands.sweep.next_command import Suggestion, suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.errors import OF_VERDICT, ExitCode
@@ -30,7 +30,7 @@ from orchestration.findings.threshold_results import (
     result_of,
 )
 from orchestration.findings.threshold_results import exit_code as of_thresholds
-from orchestration.findings.waiting import skips_quorum
+from orchestration.findings.waiting import Doubt, doubt_about_wait
 from orchestration.findings.wording import listed
 from orchestration.runs.reasons import merge_reasons
 from orchestration.text import count, series
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 
 
 SCHEMA = 2
-Doubt = Literal["no-wait", "noisy"]
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,11 +84,12 @@ def summarise(run: Run) -> Summary:
     configurations = configurations_of(rows, manifest.ack)
     outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], configurations, rows)
     result = headline(run, configurations)
-    doubt = _doubt(rows, result.about) if result.about else None
-    if doubt == "no-wait":
-        result = NO_WAIT._replace(about=result.about)
+    if doubt := doubt_about_wait(rows):
+        title = wording.WAIT_DOUBTS[doubt].capitalize()
+        text = f"{title}, so this run gives no guarantee. {wording.CHECK_WAIT.capitalize()}."
+        result = Headline(title, text, result.about)
     advice, command = suggest(run, configurations) if result.was_busy else Suggestion("", None)
-    guarantees = _guarantees(run, result.about) if result.about and doubt != "no-wait" else []
+    guarantees = _guarantees(run, result.about) if result.about and not doubt else []
     return Summary(
         run=manifest.run,
         engine=manifest.engine,
@@ -97,7 +97,7 @@ def summarise(run: Run) -> Summary:
         seed=manifest.seed,
         ack=manifest.ack,
         verdict=_verdict(configurations, has_thresholds=bool(outcomes)),
-        doubt=doubt,
+        doubt=doubt or (_doubt_about_cost(result.about) if result.about else None),
         result=result_of(outcomes),
         status=manifest.status,
         planned_trials=manifest.planned_trials,
@@ -120,9 +120,7 @@ def summarise(run: Run) -> Summary:
     )
 
 
-def _doubt(rows: Sequence[TrialRow], main: Configuration) -> Doubt | None:
-    if skips_quorum(rows):
-        return "no-wait"
+def _doubt_about_cost(main: Configuration) -> Doubt | None:
     has_answer = (main.throughput and main.throughput.is_significant) or any(
         latency_effect(request, "mean") == "higher" for request in main.operations.values()
     )

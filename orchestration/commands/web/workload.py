@@ -36,10 +36,7 @@ def prepare(custom: CustomWorkload, init_file: Path | None, target: Target) -> N
             f"The SqlUser in {custom.name} requires a SQL database, which {engine.display_name} "
             "is not. Choose one with --engine."
         )
-    finds_cluster = (
-        custom.kind != "locust" or URL_VARIABLE.encode() in Path(custom.path).read_bytes()
-    )
-    if not (target.keeps_running or finds_cluster):
+    if not (target.keeps_running or custom.finds_new_cluster()):
         raise UsageError(
             f"The application behind {custom.name} does not use the new cluster, so k would have "
             "no effect. Pass --attach with the URL of its database, or start a cluster for it "

@@ -16,7 +16,7 @@ from orchestration.commands.saturate.results import effect_on_rate
 from orchestration.commands.sweep import report
 from orchestration.commands.sweep.results import exit_code
 from orchestration.errors import ExitCode
-from orchestration.findings.waiting import skips_quorum
+from orchestration.findings.waiting import doubt_about_wait
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.runner.index import find_runs
 from orchestration.runs.records import OperationRow, TrialRow
@@ -27,6 +27,7 @@ from tests.orchestration.report.simulated_custom import SHOP, Request, sweep, tr
 
 LOCAL, ATTACHED = {"delay_ms": (20.0, 20.0)}, {"round_trip_ms": 20.0}
 WORK_MS = np.linspace(100, 104, 400)
+STALL_MS = 30 * (np.arange(400) < 8)
 
 
 def row(k, latencies_ms, **fields):
@@ -41,27 +42,28 @@ def row(k, latencies_ms, **fields):
 def test_one_waiting_write_among_reads_of_the_same_name_is_enough(link, writes):
     waits_ms = 20 * (np.arange(400) < writes)
     rows = [row(0, WORK_MS, **link), row(1, WORK_MS + waits_ms, **link)]
-    assert skips_quorum(rows) is (writes == 0)
+    assert doubt_about_wait(rows) == (None if writes else "no-wait")
 
 
 @pytest.mark.parametrize(
     ("base_ms", "latencies_ms", "fields", "expected"),
     [
-        pytest.param([0], [0], {"round_trip_ms": 0.2}, False, id="loopback"),
-        pytest.param([0], [0], {}, False, id="unknown round trip"),
-        pytest.param([0], [0], {"is_log_unchanged": True}, True, id="nothing logged"),
-        pytest.param([0, 20], [20, 20], LOCAL, False, id="one slow baseline"),
-        pytest.param([50], [20], LOCAL, False, id="only a slow baseline"),
-        pytest.param([0, 0], [0, 30], LOCAL, True, id="one slow trial"),
-        pytest.param([], [-99], ATTACHED, True, id="fixed k, fast requests"),
-        pytest.param([], [0], ATTACHED, False, id="fixed k, slow requests"),
-        pytest.param([0], [0], LOCAL | {"stamp": "invalid"}, False, id="failed trials"),
+        pytest.param([0], [0], {"round_trip_ms": 0.2}, None, id="loopback"),
+        pytest.param([0], [0], {}, None, id="unknown round trip"),
+        pytest.param([0], [0], {"is_log_unchanged": True}, "no-wait", id="nothing logged"),
+        pytest.param([0, 20], [20, 20], LOCAL, None, id="one slow baseline"),
+        pytest.param([50], [20], LOCAL, None, id="only a slow baseline"),
+        pytest.param([0, 0], [0, 30], LOCAL, "no-wait", id="one slow trial"),
+        pytest.param([0, STALL_MS], [STALL_MS], LOCAL, "noisy", id="stalls or rare writes"),
+        pytest.param([], [-99], ATTACHED, "no-wait", id="fixed k, fast requests"),
+        pytest.param([], [0], ATTACHED, None, id="fixed k, slow requests"),
+        pytest.param([0], [0], LOCAL | {"stamp": "invalid"}, None, id="failed trials"),
     ],
 )
 def test_missing_wait_needs_evidence(base_ms, latencies_ms, fields, expected):
     shifts = enumerate((base_ms, latencies_ms))
     rows = [row(k, WORK_MS + shift, **fields) for k, each in shifts for shift in each]
-    assert skips_quorum(rows) is expected
+    assert doubt_about_wait(rows) == expected
 
 
 @pytest.mark.parametrize(("commits", "doubt"), [(0, "no-wait"), (1, None)])
