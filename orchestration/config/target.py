@@ -29,7 +29,7 @@ def refuse_passwords(arguments: Sequence[str], flags: Collection[str] = ()) -> N
         flags: the options that take no value, and so are not to blame for the next argument.
     """
     for before, argument in zip(["", *arguments], arguments, strict=False):
-        named = (re.match(r"--[a-z-]+(?==|$)", word) for word in (argument, before))
+        named = (re.match(r"--[a-z-]+(?==|$)|-H", word) for word in (argument, before))
         option = next(
             (match[0] for match in named if match and match[0] not in flags), "An argument"
         )
@@ -40,7 +40,7 @@ def refuse_passwords(arguments: Sequence[str], flags: Collection[str] = ()) -> N
 
 def _password_error(name: str) -> UsageError:
     advice = {
-        "--host": "let the workload read it from an environment variable",
+        **dict.fromkeys(("--host", "-H"), "let the workload read it from an environment variable"),
         "--trigger": "let the command read it from the environment, or put the command in a script",
     }.get(
         name,

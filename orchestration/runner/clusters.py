@@ -26,6 +26,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
+from orchestration.system.encoding import to_utf8
 from orchestration.system.terminal import print_note, print_problem
 
 
@@ -189,7 +190,7 @@ def _read_password(path: Path) -> str:
                 f"--password-file {path} is accessible to other users. Restrict it with: "
                 f"chmod 600 {quote(str(path))}"
             )
-        return path.read_text(encoding="utf-8").strip()
+        return to_utf8(path.read_bytes()).decode().strip()
     except OSError as problem:
         raise UsageError(f"--password-file {path} cannot be read: {problem.strerror}.") from problem
     except UnicodeDecodeError:

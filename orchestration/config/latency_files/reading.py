@@ -10,6 +10,7 @@ from orchestration.config.latency_files.ping import LOCAL_UNITS, read_ping_outpu
 from orchestration.config.latency_files.samples import Samples, UnreadableError, quoted
 from orchestration.config.latency_files.table import FORMATS, read_table
 from orchestration.errors import UsageError
+from orchestration.system.encoding import to_utf8
 from orchestration.text import count, fixed, latency_decimals, ms, series
 
 MAX_FILE_BYTES: Final = 16 << 20
@@ -63,12 +64,8 @@ def describe(path: Path, samples: Samples) -> list[str]:
 
 def _decoded(data: bytes) -> str:
     """PowerShell's ``>`` writes UTF-16, and that of cmd.exe the console's code page."""
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        return data.decode("utf-16", errors="replace")
-    if b"\0" in data[:2]:
-        return data.decode("utf-16-le" if data[0] else "utf-16-be", errors="replace")
     try:
-        return data.decode("utf-8-sig")
+        return to_utf8(data).decode()
     except UnicodeDecodeError:
         pass
     local_time = re.compile(rf"\d ?(?:{'|'.join(LOCAL_UNITS)})")

@@ -3,7 +3,6 @@
 import re
 import warnings
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any, Final, NamedTuple, Self
 from urllib.parse import parse_qsl, quote, urlencode
 
@@ -96,14 +95,13 @@ def check_connection_string(address: str, option: str) -> None:
         raise UsageError(f"{option}: directConnection=true requires a single host. Remove it.")
     if "srvservicename" in parts.options and not is_srv:
         raise UsageError(f"{option}: srvServiceName applies only to {SRV_SCHEME}://. Remove it.")
-    # Without PyMongo, the first connection says how to install it.
-    with suppress(ImportError), warnings.catch_warnings(action="ignore"):
+    with warnings.catch_warnings(action="ignore"):
         _check_with_pymongo(parts, address.partition("?")[2], option)
 
 
 def _check_with_pymongo(parts: ConnectionString, query: str, option: str) -> None:
     """PyMongo's own messages are shown only where they cannot quote a part of the address."""
-    from pymongo import uri_parser  # noqa: PLC0415 - an optional dependency
+    from pymongo import uri_parser  # noqa: PLC0415 - slow to import
     from pymongo.errors import PyMongoError  # noqa: PLC0415
 
     for name, value in parse_qsl(parts.query, keep_blank_values=True):

@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from orchestration.engines.address import join_host
-from orchestration.engines.mongodb import MONGODB
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.errors import ClusterError, RefusedError
 
@@ -30,7 +29,7 @@ def create_client(
     url: str, secret: str, timeout_ms: int, *, is_direct: bool, **overrides: Any
 ) -> MongoClient[Any]:
     """Return a client that connects in the background; call this within `translated_errors`."""
-    import pymongo  # noqa: PLC0415 - an optional dependency
+    import pymongo  # noqa: PLC0415 - slow to import
 
     parts = ConnectionString.split(url)
     needs_password = parts.options.get("authmechanism", "SCRAM").startswith("SCRAM")
@@ -52,10 +51,8 @@ def create_client(
 @contextmanager
 def translated_errors(url: str) -> Iterator[None]:
     """Turn PyMongo's errors into a `ClusterError`."""
-    try:
-        from pymongo import errors  # noqa: PLC0415 - an optional dependency
-    except ImportError as error:
-        raise ClusterError(MONGODB.missing_client()) from error
+    from pymongo import errors  # noqa: PLC0415 - slow to import
+
     try:
         yield
     except (errors.OperationFailure, errors.NotPrimaryError) as error:
@@ -102,7 +99,7 @@ def find_primary(address: str, secret: str) -> str:
 
 def resolve_seeds(address: str, timeout_s: float) -> ConnectionString:
     """Return an address as a list of hosts, with the options that the DNS records of a name add."""
-    from pymongo.uri_parser import parse_uri  # noqa: PLC0415 - an optional dependency
+    from pymongo.uri_parser import parse_uri  # noqa: PLC0415 - slow to import
 
     resolved = parse_uri(address, warn=True, connect_timeout=timeout_s)
     if resolved["options"].get("loadBalanced"):

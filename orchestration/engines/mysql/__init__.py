@@ -34,7 +34,7 @@ class MysqlFamily(Engine):
     def stored_password(self, address: str) -> str:
         from orchestration.engines.mysql.address import resolve  # noqa: PLC0415 - on demand
 
-        return "" if self.missing_client() else resolve(address).password
+        return resolve(address).password
 
 
 MARIADB: Final = MysqlFamily(

@@ -26,6 +26,7 @@ from orchestration.load.contract.mysql.url import (
     parse_url,
     server_of,
 )
+from orchestration.system.encoding import to_utf8
 
 USER: Final = "quorumeter"
 OPTION_FILE: Final = "~/.my.cnf"
@@ -138,10 +139,10 @@ def _option_file(explicit: Options) -> Path | None:
 
 
 def _read_group(path: Path) -> dict[str, str]:
-    from pymysql.optionfile import Parser  # noqa: PLC0415 - an optional dependency
+    from pymysql.optionfile import Parser  # noqa: PLC0415 - slow to import
 
     try:
-        text = path.read_text(encoding="utf-8-sig", errors="replace")
+        text = to_utf8(path.read_bytes()).decode(errors="replace")
     except OSError as problem:
         raise ValueError(
             f"Cannot read the option file {path} ({problem.strerror}). Name the server in the URL, "

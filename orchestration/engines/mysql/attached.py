@@ -48,8 +48,6 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     @cached_property
     def _address(self) -> Address:
-        if missing := self.engine.missing_client():
-            raise ClusterError(missing)
         return resolve(self.location.url)
 
     @property

@@ -224,6 +224,7 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             *self._client(dump, self.leader_url),
             *("--single-transaction", *options, f"--result-file={path}"),
             *("--databases", "quorumeter"),
+            stdin=None,
             **self._login,
         )
         # The server's own log must have only transactions of the primary.

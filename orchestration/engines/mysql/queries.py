@@ -17,7 +17,6 @@ from orchestration.engines.base.connections import close_all
 from orchestration.engines.polling import wait_until
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError, UsageError
-from orchestration.installation import command_to_install
 from orchestration.load.contract.mysql.url import server_of
 
 if TYPE_CHECKING:
@@ -148,7 +147,7 @@ class SemiSyncQueries(BaseCluster):
         """As `_ask`, but each row maps the names of its columns to values."""
         self.refuse_if_frozen(url)
         connector = self._connector(url)
-        import pymysql  # noqa: PLC0415 - an optional dependency
+        import pymysql  # noqa: PLC0415 - slow to import
 
         from orchestration.load.contract.mysql.connector import is_from_server  # noqa: PLC0415
 
@@ -160,11 +159,6 @@ class SemiSyncQueries(BaseCluster):
             with self._connections[url].cursor(pymysql.cursors.DictCursor) as cursor:
                 cursor.execute(query, values or None)
                 return list(cursor.fetchall())
-        except RuntimeError as problem:  # MySQL's login needs an optional package of pymysql
-            raise ClusterError(
-                f"Logging in to {url} requires another Python package. Install it with: "
-                f"{command_to_install(self.engine.library)}"
-            ) from problem
         except (pymysql.Error, OSError) as problem:
             reason = str(problem) if url in self._connections else connector.explain(problem)
             self._forget(url)
@@ -174,10 +168,8 @@ class SemiSyncQueries(BaseCluster):
 
     def _connector(self, url: str) -> Connector:
         """Return the connector for a URL, which names everything that the login needs."""
-        try:
-            from orchestration.load.contract.mysql.connector import Connector  # noqa: PLC0415
-        except ImportError as problem:
-            raise ClusterError(self.engine.missing_client()) from problem
+        from orchestration.load.contract.mysql.connector import Connector  # noqa: PLC0415
+
         login = url, self.secret
         if login not in self._connectors:
             try:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.connections import close_all
 from orchestration.engines.polling import wait_until
-from orchestration.engines.postgres import POSTGRES, runbook
+from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.address import host_and_port
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError
@@ -155,10 +155,8 @@ class PostgresServers(BaseCluster):
     def _ask(self, url: str, query: str, *values: object) -> list[tuple[Any, ...]]:
         """Return the rows of a query, or raise `ClusterError`."""
         self.refuse_if_frozen(url)
-        try:
-            import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
-        except ImportError as problem:
-            raise ClusterError(POSTGRES.missing_client()) from problem
+        import psycopg  # noqa: PLC0415 - slow to import
+
         try:
             connection = self._connections.get(url)
             if connection is None or connection.closed:
@@ -179,7 +177,7 @@ class PostgresServers(BaseCluster):
 
 
 def _connect(url: str, secret: str) -> psycopg.Connection[Any]:
-    import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
+    import psycopg.conninfo  # noqa: PLC0415 - slow to import
 
     defaults: dict[str, Any] = {
         "connect_timeout": CONNECT_TIMEOUT_S,
@@ -192,7 +190,7 @@ def _connect(url: str, secret: str) -> psycopg.Connection[Any]:
 
 def free_connections(url: str, secret: str) -> int:
     """How many more connections the server accepts from ordinary users."""
-    import psycopg  # noqa: PLC0415 - an optional dependency
+    import psycopg  # noqa: PLC0415 - slow to import
 
     try:
         with _connect(url, secret) as connection:

@@ -204,3 +204,12 @@ def test_driver_refuses_what_it_would_not_honor(url):
 def test_unsupported_tls_option_of_the_file_does_not_matter_unless_tls_is_asked_for(option_file):
     option_file.write_text("[client]\ntls-version=TLSv1.3")
     assert server("mysql://db1").mode == TlsMode.PREFERRED
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_password_files_can_come_from_powershell(option_file, tmp_path, encoding):
+    spec, _ = described("mysql", url="mysql://db1")
+    option_file.write_bytes("[client]\r\npassword=sécret\r\n".encode(encoding))
+    (path := tmp_path / "password").touch(mode=0o600)
+    path.write_bytes("sécret\r\n".encode(encoding))
+    assert password_of(spec) == password_of(spec, path) == "sécret"
