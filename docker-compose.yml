@@ -26,7 +26,7 @@ x-environment: &environment
 services:
   leader:
     <<: *node
-    build: .  # one image for all six
+    build: {context: ., target: node}  # one image for all six
     environment:
       <<: *environment
       ROLE: leader

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import nox
+from nox.command import CommandFailed
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -113,43 +114,69 @@ def install(session: nox.Session, extra: str) -> None:
     )
     if stamp.is_file() and stamp.read_text() == wanted:
         return
-    session.log(
-        f"Building {folder.relative_to(ROOT)} from {lock.name}. This takes a minute or two."
-    )
+    session.log(f"Building {folder.relative_to(ROOT)} from {lock.name}.")
     stamp.unlink(missing_ok=True)
-    # If uv is installed, it builds an environment in seconds instead of half a minute.
-    if uv := shutil.which("uv"):
-        session.run(uv, "venv", "--clear", f"--python={sys.executable}", str(folder), external=True)
-        # Explicit, since uv's variables may name another interpreter.
-        pip = [uv, "pip", "install", f"--python={program(folder, 'python')}"]
-        pip.append("--compile-bytecode")  # as pip does; otherwise parallel processes all compile
-    else:
-        session.run(sys.executable, "-m", "venv", "--clear", str(folder), external=True)
-        pip = [program(folder, "python"), "-m", "pip", "install", "--disable-pip-version-check"]
-    session.run(*pip, "--quiet", "--require-hashes", "-r", str(lock), external=True)
-    # pip cannot check the hash of a folder, so the project itself is installed separately.
-    session.run(*pip, "--quiet", "--no-deps", "--editable", str(ROOT), external=True)
+    try:
+        install_lock(session, create_with_uv(session, folder), lock)
+    except CommandFailed:
+        # For example, uv does not read pip's settings for a private index.
+        session.warn("uv failed, so pip is used instead. This takes a minute or two.")
+        install_lock(session, create_with_pip(session, folder), lock)
     stamp.write_text(wanted)
 
 
-def install_servers(session: nox.Session) -> None:
-    """Gives the session database servers from conda-forge, if a conda is installed.
+def create_with_pip(session: nox.Session, folder: Path) -> list[str]:
+    """Creates an empty environment, and returns the command that installs into it."""
+    session.run(sys.executable, "-m", "venv", "--clear", str(folder), external=True)
+    pip = [program(folder, "python"), "-m", "pip"]
+    return [*pip, "install", "--quiet", "--disable-pip-version-check"]
 
-    Servers of the system come first on the PATH.
+
+def create_with_uv(session: nox.Session, folder: Path) -> list[str]:
+    """Like `create_with_pip`. Even if pip must first fetch uv, uv is several times faster."""
+    uv = shutil.which("uv")
+    if uv and not Path(uv).is_relative_to(folder):
+        session.run(uv, "venv", "--clear", f"--python={sys.executable}", str(folder), external=True)
+    else:
+        pip, lock = create_with_pip(session, folder), ROOT / "requirements" / "uv.txt"
+        session.run(*pip, "--only-binary=uv", "--require-hashes", "-r", str(lock), external=True)
+        uv = program(folder, "uv")
+    # Explicit, since uv's variables may name another interpreter.
+    command = [uv, "pip", "install", "--quiet", f"--python={program(folder, 'python')}"]
+    # Parallel tests would all compile the same modules. A sweep imports only a fraction of them.
+    return command if folder == environment("bench") else [*command, "--compile-bytecode"]
+
+
+def install_lock(session: nox.Session, installer: list[str], lock: Path) -> None:
+    """Installs the packages of a lock, and the project."""
+    session.run(*installer, "--require-hashes", "-r", str(lock), external=True)
+    # pip cannot check the hash of a folder, so the project itself is installed separately.
+    session.run(*installer, "--no-deps", "--editable", str(ROOT), external=True)
+
+
+def install_servers(session: nox.Session) -> None:
+    """Gives the session database servers."""
+    for name, packages in SERVERS.items():
+        install_programs(session, name, *packages)
+
+
+def install_programs(session: nox.Session, name: str, *packages: str) -> None:
+    """Gives the session programs from conda-forge, if a conda is installed.
+
+    Programs of the system come first on the PATH.
     """
     conda = next(filter(None, map(shutil.which, CONDAS)), None)
     if conda is None or sys.platform == "win32":
         return
-    source = ("--override-channels", "--channel", "conda-forge")
-    for name, packages in SERVERS.items():
-        folder, wanted = environment(name), " ".join(packages)
-        stamp = folder / "installed.txt"
-        if not stamp.is_file() or stamp.read_text() != wanted:
-            shutil.rmtree(folder, ignore_errors=True)
-            command = (conda, "create", "--yes", "--quiet", "--prefix", str(folder), *source)
-            session.run(*command, *packages, external=True, silent=True)
-            stamp.write_text(wanted)
-        session.env["PATH"] = f"{session.env['PATH']}{os.pathsep}{programs_of(folder)}"
+    folder, wanted = environment(name), " ".join(packages)
+    stamp = folder / "installed.txt"
+    if not stamp.is_file() or stamp.read_text() != wanted:
+        shutil.rmtree(folder, ignore_errors=True)
+        source = ("--override-channels", "--channel", "conda-forge")
+        command = (conda, "create", "--yes", "--quiet", "--prefix", str(folder), *source)
+        session.run(*command, *packages, external=True, silent=True)
+        stamp.write_text(wanted)
+    session.env["PATH"] = f"{session.env['PATH']}{os.pathsep}{programs_of(folder)}"
 
 
 def environment(extra: str) -> Path:
@@ -339,17 +366,26 @@ def browser(session: nox.Session) -> None:
 
 @nox.session
 def compose(session: nox.Session) -> None:
-    """Test the container image and the Compose file (needs Docker)."""
+    """Test the container images and the Compose file (needs Docker)."""
     install(session, "dev")
     run(session, "pytest", "tests/compose", *session.posargs)
 
 
-@nox.session(venv_backend="virtualenv")
+@nox.session
+def packaging(session: nox.Session) -> None:
+    """Install Quorumeter as users do, and test it outside the checkout (needs MariaDB)."""
+    install(session, "dev")
+    install_programs(session, "servers", *SERVERS["servers"])
+    install_programs(session, "actionlint", "actionlint")
+    in_parallel = ("--numprocesses=2", "--dist=loadfile")
+    run(session, "pytest", *in_parallel, "tests/packaging", *session.posargs)
+
+
+@nox.session
 def wine(session: nox.Session) -> None:
     """Run a sweep and tests on Windows Python under Wine (4 minutes; needs root on Debian)."""
-    session.install("uv")  # to resolve a lock for Windows on Linux
-    session.run("bash", ".ci/windows-python.sh", str(environment("windows")), external=True)
     install(session, "dev")
+    session.run("bash", ".ci/windows-python.sh", str(environment("windows")), external=True)
     run(session, "pytest", "tests/wine", *session.posargs)
 
 
@@ -385,8 +421,10 @@ def coverage(session: nox.Session) -> None:
 def lock(session: nox.Session) -> None:
     """Regenerate the lock files in requirements/ from pyproject.toml."""
     session.install("uv")
-    locks = {"node": (), "bench": ("bench", "engines"), "tests": ("tests",), "dev": ("dev",)}
-    for name, extras in locks.items():
+    locks = {name: ("pyproject.toml", f"--extra={name}") for name in ("bench", "tests", "dev")}
+    for group, larger in (("node", "bench"), ("uv", "dev")):
+        locks[group] = (f"--group={group}", f"--constraints=requirements/{larger}.txt")
+    for name, sources in locks.items():
         session.run(
             "uv",
             "pip",
@@ -400,8 +438,7 @@ def lock(session: nox.Session) -> None:
             "--python-version=3.11",
             "--no-header",
             "--quiet",
-            "pyproject.toml",
-            *(f"--extra={extra}" for extra in extras),
+            *sources,
             *session.posargs,
             f"--output-file=requirements/{name}.txt",
         )

@@ -119,7 +119,7 @@ def wait_in_multi(context: ClusterContext) -> Observation:
 
 def cancelled_wait(context: ClusterContext) -> Observation:
     """PostgreSQL: a commit whose wait is cancelled is visible, and lost with the primary."""
-    import psycopg  # noqa: PLC0415 - an extra brings it
+    import psycopg  # noqa: PLC0415 - slow to import
 
     with _cluster("postgres", context) as cluster:
         old = _leader(cluster)
@@ -149,7 +149,7 @@ def cancelled_wait(context: ClusterContext) -> Observation:
 
 def promoted_without(context: ClusterContext) -> Observation:
     """Patroni: the primary's machine is lost just after a commit, and the standby is promoted."""
-    import psycopg  # noqa: PLC0415 - an extra brings it
+    import psycopg  # noqa: PLC0415 - slow to import
 
     with _cluster("patroni", context, k=0) as cluster:
         old = _leader(cluster)
@@ -172,7 +172,7 @@ def promoted_without(context: ClusterContext) -> Observation:
 
 def rolled_back(context: ClusterContext) -> Observation:
     """MongoDB: a write with w=1 is acknowledged, and ends up in a file."""
-    import bson  # noqa: PLC0415 - an extra brings it
+    import bson  # noqa: PLC0415 - slow to import
     import pymongo  # noqa: PLC0415 - as above
 
     with _cluster("mongodb", context, followers=2, k=0, electionTimeoutMillis="1000") as cluster:
@@ -206,7 +206,7 @@ def rolled_back(context: ClusterContext) -> Observation:
 
 def silent_fallback(context: ClusterContext, engine: str = "mariadb") -> Observation:
     """MariaDB and MySQL: after a timeout commits stop waiting, without an error."""
-    import pymysql  # noqa: PLC0415 - an extra brings it
+    import pymysql  # noqa: PLC0415 - slow to import
 
     with _cluster(engine, context) as cluster:
         old, (replica,) = _leader(cluster), cluster.follower_urls.values()

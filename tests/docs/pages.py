@@ -78,7 +78,8 @@ def invocations_of(page: Path, program: str) -> list[Invocation]:
     for line in commands_of(page):
         words = _words(line)
         for index, word in enumerate(words):
-            if word == program:
+            # After these words, it is the name of an environment or an image.
+            if word == program and words[index - 1 : index] not in (["inject"], ["-t"]):
                 arguments = words[index + 1 :]
                 end = next((i for i, each in enumerate(arguments) if each in _BREAKS), None)
                 invocations.append(Invocation(arguments[:end], line))

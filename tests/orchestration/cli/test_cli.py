@@ -11,7 +11,6 @@ import pytest
 from orchestration import __main__ as entry
 from orchestration.cli.main import cli, run
 from orchestration.commands.cluster import up as up_command
-from orchestration.installation import command_to_add_extra
 
 
 @pytest.fixture(autouse=True)
@@ -289,17 +288,6 @@ def test_a_crash_on_a_file_never_exits_with_the_code_of_a_violation(monkeypatch,
     monkeypatch.setattr(up_command, "down", refuse)
     assert run(["down"]) == 74
     assert capsys.readouterr().err == "quorumeter: /full/disk: Permission denied.\n"
-
-
-def test_an_installation_without_the_tool_says_so(monkeypatch, capsys):
-    """A node-only installation prints a message that says what to install."""
-    monkeypatch.setattr(entry, "find_spec", lambda name: None if name == "rich" else object())
-    with pytest.raises(SystemExit) as ended:
-        entry.main()
-    assert ended.value.code == 64
-    err = capsys.readouterr().err
-    assert "rich" in err
-    assert err.endswith(f"run: {command_to_add_extra('bench')}\n")
 
 
 def test_ctrl_c_while_the_tool_is_loaded_is_reported_like_any_other(monkeypatch, capsys):

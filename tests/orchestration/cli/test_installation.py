@@ -1,9 +1,6 @@
 """The suggested install commands change the environment in which Quorumeter runs."""
 
-import json
 import os
-import shlex
-import shutil
 import subprocess
 import sys
 import zipfile
@@ -12,50 +9,28 @@ from pathlib import Path
 import pytest
 
 from orchestration import installation
-from orchestration.installation import command_to_add_extra, command_to_install
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="uses POSIX paths and quoting")
 
 ROOT = Path(installation.__file__).parents[1]
-GIT = {"vcs": "git", "commit_id": "abc1"}
+PROGRAM = f"""
+import sys
+sys.path.append({str(ROOT)!r})
+from orchestration.installation import command_to_install
+
+def main():
+    try:
+        import first, second
+    except ModuleNotFoundError as error:
+        print(command_to_install(error.name))
+"""
 
 
-@pytest.mark.parametrize(
-    ("origin", "source"),
-    [
-        (None, ["quorumeter[bench]"]),
-        ({"url": "file:///a%20b", "dir_info": {}}, ["quorumeter[bench] @ file:///a%20b"]),
-        ({"url": "file:///a%20b", "dir_info": {"editable": True}}, ["--editable", "/a b[bench]"]),
-        (
-            {"url": "https://git.example/q", "vcs_info": GIT, "subdirectory": "tool"},
-            ["quorumeter[bench] @ git+https://git.example/q@abc1#subdirectory=tool"],
-        ),
-        ({"url": "https://me:hush@git.example/q", "vcs_info": GIT}, ["quorumeter[bench] @ URL"]),
-    ],
-)
-def test_extra_is_installed_from_the_same_source(origin, source, monkeypatch):
-    files = {"direct_url.json": json.dumps(origin)} if origin else {}
-    monkeypatch.setattr(installation, "_metadata", lambda name: files.get(name, ""))
-    pip = [sys.executable, "-m", "pip", "install"]
-    assert shlex.split(command_to_add_extra("bench")) == [*pip, *source]
-
-
-def test_environment_of_pipx_is_changed_through_pipx(tmp_path, monkeypatch):
-    prefix = tmp_path / "quorumeter"
-    prefix.mkdir()
-    (prefix / "pipx_metadata.json").touch()
-    monkeypatch.setattr(sys, "prefix", str(prefix))
-    assert command_to_install("psycopg[binary]") == "pipx inject quorumeter 'psycopg[binary]'"
-    assert command_to_add_extra("bench").startswith("pipx install --force ")
-
-
-def write_wheel(folder, name, metadata=""):
+def write_wheel(folder, name, code="def main(): pass"):
     path, info = folder / f"{name}-1-py3-none-any.whl", f"{name}-1.dist-info"
     with zipfile.ZipFile(path, "w") as wheel:
-        wheel.writestr(f"{name}.py", "def main(): pass")
-        wheel.writestr(
-            f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n{metadata}"
-        )
+        wheel.writestr(f"{name}.py", code)
+        wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n")
         wheel.writestr(
             f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
         )
@@ -64,34 +39,24 @@ def write_wheel(folder, name, metadata=""):
     return path
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    ("installer", "setup"),
-    [
-        ("", "{python} -m venv venvs/quorumeter && venvs/quorumeter/bin/pip install {wheel}"),
-        ("uv", "uv venv venvs/quorumeter && uv pip install --python venvs/quorumeter {wheel}"),
-        ("uv", "uv tool install {wheel}"),
-        ("pipx", "pipx install {wheel}"),
-    ],
-    ids=["pip", "uv-pip", "uv-tool", "pipx"],
-)
-def test_suggested_commands_install_the_missing_packages(installer, setup, tmp_path):
+@pytest.fixture
+def shell(tmp_path, require_program):
     """Small local wheels stand in for the real packages, so that no index is needed."""
-    if installer and not shutil.which(installer):
-        pytest.skip(f"{installer} is not installed")
-    extra = "Provides-Extra: bench\nRequires-Dist: of_extra; extra == 'bench'\n"
-    wheel = write_wheel(tmp_path, "quorumeter", extra)
-    for name in ("of_extra", "client"):
+    require_program("uv")
+    require_program("pipx")
+    for name in ("first", "second"):
         write_wheel(tmp_path, name)
     environment = {
         "PATH": os.environ["PATH"],
+        "PYTHON": sys.executable,
+        "WHEEL": str(write_wheel(tmp_path, "quorumeter", PROGRAM)),
         **dict.fromkeys(("HOME", "PIPX_HOME", "PIP_FIND_LINKS", "UV_FIND_LINKS"), str(tmp_path)),
         **dict.fromkeys(("PIP_NO_INDEX", "UV_OFFLINE", "UV_NO_CONFIG"), "1"),
         "PIPX_DISABLE_SHARED_LIBS_AUTO_UPGRADE": "1",
         "UV_TOOL_DIR": str(tmp_path / "venvs"),
     }
 
-    def shell(line):
+    def run(line):
         done = subprocess.run(
             ["sh", "-c", line],
             cwd=tmp_path,
@@ -103,11 +68,37 @@ def test_suggested_commands_install_the_missing_packages(installer, setup, tmp_p
         assert done.returncode == 0, f"{line}\n{done.stderr}"
         return done.stdout
 
-    def python(code):
-        code = f"import sys; sys.path.append({str(ROOT)!r}); {code}"
-        return shell(shlex.join([str(tmp_path / "venvs/quorumeter/bin/python"), "-c", code]))
+    return run
 
-    shell(setup.format(python=shlex.quote(sys.executable), wheel=wheel.name))
-    for call in ("command_to_add_extra('bench')", "command_to_install('client')"):
-        shell(python(f"from orchestration.installation import *; print({call})"))
-    python("import of_extra, client")
+
+@pytest.mark.parametrize(
+    "setup",
+    [
+        '"$PYTHON" -m venv venvs/quorumeter && venvs/quorumeter/bin/pip install "$WHEEL"',
+        'uv venv venvs/quorumeter && uv pip install --python venvs/quorumeter "$WHEEL"',
+        'uv tool install "$WHEEL"',
+        'pipx install "$WHEEL"',
+    ],
+    ids=["pip", "uv-pip", "uv-tool", "pipx"],
+)
+def test_suggested_commands_add_one_package_after_another(setup, shell):
+    shell(setup)
+    program = "venvs/quorumeter/bin/quorumeter"
+    for missing in ("first", "second"):
+        advice = shell(program)
+        assert advice.split()[-1] == missing
+        shell(advice)
+    assert not shell(program)
+
+
+def test_uvx_gets_packages_by_an_option(shell):
+    follow_advice_of_runner(shell, "uvx", '--from "$WHEEL" quorumeter')
+
+
+def follow_advice_of_runner(shell, runner, arguments):
+    command = f"{runner} {arguments}"
+    for missing in ("first", "second"):
+        beginning = shell(command).splitlines()[-1].partition(" ...")[0]
+        assert beginning == f"{runner} --with {missing}"
+        command = beginning + command.removeprefix(runner)
+    assert "--with" not in shell(command)
