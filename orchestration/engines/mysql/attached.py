@@ -78,8 +78,9 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     @cached_property
     def journal_key(self) -> str:
-        # Up to 0.3.0, the URL of a server without TLS had no parameters.
-        former = self.leader_url.partition("?ssl-mode=")[0]
+        # Up to 0.3.0, the URL of a server omitted DISABLED, and spelled out PREFERRED.
+        plain, has_mode, _ = self.leader_url.partition("?ssl-mode=")
+        former = plain if has_mode else f"{plain}?ssl-mode=PREFERRED"
         return key_in_use(former, super().journal_key, recorded_settings)
 
     def _why_not_primary(self, url: str) -> str:

@@ -72,6 +72,10 @@ def is_about_tls(name: str) -> bool:
     return bool(re.search("ssl|tls|certificate|(key|trust)store", normalized(name)))
 
 
+def _default_mode(socket: str) -> TlsMode:
+    return TlsMode.DISABLED if socket else TlsMode.PREFERRED
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
     """Everything but the password that is needed to log in to one server.
@@ -103,7 +107,7 @@ class Server:
         """The URL from which `server_of` returns this server, on any machine."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         parameters = {"socket": self.socket} if self.socket else {}
-        if self.mode or not self.socket:
+        if self.files or self.mode != _default_mode(self.socket):
             parameters |= {"ssl-mode": self.mode.name, **self.files}
         query = "?" + urlencode(parameters, safe="/", quote_via=quote) if parameters else ""
         port = "" if self.socket else f":{self.port}"
@@ -154,8 +158,8 @@ class Options:
 
     def servers(self) -> list[Server]:
         """Return the servers, each with only the files that its mode uses."""
-        default_mode = TlsMode.DISABLED if self.socket else TlsMode.PREFERRED
-        server = Server(user=self.user, mode=default_mode if self.mode is None else self.mode)
+        mode = _default_mode(self.socket) if self.mode is None else self.mode
+        server = Server(user=self.user, mode=mode)
         if server.mode >= TlsMode.VERIFY_CA:
             server = replace(server, ca=self.ca, capath=self.capath)
         if server.mode >= TlsMode.PREFERRED:

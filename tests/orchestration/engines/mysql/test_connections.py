@@ -312,22 +312,22 @@ def test_confirmation_says_how_the_address_was_understood(mariadb, option_file):
     assert "option file" not in warning(mariadb.url())
     option_file.write_text("[client]\nssl-mode=PREFERRED")
     text = warning("jdbc:mysql://" + ",".join(f"{HOST}:{port}" for port in mariadb.ports[::-1]))
-    assert f"sends load to {mariadb.url('ssl-mode=PREFERRED')}. " in text
+    assert f"sends load to {mariadb.url()}. " in text
     assert "is the primary among the 2 listed" in text
     assert f"The option file {option_file} was read" in text
     assert "use TLS, and do not verify" in text
 
 
-@pytest.mark.parametrize("login", ["quorumeter@", ""])
-def test_journal_entry_of_a_released_version_is_found(
-    login, mariadb, option_file, tmp_path, monkeypatch
-):
-    """Released versions read no option file, so their entries lack its TLS mode."""
-    monkeypatch.setenv("QUORUMETER_STATE_DIR", str(tmp_path / "state"))
-    option_file.write_text("[client]\nssl-mode=REQUIRED\n")
-    journal.record_settings(mariadb.url(), {"rpl_semi_sync_master_enabled": "the owner's"})
-    with attach(mariadb, mariadb.url().replace("quorumeter@", login)) as cluster:
-        assert cluster.leader_url != mariadb.url()
+@pytest.mark.parametrize(
+    ("prefix", "mode", "recorded"),
+    [("", "REQUIRED", ""), ("jdbc:", "DISABLED", ""), ("jdbc:", "PREFERRED", "ssl-mode=PREFERRED")],
+)
+def test_journal_entry_of_a_released_version_is_found(mariadb, option_file, prefix, mode, recorded):
+    """Released versions read no option file, or had another default mode."""
+    option_file.write_text(f"[client]\nssl-mode={mode}\n")
+    journal.record_settings(mariadb.url(recorded), {"rpl_semi_sync_master_enabled": "the owner's"})
+    with attach(mariadb, prefix + mariadb.url()) as cluster:
+        assert cluster.leader_url != mariadb.url(recorded)
         assert "the owner's" in cluster.warning()
 
 

@@ -1,6 +1,7 @@
 """Sweeps of servers that accept only TLS, with a client certificate and a named user."""
 
 import os
+import socket
 import subprocess
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -11,6 +12,8 @@ import pytest
 from orchestration.engines.valkey.client import ask
 from orchestration.errors import ClusterError
 from orchestration.load.contract.workload import PREFIX
+from orchestration.load.drivers.base import Write
+from orchestration.load.drivers.valkey import ValkeyProtocol
 from orchestration.system.network import HOST, free_ports
 from tests.certificates import temporary_certificates
 from tests.cluster.nodes import wait_until
@@ -86,6 +89,13 @@ def test_sweep_writes_and_reads_over_tls(servers, tmp_path, address, options):
 def test_certificate_of_another_authority_is_refused(servers):
     with pytest.raises(ClusterError, match="CERTIFICATE_VERIFY_FAILED"):
         cluster_of("redis", url=servers.distrusted, secret=SECRET).check()
+    protocol = ValkeyProtocol(servers.distrusted, SECRET)
+    connection = protocol.connection()
+    with socket.create_connection(protocol.address, timeout=30) as peer:
+        peer.sendall(connection.send(Write("key", "value")))
+        while not (outcomes := connection.receive(peer.recv(100))):
+            peer.sendall(connection.outgoing.read())
+    assert [(error.code, error.definite) for error in outcomes] == [("tls_error", True)]
 
 
 def test_command_for_manual_cleanup_works(servers):
