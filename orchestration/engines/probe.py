@@ -151,8 +151,6 @@ class Probe(ABC):
 def probe_class(engine: Engine) -> type[Probe]:
     if not engine.probe:
         raise UsageError(f"quorumeter drill does not support {engine.name}.")
-    if problem := engine.missing_client():
-        raise ClusterError(problem)
     probe: type[Probe] = import_module(engine.probe).PROBE
     return probe
 

@@ -113,6 +113,7 @@ class Symptoms:
 
     def __init__(self, outages: Sequence[Outage], interval_ns: int) -> None:
         self._gaps = [gap for outage in outages for gap in outage.gaps]
+        self._leaders = [outage.old_server for outage in outages for _ in outage.gaps]
         self._ends_ns = [end_ns for _, end_ns in self._gaps]
         # Each byte is an index of `_NAMES`.
         self._slots = {gap: bytearray((gap[1] - gap[0]) // PROBE_NS + 1) for gap in self._gaps}
@@ -125,6 +126,8 @@ class Symptoms:
             return
         index = bisect_left(self._ends_ns, attempt.start_ns)
         if index < len(self._gaps) and (gap := self._gaps[index])[0] <= attempt.start_ns:
+            if attempt.is_stranded and attempt.node != self._leaders[index]:
+                return  # an earlier outage has left this connection behind
             slot = (attempt.start_ns - gap[0]) // PROBE_NS
             self._slots[gap][slot] = _NAMES.index(attempt.symptom or Symptom.TIMED_OUT)
 

@@ -11,7 +11,7 @@ from typing import Final
 from orchestration.commands.drill.outages import MERGE_NS, OutageTracker
 from orchestration.commands.drill.records import NS_PER_S, Attempt
 from orchestration.commands.drill.summary import Delay
-from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS
+from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS, STEADY_PROBE_NS
 from orchestration.engines.probe import CONNECT_TIMEOUT_S, Symptom
 from orchestration.histories.operation import Outcome
 
@@ -54,7 +54,6 @@ class Delays:
             down_ns = sum(max(min(last_ns, end) - max(first_ns, start), 0) for start, end in near)
             if last_ns - first_ns - down_ns < TOLERANCE_NS + tracker.interval_ns:
                 continue
-            times_ns = sum(near, (first_ns, last_ns))
             # Failures also stop because the drill ends, or closes the connection.
             if cause == LOGINS:
                 is_over = end_ns - last_ns > MERGE_NS + CONNECT_TIMEOUT_S * NS_PER_S
@@ -63,5 +62,9 @@ class Delays:
                     end_ns - last_ns > TOLERANCE_NS + tracker.interval_ns
                     and last_ns - first_ns < MAX_SPLIT_BRAIN_NS - TOLERANCE_NS
                 )
+            is_over |= any(last_ns < end for _, end in near)
+            # Outside an outage, logins are too rare to show when the failures began and ended.
+            margin_ns = STEADY_PROBE_NS if cause == LOGINS and is_over else 0
+            times_ns = sum(near, (first_ns - margin_ns, last_ns + margin_ns))
             duration_s = round((max(times_ns) - min(times_ns)) / NS_PER_S, 3)
-            yield Delay(cause, duration_s, is_over=is_over or last_ns < max(times_ns))
+            yield Delay(cause, duration_s, is_over=is_over)

@@ -102,9 +102,7 @@ class OutageTracker:
         if not attempt.is_ok:
             # Connections that stay on a former leader say nothing about the current one.
             self._has_errors |= attempt.symptom is not Symptom.TIMED_OUT and not (
-                attempt.symptom is Symptom.READ_ONLY
-                and server in self.replaced
-                and not attempt.is_fresh
+                attempt.is_stranded and server != self.server
             )
             return
         self.server = self.server or server

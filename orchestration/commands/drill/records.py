@@ -87,6 +87,11 @@ class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False
     is_fresh: bool = False
     paused_ns: Annotated[int, msgspec.Meta(ge=0, le=MAX_TIME_NS)] = 0
 
+    @property
+    def is_stranded(self) -> bool:
+        """Whether it failed because an open connection stayed on a read-only server."""
+        return self.symptom is Symptom.READ_ONLY and not self.is_fresh
+
 
 class Check(msgspec.Struct, frozen=True, kw_only=True, tag="check"):
     """A comparison of the table with all writes that had ended by ``at_ns``.

@@ -98,7 +98,7 @@ def main_results(summary: DrillSummary, plan: DrillPlan) -> Iterator[str]:
         yield f"Data loss (RPO): {_loss(summary)}.{replication_note(summary)}"
     for delay in summary.delays:
         yield _DELAYS[delay.cause].format(
-            "at least " * (not delay.is_over) + seconds(delay.duration_s)
+            ("up to " if delay.is_over else "at least ") + seconds(delay.duration_s)
         )
     yield from (text for symptom, text in _SKIPS.items() if symptom in summary.skipped_hosts)
     if split := [outage for outage in summary.outages if outage.split_brain_s]:

@@ -11,10 +11,9 @@ import pymongo
 from pymongo import errors
 from pymongo.server_description import ServerDescription
 
-from orchestration.engines.address import check_parameters, join_host
-from orchestration.engines.engine import Engine
+from orchestration.engines.address import join_host
 from orchestration.engines.mongodb import MONGODB
-from orchestration.engines.mongodb.address import ConnectionString, check_connection_string
+from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.mongodb.client import (
     NO_MEMBER,
     TLS_ADVICE,
@@ -52,11 +51,6 @@ _WRITER_OVERRIDES: Final[Mapping[str, Any]] = {
     "read_preference": pymongo.ReadPreference.PRIMARY,
     "readConcernLevel": "local",
 }
-_APPLICATION_OPTIONS: Final = (
-    *_OVERRIDES,
-    *("w", "wtimeoutMS", "uuidRepresentation"),
-    *("readPreference", "readPreferenceTags", "maxStalenessSeconds", "localThresholdMS"),
-)
 # OpenSSL's code. PyMongo keeps only the text of a failed TLS handshake.
 _CERTIFICATE_ERROR: Final = "CERTIFICATE_VERIFY_FAILED"
 _UNAUTHORIZED, _NAMESPACE_EXISTS, _NOT_WRITABLE_PRIMARY = 13, 48, 10_107
@@ -280,13 +274,6 @@ class MongoProbe(Probe):
         self.by_hand = f"db.getSiblingDB({json.dumps(database)}).{table}.drop()"
         # A running application knows these too, so it outlives the failure of all of its seeds.
         self._members: list[str] = []
-
-    @staticmethod
-    def parse_address(engine: Engine, address: str, option: str) -> str:
-        permitted = {**(engine.url_parameters or {}), **dict.fromkeys(_APPLICATION_OPTIONS, ())}
-        check_parameters(ConnectionString.split(address).query, permitted, engine.name, option)
-        check_connection_string(address, option)
-        return address
 
     def connect(self, *, for_writes: bool) -> Session:
         start_s, is_direct = time.monotonic(), self._parts.is_direct

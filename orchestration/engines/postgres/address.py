@@ -62,8 +62,6 @@ def parse(address: str, option: str, *, keeps_routing: bool = False) -> str:
     if scheme_of(address):
         query = address.partition("?")[2]
         check_parameters(query, POSTGRES.url_parameters or {}, POSTGRES.name, option)
-        if POSTGRES.missing_client():  # a command that never connects works without it
-            return address
     try:
         explicit = _parameters_of(address)
         check_parameters(urlencode(explicit), POSTGRES.url_parameters or {}, POSTGRES.name, option)
@@ -172,10 +170,8 @@ def _from_driver_url(address: str, *, keeps_routing: bool) -> str:
 
 
 def _parameters_of(address: str) -> Parameters:
-    try:
-        import psycopg.conninfo  # noqa: PLC0415 - an optional dependency
-    except ImportError as problem:
-        raise ClusterError(POSTGRES.missing_client()) from problem
+    import psycopg.conninfo  # noqa: PLC0415 - slow to import
+
     try:
         parameters = psycopg.conninfo.conninfo_to_dict(address)
     except (psycopg.Error, UnicodeError):
@@ -196,7 +192,7 @@ def _with_defaults(explicit: Parameters) -> Parameters:
     libpq has no function for this. It fills in the defaults at the start of a connection attempt,
     and then validates them, so an invalid value ends the attempt before any network access.
     """
-    from psycopg import pq  # noqa: PLC0415 - an optional dependency
+    from psycopg import pq  # noqa: PLC0415 - slow to import
 
     def attempt(name: str) -> Parameters:
         # With a password of its own, the attempt does not read the user's.

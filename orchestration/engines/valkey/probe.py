@@ -50,14 +50,14 @@ _UNSUPPORTED_MODES: Final = {
 class ValkeySession:
     def __init__(self, connection: Any, address: Address, key: str) -> None:
         self._connection, self._address, self._key = connection, address, key
-        self._info: dict[str, str] = {}
+        self.info: dict[str, str] = {}
         self.server = ""
 
     def log_in(self, *, for_writes: bool) -> None:
         where = join_host(self._connection.host, self._connection.port)
         with self._translating(is_definite=True):
             self._connection.connect()
-            self._info = info = self._identify()
+            self.info = info = self._identify()
         # If possible, the name does not come from the address, which may lead to several servers.
         self.server = info.get("laddr", where)
         if "run_id" in info:
@@ -83,7 +83,7 @@ class ValkeySession:
         }
 
     def describe(self) -> ServerInfo:
-        info, wait = self._info, " ".join(self._address.wait_command)
+        info, wait = self.info, " ".join(self._address.wait_command)
         engine = VALKEY if "valkey_version" in info else REDIS
         version = f"{engine.name.title()} {info.get(f'{engine.name}_version', '')}".strip()
         facts = [f"{wait} after each write" if wait else "asynchronous replication, no WAIT"]
@@ -94,7 +94,7 @@ class ValkeySession:
         return ServerInfo(engine.name, version, "; ".join(facts))
 
     def why_unsafe(self, planned_bytes: int, /) -> str:
-        return safety.why_unsafe(self._info, planned_bytes)
+        return safety.why_unsafe(self.info, planned_bytes)
 
     def create(self) -> None:
         """The first write creates the key. If its WAIT cannot succeed, fail before that."""
@@ -193,6 +193,9 @@ class ValkeyProbe(Probe):
             partial(self._open_primary, sentinel, sentinels, failures) for sentinel in in_order
         )
 
+    def connect_as_application(self) -> Session:
+        return self.connect(for_writes=False)
+
     def _open_primary(
         self,
         sentinel: tuple[str, int],
@@ -226,6 +229,9 @@ class ValkeyProbe(Probe):
         except ProbeError:
             session.close()
             raise
+        if uptime := session.info.get("uptime_in_seconds"):
+            # The server subtracts whole seconds, so its result can be up to 1 s too high.
+            self.uptimes[session.server] = session.info.get("tcp_port", ""), max(int(uptime) - 1, 0)
         return session
 
 

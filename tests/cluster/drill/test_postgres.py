@@ -20,7 +20,7 @@ from tests.orchestration.engines.runbooks.stock import SECRET
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs SIGSTOP and terminals")
 
-DRILL_CONNECTIONS = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'INSERT INTO quorum%'"
+DRILL_CONNECTIONS = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '/*%INTO quorum%'"
 
 
 @pytest.fixture

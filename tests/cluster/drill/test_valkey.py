@@ -19,6 +19,7 @@ from orchestration.system.network import HOST, free_ports
 from tests.certificates import temporary_certificates
 from tests.cluster.drill import advice
 from tests.cluster.drill.drills import running_drill, wait_for
+from tests.cluster.drill.stock_postgres import Forwarder
 from tests.orchestration.clusters import cluster_of
 
 TABLE = "quorumeter_drill_0123abcd"
@@ -228,9 +229,29 @@ def test_restart_of_redis_loses_everything(servers, certificates, tmp_path):
         assert drill.finish() == 1
     before = [write for write in drill.acknowledged() if first_id in write["node"]]
     assert (drill.summary["engine"], drill.summary["lost"]) == ("redis", len(before))
+    assert drill.summary["failovers"] == 0
     assert "refused" in {write.get("symptom") for write in drill.lines("history.jsonl")}
     assert (server.ask("DBSIZE"), server.ask("ACL LOG")) == (0, [])
     assert SECRET not in drill.output
+
+
+@pytest.mark.parametrize(("read_only", "exit_code"), [("yes", 2), ("no", 1)])
+def test_connections_that_stay_on_a_demoted_primary_fail_or_lose_writes(
+    servers, tmp_path, read_only, exit_code
+):
+    old, new = servers.pair(f"replica-read-only {read_only}")
+    front = Forwarder(old.port)
+    servers.stack.callback(front.cut)
+    url = f"redis://{HOST}:{front.port}"
+    with running_drill(tmp_path / "drill", url, "--require", "downtime<5m") as drill:
+        drill.wait_for_writes()
+        old.ask("FAILOVER")
+        wait_for(lambda: new.info()["role"] == "master", "the promotion")
+        front.target = new.port
+        drill.wait_for_output("lost so far")
+        assert drill.finish() == exit_code
+    causes = [delay["cause"] for delay in drill.summary["delays"]]
+    assert causes == ["open_connections"] * (read_only == "yes")
 
 
 def test_reader_sees_a_replica_that_lags(servers, tmp_path):

@@ -6,8 +6,6 @@ import sys
 
 import pytest
 
-from orchestration.config.target import engine_at
-
 # The first attempt imports whatever the client library loads on demand.
 LOGINS = """
 import resource, sys
@@ -29,8 +27,6 @@ for _ in range(2):
 @pytest.mark.parametrize("scheme", ["http", "postgresql", "mysql", "mongodb", "valkey"])
 def test_lack_of_file_descriptors_is_not_a_refusal_by_the_database(scheme):
     url = f"{scheme}://127.0.0.1:1" + ("/shop" if scheme == "mysql" else "")
-    if problem := engine_at(url).missing_client():
-        pytest.skip(problem)
     output = subprocess.check_output([sys.executable, "-c", LOGINS, url], text=True, timeout=60)
     with_descriptors, without = output.splitlines()
     assert with_descriptors.startswith("refused ")

@@ -356,6 +356,23 @@ def test_flapping_is_announced_once_and_the_end_waits_for_steady_writes(drill, d
     assert running.output().count("Writes are failing") <= 1 + running.output().count("resumed on")
 
 
+def test_connections_that_outlast_a_demotion_are_no_split_brain_after_a_failback(drill, database):
+    def reject_unless_leader(session):
+        if session.server != database.server:
+            raise ProbeError(Symptom.READ_ONLY, "read-only", is_definite=True)
+
+    database.on_write = reject_unless_leader
+    with drill() as running:
+        running.more_writes(5)
+        for server in "ba":
+            database.server = server
+            running.until(lambda: running.writers.tracker.server == database.server)
+            running.more_writes(20)
+            assert {session.server for session in [*database.sessions]} == {"a", "b"}
+    failovers = [outage for outage in outages_of(running.run) if outage.new_server]
+    assert [outage.split_brain_ns for outage in failovers] == [0, 0]
+
+
 def test_failback_behind_a_transaction_pooler_is_no_split_brain(drill, database):
     database.on_write = lambda session: setattr(session, "server", database.server)
     with drill() as running:

@@ -13,9 +13,9 @@ OLD, NEW = "db1.example:5432", "db2.example:5432"
     ("node", "times_s", "at_most_s", "result"),
     [
         (None, range(20, 22), 2, "passed"),
-        (None, range(18, 20), 4, "passed"),
-        (None, range(10, 20), 12, "unknown"),
-        (None, range(40, 51), 10, "unknown"),
+        (None, range(18, 20), 5, "passed"),
+        (None, range(10, 20), 13, "unknown"),
+        (None, range(40, 51), 12, "unknown"),
         (None, range(30, 90, 10), 2, "passed"),
         (None, range(99, 102), None, "unknown"),
         (OLD, range(20, 31), 10, "unknown"),
@@ -30,7 +30,7 @@ def test_failures_beside_working_writes_widen_the_downtime(
     for at_s in times_s:
         simulation._add(at_s * S, "failed", node, symptom="read_only")
     simulation.writes.sort()
-    (test,) = summarise(simulation.save(tmp_path, require="downtime<5s")).requirements
+    (test,) = summarise(simulation.save(tmp_path, require="downtime<6s")).requirements
     assert (test.at_most and round(test.at_most / 1_000), test.result) == (at_most_s, result)
 
 

@@ -1,14 +1,13 @@
 """How PostgreSQL addresses are understood, without a server."""
 
 import socket
-import sys
 
 import pytest
 
 from orchestration.config.target import parse_target
-from orchestration.engines.postgres import POSTGRES, Postgres
+from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.address import server_urls
-from orchestration.errors import ClusterError, UsageError
+from orchestration.errors import UsageError
 from tests.orchestration.clusters import described
 
 pytest.importorskip("psycopg")
@@ -115,16 +114,6 @@ def test_variables_are_read_without_connecting(monkeypatch):
         server.setblocking(False)  # noqa: FBT003 - it takes no keyword
         with pytest.raises(BlockingIOError):
             server.accept()
-
-
-def test_without_the_client_library_a_url_is_still_checked(monkeypatch):
-    monkeypatch.setattr(Postgres, "missing_client", lambda _: "Install it.")
-    monkeypatch.setitem(sys.modules, "psycopg.conninfo", None)
-    assert parsed("postgresql://db1/shop") == "postgresql://db1/shop"
-    with pytest.raises(UsageError, match="auth is not supported"):
-        parsed(f"postgresql://db1/shop?auth={SECRET}")
-    with pytest.raises(ClusterError, match="Install it"):
-        parsed("host=db1")
 
 
 def test_reads_from_existing_standbys_require_their_addresses():
