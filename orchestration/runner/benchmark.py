@@ -16,6 +16,7 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
+from orchestration.load.contract.results import require_histograms
 from orchestration.runner import custom
 from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of, resolve_cluster
 from orchestration.runner.lifecycle import ActiveRun
@@ -104,6 +105,7 @@ def check_machine(scenario: Scenario, *, forks: bool = True) -> Cores:
 
     ``forks`` says whether Locust starts its processes itself.
     """
+    require_histograms()
     needed, usable = records_bytes(scenario), usable_memory()
     if scenario.cluster.place != "attached" and needed > usable:
         raise UsageError(

@@ -178,7 +178,7 @@ _REMEDIES: Final[Mapping[Value | None, str]] = {
     "quit": "The locustfile ended the test, unless Locust was stopped from outside. Remove any "
     "runner.quit() or StopTest from it.",
     "blocking": "The locustfile blocks Locust's event loop, so its users wait for each other. Use "
-    "a client library that cooperates with gevent, or as many --processes as --users.",
+    "a client library that cooperates with gevent.",
     "conflicts": "They were deadlocks or serialization failures. To retry them, add --max-tries 20 "
     "to --pgbench-options.",
 }

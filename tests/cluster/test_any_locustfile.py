@@ -173,8 +173,8 @@ def test_inspection_says_how_the_file_was_understood(shop):
     assert locustfile.notes == (
         "Locust settings in locust.conf: using color, exclude-tags; ignoring run-time.",
         (
-            "The load shape Ramp is ignored, because each trial needs a constant load. If it selects "
-            "user classes, name them in --locust-options."
+            "The load shape Ramp is ignored, because each trial needs a constant load. If it "
+            "selects user classes, name them in --locust-options."
         ),
         "Tasks with these tags are skipped: admin.",
     )

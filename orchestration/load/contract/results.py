@@ -10,11 +10,15 @@ from __future__ import annotations
 import math
 import os
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 import msgspec
-from hdrh.histogram import HdrHistogram
+
+with suppress(ModuleNotFoundError):  # it has no wheel for Linux on ARM
+    from hdrh.histogram import HdrHistogram
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -42,8 +46,14 @@ def pooled_names(counts: Mapping[str, int]) -> dict[str, list[str]]:
     return pools
 
 
+def require_histograms() -> None:
+    """Raises ModuleNotFoundError without hdrhistogram; `cli/exit_codes.py` explains that."""
+    import_module("hdrh")
+
+
 def new_histogram() -> HdrHistogram:
     """From 1 ns to 1 h, with 3 significant digits."""
+    require_histograms()
     return HdrHistogram(1, 3600 * 1_000_000_000, 3)
 
 
@@ -200,6 +210,7 @@ def _mean_pause_ms(parts: Sequence[TrialResult]) -> float | None:
 
 def decode_histogram(text: str) -> HdrHistogram:
     """Decodes a histogram in HdrHistogram's V2 compressed format, as base64."""
+    require_histograms()
     try:
         return HdrHistogram.decode(text)
     # hdrh documents no errors; it raises its own and those of binascii, zlib and struct.

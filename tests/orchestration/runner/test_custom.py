@@ -362,11 +362,11 @@ def test_sweep_stops_if_locust_fails_in_the_burn_in(resolve, tmp_path):
     assert "locust.py failed in the burn-in trial. No request succeeded." in outcome.message
 
 
-def test_sweep_warns_once_if_the_application_does_not_write_to_the_cluster(resolve, tmp_path):
+def test_trials_record_that_the_application_does_not_write_to_the_cluster(resolve, tmp_path):
     cluster = ApplicationDatabase()
     cluster.is_in_use = False
-    outcome, _ = measure(resolve, tmp_path, good_result(), cluster)
-    assert (outcome.status, outcome.message.count("logged no write")) == ("complete", 1)
+    outcome, measured = measure(resolve, tmp_path, good_result(), cluster)
+    assert (outcome.status, {row["is_log_unchanged"] for row in measured}) == ("complete", {True})
 
 
 def test_sweep_stops_if_the_file_changes(resolve, tmp_path):
