@@ -62,9 +62,10 @@ class Delays:
                     end_ns - last_ns > TOLERANCE_NS + tracker.interval_ns
                     and last_ns - first_ns < MAX_SPLIT_BRAIN_NS - TOLERANCE_NS
                 )
-            is_over |= any(last_ns < end for _, end in near)
+            ends_in_outage = any(last_ns < end for _, end in near)
+            is_over |= ends_in_outage
             # Outside an outage, logins are too rare to show when the failures began and ended.
             margin_ns = STEADY_PROBE_NS if cause == LOGINS and is_over else 0
-            times_ns = sum(near, (first_ns - margin_ns, last_ns + margin_ns))
+            times_ns = sum(near, (first_ns - margin_ns, last_ns + margin_ns * (not ends_in_outage)))
             duration_s = round((max(times_ns) - min(times_ns)) / NS_PER_S, 3)
             yield Delay(cause, duration_s, is_over=is_over)

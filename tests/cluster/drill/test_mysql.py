@@ -278,7 +278,7 @@ def test_tls_and_the_option_file_apply(servers, tmp_path):
     for query, remedy in {
         "ssl-mode=VERIFY_CA&ssl-ca={other_ca}": "Set ssl-ca",
         "ssl-mode=VERIFY_CA&ssl-ca={ca}": "add ssl-cert=FILE",
-        "": "add ssl-mode=VERIFY_IDENTITY",
+        "ssl-mode=DISABLED": "add ssl-mode=VERIFY_IDENTITY",
     }.items():
         failure = failure_of(servers.probe(query, user="certified").connect, for_writes=True)
         assert (failure.symptom, remedy in str(failure)) == (Symptom.ERROR, True), failure
