@@ -262,9 +262,11 @@ class Measurement:
         except LoadgenError as error:
             self.progress.say(str(error))
             result, failure = empty_result(), error.reason
+        # The lower quartile: load lengthens many round trips, and a few are reported far too short.
+        known_ms = sorted(filter(None, round_trips_ms))
         fields = {
             "quorum_setting": msgspec.to_builtins(setting),
-            "round_trip_ms": min(filter(None, round_trips_ms), default=None),
+            "round_trip_ms": known_ms[len(known_ms) // 4] if known_ms else None,
             "is_log_unchanged": position is not None and position == self._position(cluster),
         }
         self.progress.comparing()
