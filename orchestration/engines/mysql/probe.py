@@ -91,9 +91,6 @@ class MysqlSession:
         return ServerInfo(engine.name, product, durability, caveat=encryption)
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
-        # The server would let an administrator write, and so diverge from its primary.
-        if self._select("SELECT @@read_only")[0][0] not in {0, "OFF"}:
-            return "the server is read-only. Use the address of the primary"
         log = self._show_if_permitted("BINARY LOG STATUS", "MASTER STATUS")
         if log and not safety.is_logged(self._database, *log[2:4]):
             return f"{safety.FILTERED}. Name a database that is replicated"

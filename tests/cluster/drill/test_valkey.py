@@ -390,7 +390,7 @@ def test_servers_and_their_roles_are_told_apart_with_any_privileges(servers, pri
     assert failure_of(servers.session, url, SECRET)[:2] == (Symptom.READ_ONLY, True)
     assert servers.session(url, SECRET, for_writes=False).server != writer.server
     by_another_name = servers.session(f"redis://app@127.1:{primary.port}", SECRET)
-    engine, version, durability, _ = writer.describe()
+    engine, version, durability, *_ = writer.describe()
     assert (engine, version) == ("valkey", f"Valkey {primary.info()['valkey_version']}")
     assert (by_another_name.server == writer.server) == bool(privileges)
     assert ("cannot be told apart" in durability) == (not privileges)
