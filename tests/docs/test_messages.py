@@ -32,7 +32,7 @@ PROSE = {"command", "did", "lacks", "on", "reads", "to"}
 # Messages refer to these by name, without their required arguments.
 MENTIONED = {"compare", "drill --resume", "sweep --resume", "worker"}
 HELP = {"--help", "COMMAND --help", f"{FILLED_IN} --help"}
-# Options of valkey-cli, etcdctl, mariadb, nats and patronictl.
+# Options of valkey-cli, etcdctl, mariadb, nats, patronictl, pipx and uvx.
 OTHERS = {
     "--apply",
     "--endpoints",
@@ -41,6 +41,7 @@ OTHERS = {
     "--prefix",
     "--replicas",
     "--scan",
+    "--with",
 }
 
 

@@ -16,11 +16,12 @@ from urllib.parse import quote, urlsplit
 import psycopg
 import pytest
 
+from orchestration.cli import main
 from orchestration.config.target import parse_probe_address, parse_target
 from orchestration.engines.base.programs import give
 from orchestration.engines.lifecycle import inspect_cluster, open_cluster
 from orchestration.engines.postgres import POSTGRES
-from orchestration.engines.postgres.local import PostgresCluster
+from orchestration.engines.postgres.local import PARAMETERS, PostgresCluster
 from orchestration.engines.postgres.probe import PostgresProbe
 from orchestration.engines.probe import ProbeError, Symptom
 from orchestration.errors import ClusterError, RefusedError
@@ -398,12 +399,12 @@ def test_sweep_by_a_list_of_hosts_writes_to_the_primary_and_reads_from_standbys(
 
 
 @pytest.mark.parametrize("engine", ["postgres", "patroni"])
-def test_local_sweep_reads_from_the_standby(engine, home, require_server):
+def test_local_sweep_reads_from_the_standby(engine, home, require_server, monkeypatch):
     require_server(engine)
-    # PGOPTIONS makes the servers log the statements of these sessions.
-    _, folder = run_sweep(
-        home, "--engine", engine, "--followers", "1", PGOPTIONS="-c log_statement=all"
-    )
+    monkeypatch.setitem(PARAMETERS, "log_statement", "all")
+    options = ("--engine", engine, "--followers", "1", "--out", str(home / "out"))
+    assert main.run(["sweep", *READS, *SHORT, *options]) in {0, 2}
+    folder = run_folder(home / "out")
     logs = {path.stem: path.read_text() for path in folder.rglob("nodes/**/*.log")}
     readers = {name for name, log in logs.items() if "SELECT value FROM quorumeter.kv WHERE" in log}
     writers = {name for name, log in logs.items() if "INSERT INTO quorumeter.kv" in log}
