@@ -27,10 +27,10 @@ def test_chart_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch
     """A table and a chart more in the list of a sweep's blocks are all that it takes."""
     original_blocks = sweep_report._blocks
 
-    def with_stalls(run, summary):
+    def with_stalls(run, summary, *rest):
         stalls = [Column("k", ["3"]), Column("longest stall", ["812 ms"])]
         return [
-            *original_blocks(run, summary),
+            *original_blocks(run, summary, *rest),
             Table(heading="Stalls", columns=stalls, caption=lambda _: "Seconds without answers."),
             Chart(name="stalls", shows="Stalls over time", draw=Figure),
         ]
