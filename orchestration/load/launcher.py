@@ -69,7 +69,7 @@ class Launch:
         locust.main.main()
 
     def _load(self, locustfiles: list[str]) -> Any:
-        path = Path(parse_locustfile_option().locustfile)
+        path = Path(parse_locustfile_option().locustfile)  # type: ignore[attr-defined]
         user_folders.restore()
         file_settings.restore_variables()
         # What the file prints must not get between the messages for the live page.
@@ -121,7 +121,7 @@ class Launch:
             raise ValueError(f"{path} has no user class {unknown[0]}. It has: {', '.join(users)}.")
         environment = Environment(
             user_classes=[users[name] for name in options.user_classes or users],
-            available_user_classes=dict(users),
+            available_user_classes=dict(users),  # type: ignore[arg-type]
             available_user_tasks={name: user.tasks for name, user in users.items()},
         )
         for settings in chain(*options.config_users or ()):

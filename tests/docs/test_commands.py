@@ -27,7 +27,7 @@ LOCUSTS_OWN = {
 }
 PGBENCHS_OWN = {
     *("--client", "--define", "--initialize", "--jobs", "--latency-limit", "--max-tries"),
-    *("--protocol", "--random-seed", "--time"),
+    *("--protocol", "--time"),
 }
 OTHERS = {"--no-deps", "--build", "--draw", "--"}
 QUORUMETER_SESSIONS = {"sweep": "sweep", "saturate": "saturate", "web": "web"}
