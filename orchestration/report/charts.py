@@ -56,6 +56,8 @@ FOOTNOTE_CHARACTERS = 135
 GAP_INCHES = 0.1
 POINTS_PER_INCH = 72
 SIZE_INCHES = (10.0, 6.6)
+# At this size, the labels of a page's main chart are legible on a phone.
+MAIN_SIZE_INCHES = (6.4, 4.6)
 PNG_DOTS_PER_INCH = 160
 
 STYLE: dict[RcKeyType, Any] = {
@@ -102,7 +104,9 @@ def _import_matplotlib() -> None:
             os.environ["MPLBACKEND"] = backend
 
 
-def new_figure(title: str, subtitle: str, footnote: str) -> Figure:
+def new_figure(
+    title: str, subtitle: str, footnote: str, size_inches: tuple[float, float] = SIZE_INCHES
+) -> Figure:
     """Return a figure with its texts above and below; call it, and draw on it, within `style`.
 
     The title is the finding, the subtitle describes the chart, the footnote has the conditions.
@@ -111,7 +115,7 @@ def new_figure(title: str, subtitle: str, footnote: str) -> Figure:
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
 
-    figure = Figure(figsize=SIZE_INCHES)
+    figure = Figure(figsize=size_inches)
     FigureCanvasAgg(figure)
     _set_heading(figure, title, subtitle, footnote)
     return figure
@@ -208,9 +212,10 @@ def _set_heading(figure: Figure, title: str, subtitle: str, footnote: str) -> No
     if size < LEAST_TITLE_SIZE:
         heading.set_text(_wrapped(title, int(0.95 * len(title) * size / LEAST_TITLE_SIZE)))
     heading.set_fontsize(max(size, LEAST_TITLE_SIZE))
-    subtitle = _wrapped(subtitle, SUBTITLE_CHARACTERS)
+    scale = figure.get_figwidth() / SIZE_INCHES[0]
+    subtitle = _wrapped(subtitle, int(scale * SUBTITLE_CHARACTERS))
     figure.text(0.02, 0.912, subtitle, size=12, color=GREY, va="top", gid="subtitle")
-    footnote = _wrapped(footnote, FOOTNOTE_CHARACTERS)
+    footnote = _wrapped(footnote, int(scale * FOOTNOTE_CHARACTERS))
     figure.text(
         0.02, 0.018, footnote, size=9, color=GREY, va="bottom", linespacing=1.4, gid="footnote"
     )

@@ -36,6 +36,7 @@ class Column:
         heading: A terminal keeps its line breaks, and then sets the table's columns closer.
         is_number: Numbers line up on the right.
         rank: A narrow terminal omits columns of the highest rank first, and never rank 0.
+            A phone shows only the columns of rank 0 in the main table.
         plain: True if the caption says the same in words, such as "No errors".
         is_key: Whether the column names the row.
         tones: The colors of some of its texts.
@@ -70,7 +71,7 @@ class Table:
     """A table; one without columns or rows is not shown.
 
     Attributes:
-        caption: What the shown columns mean.
+        caption: What the columns mean. A terminal omits it, so headings must have their units.
         legend: Further explanations, which a terminal leaves out.
         brief: The caption in a few words, beside the heading of a Markdown table.
         look: ``main`` takes the whole width, ``words`` has sentences in its cells, and
@@ -84,7 +85,7 @@ class Table:
     kind: ClassVar = "table"
     columns: Sequence[Column]
     heading: str = ""
-    caption: Callable[[Sequence[Column]], str] = lambda _: ""
+    caption: str = ""
     legend: str = ""
     brief: str = ""
     look: Literal["", "main", "words", "named"] = ""
@@ -159,6 +160,10 @@ class Prose:
     heading: str
     paragraphs: Sequence[Words]
 
+    @property
+    def is_empty(self) -> bool:
+        return not self.paragraphs
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
@@ -179,7 +184,7 @@ class Passage(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Section:
-    """A part of a memo, which Markdown has right below the document's sentence.
+    """A part of a memo.
 
     Attributes:
         is_numbered: Whether the passages are steps that follow each other.
@@ -213,53 +218,72 @@ class Judgement(NamedTuple):
     tone: Tone
 
 
+class Result(NamedTuple):
+    """A named value, with the verdict of any requirement on it, such as "FAILED: lost=0"."""
+
+    name: str
+    value: str
+    verdict: str = ""
+    tone: Tone = "good"
+
+
+class Caution(NamedTuple):
+    """A warning: its cause, and what to do. The values that it concerns have the same mark."""
+
+    cause: str
+    remedy: str = ""
+    mark: str = ""
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, (self.mark or "Warning:", self.cause, self.remedy)))
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Document:
     """The whole content of a report.
+
+    The fields from `sentence` to `next_command` are the answer: the first screen of a page and,
+    without the chart, all that a terminal shows.
 
     Attributes:
         name: The run's name, shown verbatim.
         label: The run's ``--label``, shown verbatim.
         index_url: The relative address of the list of all runs, if there is one.
-        sentence: The main result.
-        more_results: Results that are as important, each on a line of its own below the sentence.
-        remarks: Short sentences directly below the results, on how far they can be trusted.
+        judgements: The run's status, at the top of a page.
+        sentence: The answer in one or two sentences. The first is the heading of a page.
+        warnings: One for each cause that applies to this run.
         next_command: A suggested follow-up command, shown on its own lines for pasting.
-        warnings: Sentences above everything else.
-        missing: A sentence on trials that were planned and did not run.
-        notes: Sentences on individual results.
-        blocks: In the order of a page.
-        footnote: The run's conditions on several lines, shown verbatim.
+        blocks: Further results, below the answer.
+        details: Method, definitions and provenance, each folded under its heading.
+        footnote: The run's conditions on several lines, shown verbatim in Markdown.
     """
 
     name: str
     label: str = ""
     index_url: str = ""
+    judgements: Sequence[Judgement] = ()
     sentence: str
+    results: Sequence[Result] = ()
+    chart: Chart | None = None
+    table: Table | None = None
+    warnings: Sequence[Caution] = ()
+    next_command: str | None = None
+    blocks: Sequence[Block] = ()
+    details: Sequence[Block] = ()
+    footnote: str = ""
     more_results: Sequence[str] = ()
     remarks: Sequence[str] = ()
-    next_command: str | None = None
-    judgements: Sequence[Judgement] = ()
-    warnings: Sequence[str] = ()
     missing: str | None = None
     notes: Sequence[str] = ()
-    blocks: Sequence[Block]
-    footnote: str = ""
-
-    @property
-    def results(self) -> list[str]:
-        return [self.sentence, *self.more_results]
 
     @property
     def tables(self) -> list[Table]:
         """The tables with columns and rows."""
-        return [block for block in self.blocks if isinstance(block, Table) and any(block.rows)]
-
-    @property
-    def sections(self) -> list[Section]:
-        return [block for block in self.blocks if isinstance(block, Section)]
+        blocks = (self.table, *self.blocks, *self.details)
+        return [block for block in blocks if isinstance(block, Table) and any(block.rows)]
 
     @property
     def charts(self) -> list[Chart]:
         """All charts, also empty ones."""
-        return [block for block in self.blocks if isinstance(block, Chart)]
+        blocks = (self.chart, *self.blocks, *self.details)
+        return [block for block in blocks if isinstance(block, Chart)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import textwrap
 from html import unescape
-from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from markupsafe import Markup, escape
@@ -15,15 +14,15 @@ from rich.measure import Measurement
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from orchestration.report.document import Chart, Curves, Table
+from orchestration.report.document import Chart, Curves, Prose, Section, Table
 from orchestration.report.markup import code, fence, literal, printable, spans
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from rich.console import Console
 
-    from orchestration.report.document import Block, Column, Document, Section, Tone
+    from orchestration.report.document import Block, Column, Document, Tone, Words
 
 
 # --------------------------------------------------------------------------------------------------
@@ -68,56 +67,31 @@ UNBOUNDED = 1_000
 
 
 def print_document(console: Console, document: Document) -> None:
-    """Print the document with its main result last, because a terminal is read from the end."""
-    for line in document.warnings:
-        console.print(_line(line, "bold yellow"))
-    shown = [table for table in document.tables if not table.is_detail and not table.folded]
-    for table in shown:
-        if not table.leads:
-            _print_table(console, table)
-    for line in [*document.notes, *filter(None, [document.missing])]:
-        console.print(_line(line, "yellow"))
-    for table in shown:
-        if table.leads:
-            _print_table(console, table)
-    _print_results(console, document)
-
-
-def _print_results(console: Console, document: Document) -> None:
+    """Print the document's answer."""
     console.print()
-    for line in document.results:
-        console.print(_line(line, "bold"))
-    for line in document.remarks:
-        console.print(_line(line))
+    console.print(_line(document.sentence, "bold"))
+    grid = RichTable.grid(padding=(0, 1))
+    for _ in range(2):
+        grid.add_column(overflow="fold")
+    for name, value, verdict, tone in document.results:
+        outcome = _line(verdict, STYLES[tone])
+        grid.add_row(_line(f"{name}:"), Text("  ").join(filter(None, (_line(value), outcome))))
+    if document.results:
+        console.print(grid)
+    if document.table and any(document.table.rows):
+        columns = fitting_columns(console, document.table)
+        console.print(drawn(columns, is_grouped=document.table.is_grouped))
+    for warning in document.warnings:
+        console.print(_line(str(warning), "yellow"))
     if document.next_command:
         # The terminal wraps the command: a line break of ours would be pasted with it.
         console.print(Text(printable(document.next_command)), soft_wrap=True)
-    for section in filter(attrgetter("is_on_console"), document.sections):
-        _print_section(console, section)
-    for name, text, tone in document.judgements:
-        console.print(Text.assemble(_line(f"{name}: "), _line(text, STYLES[tone])))
 
 
 def _line(text: str, style: str = "") -> Text:
     """Return a text without line breaks, so that a name in it cannot pass for a line of ours."""
     parts = (f"`{span.text}`" if span.is_code else span.text for span in spans(text))
     return Text("".join(parts), style=style)
-
-
-def _print_section(console: Console, section: Section) -> None:
-    console.print()
-    console.print(_line(section.heading, "bold"))
-    for passage in section.passages:
-        console.print(_line(passage.text))
-        if passage.code:
-            console.print(Text(f"\n{printable(passage.code)}\n"), soft_wrap=True)
-
-
-def _print_table(console: Console, table: Table) -> None:
-    columns = fitting_columns(console, table)
-    console.print(drawn(columns, is_grouped=table.is_grouped))
-    if not table.brief and (caption := table.caption(columns)):
-        console.print(_line(caption, "dim"))
 
 
 def fitting_columns(console: Console, table: Table) -> list[Column]:
@@ -134,15 +108,12 @@ def fitting_columns(console: Console, table: Table) -> list[Column]:
 def _choices(columns: Sequence[Column]) -> Iterator[list[Column]]:
     """Yield possible tables, each narrower than the one before.
 
-    Intervals are left out first, then columns that the caption can replace, then those of the
-    highest rank. Columns of rank 0 always stay.
+    Intervals are left out first, then the columns of the highest rank. Those of rank 0 always stay.
     """
     steps = [[column.at(step) for column in columns] for step in range(4)]
-    needed = [[column for column in choice if not column.plain] for choice in steps]
     yield from steps[:3]
-    yield from needed[:3]
     for step, ranks in ((2, (3, 2, 1)), (3, (1, 0))):
-        yield from ([c for c in needed[step] if c.rank <= rank] for rank in ranks)
+        yield from ([c for c in steps[step] if c.rank <= rank] for rank in ranks)
 
 
 def drawn(columns: Sequence[Column], *, is_grouped: bool = False) -> RichTable:
@@ -175,6 +146,7 @@ def _styled(text: str, column: Column) -> Text:
 # A document as Markdown: ``report.md`` with charts, ``summary.md`` without.
 #
 # ``summary.md`` is for pasting, or for a job's summary in CI: charts would be broken links there.
+# It also omits the details.
 
 
 def render_markdown(document: Document, *, has_charts: bool) -> str:
@@ -183,26 +155,28 @@ def render_markdown(document: Document, *, has_charts: bool) -> str:
 
 
 def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
-    charts = document.charts if has_charts else []
-    tables = [table for table in document.tables if not table.folded]
-    yield f"# {escaped(' '.join(document.results))}"
-    yield escaped(" ".join(document.remarks))
-    yield _code_block(document.next_command or "")
+    def shown(*blocks: Block | None) -> list[Block]:
+        # A page has the settings and the definitions; here, the footnote has the conditions.
+        kinds = (Table, Prose, Section, *[Chart] * has_charts)
+        return [block for block in _with_content(blocks) if isinstance(block, kinds)]
+
+    yield f"# {escaped(document.sentence)}"
     yield " ".join(_status_line(document))
-    yield from (f"**{escaped(line)}**" for line in document.warnings)
-    yield escaped(document.missing or "")
-    for section in document.sections:
-        yield from _memo_section(section)
-    yield "## Evidence" if document.sections else ""
-    for table in tables:
-        if table.leads:
-            yield from _section(table)
-    yield from (_picture(chart) for chart in charts if not chart.is_supplement)
-    for table in tables:
-        if not table.leads:
-            yield from _section(table)
-    yield "\n".join(f"- {escaped(line)}" for line in document.notes)
-    yield from (_picture(chart) for chart in charts if chart.is_supplement)
+    yield "\n".join(
+        f"- **{escaped(name)}:** {escaped(value)}" + f" (**{escaped(verdict)}**)" * bool(verdict)
+        for name, value, verdict, _ in document.results
+    )
+    for block in shown(document.chart, document.table):
+        yield from _content(block)
+    yield from (escaped(str(warning)) for warning in document.warnings)
+    yield _code_block(document.next_command or "")
+    for block in shown(*document.blocks):
+        yield block.heading and f"## {escaped(block.heading)}"
+        yield from _content(block)
+    for block in shown(*document.details) if has_charts else ():
+        yield f"<details><summary>{_with_code(block.heading)}</summary>"
+        yield from _content(block)
+        yield "</details>"
     footnote = printable(document.footnote).splitlines()
     yield "\n".join(f"> {_escape_start(_escape_plain(line.strip()))}  " for line in footnote)
 
@@ -216,8 +190,20 @@ def _status_line(document: Document) -> Iterator[str]:
         yield f"Label: {escaped(literal(document.label))}."
 
 
-def _memo_section(section: Section) -> Iterator[str]:
-    yield f"## {escaped(section.heading)}"
+def _content(block: Block) -> Iterator[str]:
+    if isinstance(block, Table):
+        yield table(block.columns)
+        yield escaped(block.caption) if isinstance(block.caption, str) else ""
+    elif isinstance(block, Chart):
+        yield f"![{escaped(block.shows)}]({block.name}.png)"
+        yield _words(block.caption)
+    elif isinstance(block, Prose):
+        yield from map(_words, block.paragraphs)
+    elif isinstance(block, Section):
+        yield from _passages(block)
+
+
+def _passages(section: Section) -> Iterator[str]:
     for number, passage in enumerate(section.passages, 1):
         marker = f"{number}. " if section.is_numbered else ""
         yield marker + escaped(passage.text)
@@ -229,23 +215,12 @@ def _code_block(text: str, language: str = "") -> str:
     return f"{ticks}{language}\n{printable(text)}\n{ticks}" if text else ""
 
 
-def _section(block: Table) -> Iterator[str]:
-    if block.heading:
-        yield f"{escaped(', '.join(filter(None, (block.heading, block.brief))))}:"
-    yield table(block.columns)
-    if not block.brief:
-        yield escaped(block.caption(block.columns))
-    yield escaped(block.legend)
-
-
-def _picture(chart: Chart) -> str:
-    image = f"![{escaped(chart.brief or chart.name.replace('_', ' '))}]({chart.name}.png)"
-    parts = [chart.caption] if isinstance(chart.caption, str) else chart.caption
-    caption = "".join(
+def _words(words: Words) -> str:
+    text = "".join(
         part if isinstance(part, str) else (code if part.mark == "code" else literal)(part.text)
-        for part in parts
+        for part in ([words] if isinstance(words, str) else words)
     )
-    return "\n\n".join(filter(None, [image, "" if chart.is_empty else escaped(caption)]))
+    return escaped(text)
 
 
 def table(columns: Sequence[Column]) -> str:
@@ -306,7 +281,6 @@ class _Drawing(NamedTuple):
     svg: Markup
     title: str
     subtitle: str
-    footnote: str
 
 
 def render_html(document: Document, drawings: Mapping[str, str]) -> str:
@@ -316,34 +290,26 @@ def render_html(document: Document, drawings: Mapping[str, str]) -> str:
         drawings: The SVG text of each chart by its name. It is trusted; all else is escaped.
     """
     title, rest = _split_title(document.sentence)
-    # Several results would not be equals if only the first clause were the heading.
-    titles, rest = (document.results, "") if document.more_results else ([title], rest)
     return render_template(
         "page",
         name=" · ".join(filter(None, [document.label, document.name])),
         document=document,
-        titles=titles,
-        rest=" ".join(filter(None, [rest, *document.remarks])),
-        notes=[*document.warnings, *filter(None, [document.missing]), *document.notes],
-        blocks=[block for block in document.blocks if _has_content(block)],
+        title=title,
+        rest=rest,
         figures=dict(_drawings(document, drawings)),
     )
 
 
 def _drawings(document: Document, svgs: Mapping[str, str]) -> Iterator[tuple[str, _Drawing]]:
     """Yield each chart by name, without the texts that the page already shows."""
-    footnotes = set()
     for index, chart in enumerate(chart for chart in document.charts if not chart.is_empty):
-        plot, (title, subtitle, footnote) = _split_texts(svgs[chart.name])
-        is_repeated = any(title.rstrip(".") in text for text in (document.sentence, chart.heading))
+        plot, (title, subtitle, _) = _split_texts(svgs[chart.name])
         drawing = _Drawing(
             # Safe: matplotlib has escaped all texts in it.
             svg=Markup(inline(plot, chart.shows, prefix=f"chart{index}-")),  # noqa: S704
-            title="" if is_repeated else title,
+            title="" if chart is document.chart or chart.heading else title,
             subtitle=subtitle,
-            footnote="" if footnote in footnotes else footnote,
         )
-        footnotes.add(footnote)
         yield chart.name, drawing
 
 
@@ -363,14 +329,11 @@ def _split_texts(svg: str) -> tuple[str, list[str]]:
 
 
 def _split_title(sentence: str) -> tuple[str, str]:
-    """Split off the first clause: "Use k=2: it is safe." becomes "Use k=2." and "It is safe."."""
-    # Punctuation within a code span ends no clause.
+    """Split off the first sentence."""
+    # A period within a code span ends no sentence.
     masked = re.sub(r"(`+).+?\1", lambda span: "x" * len(span[0]), sentence)
-    end = re.search(r"[.:;] (?![^(]*\))", masked)
-    if end is None:
-        return sentence, ""
-    rest = re.sub(r"^[a-z]+(?= )", lambda word: word[0].capitalize(), sentence[end.end() :])
-    return f"{sentence[: end.start()]}.", rest
+    end = re.search(r"\. (?![^(]*\))", masked)
+    return (sentence[: end.start() + 1], sentence[end.end() :]) if end else (sentence, "")
 
 
 def render_template(template: str, **values: object) -> str:
@@ -385,7 +348,7 @@ def render_template(template: str, **values: object) -> str:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters["with_code"] = _with_code
+    environment.filters |= {"with_code": _with_code, "with_content": _with_content}
     environment.policies["json.dumps_function"] = lambda value, **_: encode(value).decode()
     return environment.get_template(f"{template}.html.j2").render(values)
 
@@ -398,10 +361,14 @@ def _with_code(text: str) -> Markup:
     )
 
 
+def _with_content(blocks: Iterable[Block | None]) -> list[Block]:
+    return [block for block in blocks if block and _has_content(block)]
+
+
 def _has_content(block: Block) -> bool:
     if isinstance(block, Table):
         return any(block.rows)
-    return not (isinstance(block, Chart | Curves) and block.is_empty)
+    return not (isinstance(block, Chart | Curves | Prose) and block.is_empty)
 
 
 def inline(svg: str, name: str, *, prefix: str) -> str:

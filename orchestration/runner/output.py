@@ -45,6 +45,8 @@ def report_run(
     report, page = run_type.write(folder), folder / PAGE
     conclusion = run_type.conclude(report.summary, is_strict=output.is_strict)
     if output.prints_report:
+        if not output.is_json:
+            conclusion = (conclusion[0], "")  # the document's answer gives the reason
         # An explanation of the exit code names the report itself.
         names_page = not output.is_quiet and not explanation(outcome, conclusion)
         print_results(

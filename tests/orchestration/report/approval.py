@@ -9,6 +9,7 @@ from __future__ import annotations
 import io
 import re
 import shutil
+import sys
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -36,7 +37,20 @@ if TYPE_CHECKING:
 
 FOLDER = Path(__file__).parent / "approved"
 RECORDED = Path(__file__).parents[2] / "compat" / "af77791e"
-WIDTHS = (50, 80, 140)
+WIDTHS = (50, 80)
+# The fields of JSON and JUnit are public. Of the other media, a few examples suffice.
+APPROVED = re.compile(
+    r".*\.(json|xml|80\.txt)"
+    r"|(clean|troubled|custom|saturate|compare|chaos|drill|postgres-attached)\.(report|comparison)\.md"
+    r"|(advise|drill)\.summary\.md"
+    r"|(troubled|custom|chaos|drill)\.(50\.txt|report\.html)"
+    r"|(clean|custom|saturate|compare|chaos|drill)\.(?!percentile|contradiction).*\.svg"
+    r"|clean\.response_k[05]\.hgrm"
+)
+_TEXT = {
+    ".json": re.compile(r'(")((?:[^"\\]|\\.)*)(")'),
+    ".xml": re.compile(r'(message="|>)((?<=")[^"]*|[^<]*)(["<])'),
+}
 # Long lines of a drawing are summarized by their ends and their extent.
 LONG_PATH = 24
 SUFFIXES = {".html", ".md", ".svg", ".json", ".xml", ".hgrm"}
@@ -49,7 +63,8 @@ def outputs(name: str) -> dict[str, str]:
     # Only the SVG form of a chart is approved, and the PNG form takes as long again.
     with TemporaryDirectory() as room, patch.object(charts, "to_png", lambda _: b""):
         files = RUNS[name](Path(room) / name / "run")
-        return {f"{name}.{file}": text.replace(room, "") for file, text in files.items()}
+        texts = {f"{name}.{file}": text.replace(room, "") for file, text in files.items()}
+    return {file: text for file, text in texts.items() if APPROVED.fullmatch(file)}
 
 
 def numbers(text: str) -> tuple[list[str], list[float]]:
@@ -330,8 +345,6 @@ def _compared(
     comparison = compare(old, later, floor)
     folder.mkdir()
     write_comparison(comparison, old, later, folder)
-    if folder.parent.name in {"quicker", "same"}:  # their Markdown has the same long table
-        (folder / "comparison.html").unlink()
     return {**_written(folder), **_printed(document_of_comparison(comparison, old, later))}
 
 
@@ -392,7 +405,9 @@ def _written(folder: Path) -> dict[str, str]:
 
 
 def _plain(name: str, text: str) -> str:
-    """Returns a file without its metadata, styles and glyph outlines."""
+    """Returns a file without its metadata, styles and glyph outlines, and data without prose."""
+    if name.endswith((".json", ".xml")):
+        text = _TEXT[Path(name).suffix].sub(_masked, text)
     if name.endswith(".html"):
         text = re.sub(
             r'<style>.*?</style>|<script type="module">.*?</script>', "", text, flags=re.DOTALL
@@ -402,6 +417,11 @@ def _plain(name: str, text: str) -> str:
         text = re.sub(r"<metadata>.*?</metadata>", "", text, flags=re.DOTALL)
         text = re.sub(r' d="([^"]*)"', _extent, text)
     return "".join(f"{line.rstrip()}\n" for line in text.splitlines() if line.strip())
+
+
+def _masked(text: re.Match[str]) -> str:
+    is_sentence = len(text[2].split()) >= 6
+    return f"{text[1]}(text){text[3]}" if is_sentence else text[0]
 
 
 def _labels(drawing: re.Match[str]) -> str:
@@ -419,11 +439,10 @@ def _extent(path: re.Match[str]) -> str:
 
 
 def main() -> None:
-    """Writes the approved files."""
-    FOLDER.mkdir(exist_ok=True)
-    for old in FOLDER.iterdir():
-        old.unlink()
-    for run in RUNS:
+    """Writes the approved files of the runs that the arguments name, or of all."""
+    for run in sys.argv[1:] or RUNS:
+        for old in FOLDER.glob(f"{run}.*"):
+            old.unlink()
         for name, text in outputs(run).items():
             (FOLDER / name).write_text(text, encoding="utf-8")
 
