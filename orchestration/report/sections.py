@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import math
-import shlex
 from typing import TYPE_CHECKING, Any
 
+from orchestration import shell
 from orchestration.findings import wording
 from orchestration.findings.configurations import PARITIES
 from orchestration.findings.threshold_results import finding
@@ -113,7 +113,7 @@ def facts(manifest: Any, settings: Mapping[str, Any]) -> ClusterInfo:
     """Return these settings of a run, with its command, times, versions and machine."""
     versions = ", ".join(f"{name} {version}" for name, version in manifest.versions.items())
     values = {
-        "command": shlex.join(manifest.command),
+        "command": shell.join(manifest.command),
         **settings,
         "started_at": manifest.started_at,
         "finished_at": manifest.finished_at,

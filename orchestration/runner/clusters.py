@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 from typing import NamedTuple
 
 import click
@@ -26,6 +25,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError, UsageError
+from orchestration.shell import quote
 from orchestration.system.encoding import to_utf8
 from orchestration.system.terminal import print_note, print_problem
 

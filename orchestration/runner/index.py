@@ -4,7 +4,6 @@ It reads the results that each run has stored, whichever version wrote them, and
 """
 
 import re
-import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -15,6 +14,7 @@ import msgspec
 from rich.padding import Padding
 from rich.text import Text
 
+from orchestration import shell
 from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, LATEST_NAME, SATURATE, run_type_name, to_json
@@ -185,7 +185,7 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
     yield {
         "started_at": manifest["started_at"],
         "label": manifest.get("label", ""),
-        "command": shlex.join(manifest["command"]),
+        "command": shell.join(manifest["command"]),
         "verdict": "unfinished" if status == "running" else status,
         "sentence": "This run has no report. Run `quorumeter report FOLDER` to write one.",
     }

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, replace
-from shlex import quote
 from typing import TYPE_CHECKING
 
 from orchestration.report.media import pages, print_document
@@ -12,6 +11,7 @@ from orchestration.runner.index import write_index
 from orchestration.runner.outcome import explain_end, explanation
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import publish, to_json
+from orchestration.shell import quote
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, print_json, print_note
 

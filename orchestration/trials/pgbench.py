@@ -5,7 +5,6 @@ import glob
 import math
 import os
 import re
-import shlex
 import subprocess
 import tempfile
 import time
@@ -18,6 +17,7 @@ from typing import Final, NamedTuple, NoReturn
 
 import psutil
 
+from orchestration import shell
 from orchestration.config.custom_workload import CustomWorkload, split_weight
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.engines.base.programs import find_program, version_of
@@ -328,7 +328,7 @@ def _context(scenario: Scenario, script: Script, exit_code: int, url: str) -> st
     if script.is_built_in and exit_code == STARTUP_FAILED:
         return (
             "\nQuorumeter does not create pgbench's tables in an existing cluster. If they are "
-            f"missing, create them with: pgbench --initialize {shlex.quote(url)}"
+            f"missing, create them with: pgbench --initialize {shell.quote(url)}"
         )
     return ""
 

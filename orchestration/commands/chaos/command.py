@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import msgspec
 
+from orchestration import shell
 from orchestration.commands.chaos.campaign import Campaign, ClusterRun, judge_part
 from orchestration.commands.chaos.pilot import choose_rate, forecast
 from orchestration.commands.chaos.plan import (
@@ -125,7 +125,7 @@ def _print_leader(plan: ChaosPlan) -> None:
         return
     if leader != original.leader:
         nodes = [word for url in urls for word in ("--node", url)]
-        command = shlex.join(["quorumeter", "failover", *nodes, "--to", original.leader])
+        command = shell.join(["quorumeter", "failover", *nodes, "--to", original.leader])
         print_problem(
             f"The node {leader} is now the leader. To switch back to the node {original.leader}, "
             f"run: {command}"

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import random
-import shlex
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from orchestration import shell
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import leaders_zone, same_links, zones_of_nodes
 from orchestration.analysis.loss import exposed_ms
@@ -456,5 +456,5 @@ def _check_allowed(allowed: str | None, nodes: Sequence[str]) -> None:
         raise UsageError(
             f"--allow-faults does not include {series(missing)}. It must list every node, because "
             "any node can become the leader and then be partitioned. To allow that, pass "
-            f"--allow-faults {shlex.quote(','.join(nodes))}."
+            f"--allow-faults {shell.quote(','.join(nodes))}."
         )

@@ -4,7 +4,6 @@ Callers hold the table's lock in the journal.
 """
 
 import os
-import shlex
 import time
 from collections.abc import Collection
 from contextlib import closing
@@ -13,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from orchestration import shell
 from orchestration.commands.drill import records, table
 from orchestration.commands.drill.outages import OutageTracker
 from orchestration.commands.drill.records import Attempt, Check, DrillPlan, DrillRun
@@ -209,7 +209,7 @@ def advice(entry: DrillTable) -> str:
     step = "run another drill at that address"
     if entry.folder and Path(entry.folder).exists():
         step = (
-            f"run `quorumeter drill --resume {shlex.quote(entry.folder)}` "
+            f"run `quorumeter drill --resume {shell.quote(entry.folder)}` "
             "(add a URL if the database has moved)"
         )
     if entry.password_source:

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 from typing import Final
 
 import msgspec
@@ -37,6 +36,7 @@ from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.output import OutputOptions, print_plan, report_run
 from orchestration.runs.folder import COPY_MARK, DRILL, LATEST_NAME
+from orchestration.shell import quote
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.terminal import make_console, print_problem
 from orchestration.text import exact

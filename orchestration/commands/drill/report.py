@@ -1,10 +1,10 @@
 """The report of a drill. A terminal shows the outages and the results; the pages add details."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from orchestration import shell
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.drill import results, sentences
 from orchestration.commands.drill.records import NS_PER_S, DrillManifest, DrillRun, read
@@ -139,7 +139,7 @@ def _problems(run: DrillRun, summary: DrillSummary) -> list[Block]:
         first_line, _, other_lines = run.manifest.message.partition("\n")
         passages.append(Passage(literal(first_line), other_lines))
     if not summary.is_verified and not summary.is_check_misdirected:
-        command = shlex.join(["quorumeter", "drill", "--resume", str(run.folder)])
+        command = shell.join(["quorumeter", "drill", "--resume", str(run.folder)])
         passages.append(Passage("When the database is available, make the final check:", command))
     return [Section(heading="Problems", passages=passages)] if passages else []
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shlex
 from dataclasses import dataclass
 from importlib import import_module
 from typing import TYPE_CHECKING
@@ -13,6 +12,7 @@ import numpy as np
 from msgspec.structs import replace
 from rich.text import Text
 
+from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.estimate.results import GRACE_S, Activity, prices, waits
 from orchestration.config.limits import WATCHED
@@ -61,7 +61,7 @@ class Invocation:
             words += ["--password-file", str(self.password_file)]
         if self.is_json:
             words.append("--json")
-        return shlex.join(words)
+        return shell.join(words)
 
 
 def run(

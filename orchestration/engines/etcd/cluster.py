@@ -4,7 +4,6 @@ A write is acknowledged once a majority has it on disk. A sweep therefore varies
 members, not the write quorum.
 """
 
-import shlex
 import weakref
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
@@ -14,6 +13,7 @@ from typing import Any
 
 import httpx
 
+from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.local import ElectingCluster
@@ -189,7 +189,7 @@ class AttachedEtcd(EtcdServers, AttachedCluster):
 
     def by_hand(self, setting: Mapping[str, str]) -> str:
         del setting
-        return f"etcdctl --endpoints={shlex.quote(self.leader_url)} del --prefix {PREFIX}"
+        return f"etcdctl --endpoints={shell.quote(self.leader_url)} del --prefix {PREFIX}"
 
     def quorum(self) -> Quorum:
         """The followers that a majority needs besides the leader; learners have no vote."""

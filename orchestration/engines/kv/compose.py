@@ -1,7 +1,6 @@
 """A cluster of containers, as in the project's docker-compose.yml."""
 
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -10,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from orchestration import shell
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.attached import AttachedKvCluster
@@ -88,7 +88,7 @@ class ComposeCluster(AttachedKvCluster):
         down = ("down", "-v", "--remove-orphans")
         process = self._run(*down, "-t", str(STOP_TIMEOUT_S), timeout_s=DOWN_TIMEOUT_S)
         if process.returncode:
-            command = shlex.join([*self._command, *self._file, *down])
+            command = shell.join([*self._command, *self._file, *down])
             raise ClusterError(
                 f"The containers of {self._project} could not be removed and may still be "
                 f"running. Remove them with {command}. The last lines from "

@@ -12,7 +12,6 @@ arrives, or for 40 ms. Plain sockets behave the same way (Valkey 9.1, Linux 6.18
 from __future__ import annotations
 
 import secrets
-import shlex
 import socket
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -20,6 +19,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
@@ -283,7 +283,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         values = {"-h": host, "-p": str(port), "-n": database, "--user": user} | {
             flag: parameters.get(name, "") for name, flag in CLIENT_FLAGS.items()
         }
-        client = shlex.join(
+        client = shell.join(
             [f"{self.engine.name}-cli"]
             + [word for pair in values.items() if pair[1] for word in pair]
             + ["--tls"] * is_tls_address(self.leader_url)
