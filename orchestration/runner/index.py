@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from html import unescape
 from pathlib import Path
 from typing import Any
 
 import msgspec
-from rich.padding import Padding
 from rich.text import Text
 
 from orchestration import shell
@@ -20,7 +20,6 @@ from orchestration.report.media import STYLES, render_template, sentence_of
 from orchestration.runs.folder import DRILL, LATEST_NAME, SATURATE, run_type_name, to_json
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
-from orchestration.text import decimals_for, fixed
 
 INDEX = "index.html"
 # A page without this is the user's own.
@@ -29,8 +28,19 @@ MARK = "Written by quorumeter runs"
 MANIFESTS = ("*/manifest.json", "*/*/manifest.json", "*/*/*/manifest.json")
 # The results of commands that join several runs.
 JOINED = {"advise": "advice/advice.json", "compare-engines": "engines/engines.json"}
-TONES: dict[str, Tone] = {"valid": "good", "violated": "bad", "breached": "bad", "damaged": "bad"}
+# By verdict, or by the class of a status on a page; the first version used verdicts as classes.
+TONES: dict[str, Tone] = {
+    "valid": "good",
+    "violated": "bad",
+    "breached": "bad",
+    "damaged": "bad",
+    "good": "good",
+    "bad": "bad",
+}
 DRILL_VERDICTS = {"violated": "data loss", "unknown": "inconclusive"}
+# The top line of a report has this form in every released version.
+_JUDGEMENT = re.compile(r' · ([^·]*?):? <span class="(\w+)">(.*?)</span>')
+_IMPLIED_NAMES = {"measurement", "result", "status", "verdict"}
 _TIMESTAMP = re.compile(r"\d{8}T\d{6}Z")
 _DAMAGED = (OSError, ValueError, LookupError, TypeError, AttributeError)
 
@@ -52,38 +62,12 @@ class ListedRun(msgspec.Struct, kw_only=True):
     has_page: bool = False
     unit: str = ""
     figures: dict[str, Lines] = {}
-
-    @property
-    def tone(self) -> Tone:
-        return (
-            "good"
-            if self.is_loss_expected
-            else TONES.get(self.verdict if self.kind == DRILL else self.status, "doubtful")
-        )
-
-    @property
-    def status(self) -> str:
-        """The verdict as the run's own page presents it."""
-        if self.kind == DRILL:
-            return DRILL_VERDICTS.get(self.verdict, self.verdict)
-        if self.doubt and self.verdict == "valid":
-            return "inconclusive"
-        return "data loss (expected)" if self.is_loss_expected else self.verdict
+    status: str = ""
+    tone: Tone = "doubtful"
 
     @property
     def when(self) -> str:
         return f"{self.started_at.astimezone():%Y-%m-%d %H:%M}"
-
-    @property
-    def bars(self) -> list[tuple[float, float]]:
-        """The run's first metric, for each k that has a value."""
-        lines = next(iter(self.figures.values()), {})
-        return [(k, value) for line in lines.values() for k, value in line if value is not None]
-
-    @property
-    def bars_in_words(self) -> str:
-        decimals = decimals_for(value for _, value in self.bars) if self.unit == "ms" else 0
-        return ", ".join(f"k={k:.0f}: {fixed(value, decimals)}" for k, value in self.bars)
 
 
 def print_runs(root: Path, *, is_json: bool) -> int:
@@ -95,11 +79,9 @@ def print_runs(root: Path, *, is_json: bool) -> int:
         return 0
     console = make_console()
     for run in runs:
-        verdict, label = (run.status, STYLES[run.tone]), (one_line(run.label), "bold")
-        head = (run.when, one_line(root / run.folder), verdict, label)
-        console.print(Text("  ").join(Text.assemble(part) for part in head), soft_wrap=True)
-        for line, style in ((run.command, "dim"), (run.sentence, "")):
-            console.print(Padding.indent(Text(one_line(line), style), 2))
+        status, label = (one_line(run.status), STYLES[run.tone]), (one_line(run.label), "bold")
+        parts = map(Text.assemble, (run.when, one_line(root / run.folder), status, label))
+        console.print(Text("  ").join(filter(None, parts)), soft_wrap=True)
     if not runs:
         print_note(f"There are no runs in {root}. Run `quorumeter sweep` to create one.")
     return 0
@@ -171,8 +153,25 @@ def find_runs(root: Path) -> list[ListedRun]:
                 "verdict": "damaged",
                 "sentence": "The run's manifest or results cannot be read.",
             }
-        runs.append(msgspec.convert(listed_fields, ListedRun))
+        run = msgspec.convert(listed_fields, ListedRun)
+        run.status, run.tone = _status(path.with_name("report.html"), run.verdict)
+        runs.append(run)
     return sorted(runs, key=lambda run: (run.started_at.timestamp(), run.folder), reverse=True)
+
+
+def _status(page: Path, verdict: str) -> tuple[str, Tone]:
+    """Return the last judgement of a report, after any bad ones; without a report, the verdict."""
+    found = []
+    # The report of an unfinished run is from before it was resumed.
+    if verdict not in {"unfinished", "damaged"}:
+        with suppress(*_DAMAGED), page.open(encoding="utf-8") as lines:
+            found = _JUDGEMENT.findall(next((x for x in lines if '<p class="kicker">' in x), ""))
+    *others, last = found or [("verdict", verdict, verdict)]
+    shown = [*(other for other in others if other[1] == "bad"), last]
+    texts = (
+        text if name.lower() in _IMPLIED_NAMES else f"{name}: {text}" for name, _, text in shown
+    )
+    return unescape(re.sub("</?code>|`", "", "; ".join(texts))), TONES.get(shown[0][1], "doubtful")
 
 
 def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:

@@ -3,13 +3,16 @@
 import json
 import re
 import shutil
+from html import escape
 from urllib.parse import unquote
 
 import pytest
 
 from orchestration.cli.main import run
+from orchestration.report.document import Document, Judgement
 from orchestration.system.terminal import one_line
 from tests.cluster.tool import ROOT
+from tests.orchestration.report import media
 
 
 @pytest.fixture
@@ -70,17 +73,52 @@ def test_verdict_is_the_worst_that_is_known(root, listed, status, summary, verdi
 
 
 @pytest.mark.parametrize(
-    ("most_taken", "shown"),
-    [(1, '"good">data loss (expected)<'), (-1, '"bad">violated<')],
+    ("judgements", "status", "tone"),
+    [
+        ([("Measurement", "partly valid", "doubtful")], "partly valid", "doubtful"),
+        ([("Result", "passed", "good"), ("`p99<1s`", "yes", "good")], "p99<1s: yes", "good"),
+        ([("Result", "failed", "bad"), ("Measurement", "valid", "good")], "failed; valid", "bad"),
+    ],
 )
-def test_chaos_run_has_the_status_of_its_own_page(root, listed, most_taken, shown):
-    """The stored verdict stays as it is, for programs that read it."""
+def test_status_is_that_of_the_report(root, listed, judgements, status, tone):
+    label = ' · a <span class="bad">b</span>'
+    shown = [Judgement(*judgement) for judgement in judgements]
+    report = media.page(Document(name="run", label=label, sentence="", judgements=shown))
+    (root / "sweep" / "report.html").write_text(report, "utf-8")
+    row = listed()["sweep"]
+    assert (row["status"], row["tone"], row["verdict"]) == (status, tone, "valid")
+    assert f">{escape(status)}<" in (root / "index.html").read_text("utf-8")
+
+
+@pytest.mark.parametrize("span", ['verdict <span class="violated">', 'verdict <span class="bad">'])
+def test_status_is_read_from_the_reports_of_released_versions(root, listed, span):
+    report = f'<p class="kicker">Quorumeter · writes/1 · {span}violated</span></p>'
+    (root / "sweep" / "report.html").write_text(report, "utf-8")
+    row = listed()["sweep"]
+    assert (row["status"], row["tone"]) == ("violated", "bad")
+
+
+def test_report_from_before_a_resume_gives_no_status(root, listed):
+    change(root / "sweep" / "manifest.json", status="running")
+    assert listed()["sweep"]["status"] == "unfinished"
+
+
+def test_each_run_is_one_line(root, listed, capsys):
+    rows = listed().values()
+    assert run(["runs", "--out", str(root)]) == 0
+    for row, line in zip(rows, capsys.readouterr().out.splitlines(), strict=True):
+        assert f"{root / row['folder']} " in line
+        assert row["status"] in line
+
+
+@pytest.mark.parametrize("most_taken", [1, -1])
+def test_expected_loss_is_derived_for_old_chaos_runs(root, listed, most_taken):
     path = root / "sweep" / "chaos" / "summary.json"
     summary = json.loads(path.read_bytes()) | {"most_taken": most_taken}
     summary.pop("is_loss_expected", None)
     path.write_text(json.dumps(summary))
-    assert listed()["sweep/chaos"]["verdict"] == "violated"
-    assert shown in (root / "index.html").read_text("utf-8")
+    row = listed()["sweep/chaos"]
+    assert (row["verdict"], row["is_loss_expected"]) == ("violated", most_taken == 1)
 
 
 def test_advice_in_a_subfolder_is_listed(listed):
@@ -101,7 +139,7 @@ def test_index_of_the_user_stays_and_the_list_is_printed(root, capsys):
     change(root / "sweep" / "manifest.json", label="[bold]new disks")
     assert run(["runs", "--out", str(root)]) == 0
     printed = capsys.readouterr()
-    assert "valid  [bold]new disks" in printed.out
+    assert "[bold]new disks" in printed.out
     assert "Quorumeter did not create" in printed.err
     assert (root / "index.html").read_text() == "My notes on quorumeter"
 
