@@ -3,9 +3,26 @@
 import re
 import shlex
 import sys
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 _PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\-]+")
+# The values of these options may look like options.
+_FREE_TEXT_OPTIONS = frozenset(
+    {
+        "-H",
+        "--label",
+        "--out",
+        "--scenario",
+        "--password-file",
+        "-f",
+        "--locustfile",
+        "--host",
+        "--init",
+        "--pgbench",
+        "--locust-options",
+        "--pgbench-options",
+    }
+)
 
 
 def quote(word: object) -> str:
@@ -23,3 +40,40 @@ def quote(word: object) -> str:
 
 def join(words: Iterable[object]) -> str:
     return " ".join(map(quote, words))
+
+
+def to_words(options: Mapping[str, object]) -> list[str]:
+    """Return options as arguments. A list or tuple repeats its option, and None or "" omits it."""
+    return [
+        word
+        for name, values in options.items()
+        for value in (values if isinstance(values, list | tuple) else [values])
+        if value not in {None, ""}
+        for word in (name, f"{value:.12g}" if isinstance(value, float) else str(value))
+    ]
+
+
+def with_options(words: Sequence[str], changes: Mapping[str, object]) -> list[str]:
+    """Return a command with other values of some options; None removes an option."""
+    dropped = {position for positions, _ in _uses(words, changes) for position in positions}
+    kept = [word for position, word in enumerate(words) if position not in dropped]
+    return kept + to_words(changes)
+
+
+def value_of(words: Sequence[str], name: str) -> str:
+    """Return the last value of an option in a command, or ""."""
+    values = [value for _, value in _uses(words, {name})]
+    return values[-1] if values else ""
+
+
+def _uses(words: Sequence[str], names: Collection[str]) -> Iterator[tuple[range, str]]:
+    """Yield the positions and the value of each use of these options, with or without "="."""
+    position = 0
+    while position < len(words):
+        word = re.sub(r"^-u(?=\d)", "--users=", words[position])
+        name, has_value, value = ("--users" if word == "-u" else word).partition("=")
+        takes_next = not has_value and (name in names or name in _FREE_TEXT_OPTIONS)
+        end = position + 1 + takes_next
+        if name in names and end <= len(words):
+            yield range(position, end), value if has_value else words[end - 1]
+        position = end

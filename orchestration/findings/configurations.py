@@ -18,9 +18,11 @@ from orchestration.analysis import stats
 from orchestration.analysis.stats import STATISTICS, Estimate, estimate
 from orchestration.engines.replica_check import ParityStatus
 from orchestration.findings.notes import Note, notes_on
+from orchestration.findings.shown import Shown, shown_latency
 from orchestration.findings.validity import (
     RATE,
     has_service_time,
+    is_upper_bound,
     model_of,
     reasons_of,
     refusal,
@@ -80,6 +82,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     response_ms: Latency
     cost_ms: Difference | None = None
     too_few_for: tuple[str, ...] = ()
+    shown_ms: dict[str, Shown] = {}
+    shown_cost_ms: Shown | None = None
 
 
 class ThroughputChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -130,6 +134,8 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     """The notes as codes and values."""
     throughput: ThroughputChange | None = None
     """Only of a custom workload in a closed loop."""
+    shown_ms: dict[str, Shown] = {}
+    shown_cost_ms: Shown | None = None
 
     @property
     def key(self) -> ConfigurationKey:
@@ -189,6 +195,7 @@ def _summarize_trials(
     predicted, error_ms = _predict_latency(trials)
     notes = notes_on(trials)
     fewest_uncorrected = min(row.uncorrected_samples for row in trials)
+    cost = _difference(trials, base)
     return Configuration(
         scenario=first.scenario,
         k=first.k,
@@ -217,13 +224,31 @@ def _summarize_trials(
         theory_ms=predicted,
         theory_mean_error_ms=error_ms,
         residual_ms=_overhead(response, predicted),
-        cost_ms=_difference(trials, base),
+        cost_ms=cost,
         disk_cost_ms=_difference(trials, in_memory) if in_memory else None,
         operations={name: _operation(trials, base, name) for name in others},
         notes=[note.text for note in notes],
         remarks=notes,
         throughput=throughput_change(trials, base) if first.is_custom else None,
+        shown_ms=_shown(trials),
+        shown_cost_ms=_shown_cost(trials, base, cost),
     )
+
+
+def _shown(trials: Sequence[TrialRow]) -> dict[str, Shown]:
+    return {name: shown for name in STATISTICS if (shown := shown_latency(trials, name))}
+
+
+def _shown_cost(
+    trials: Sequence[TrialRow], base: Sequence[TrialRow], cost: Difference | None
+) -> Shown | None:
+    """Return the added mean latency. If it is not valid, it has the mark of a distorted mean."""
+    if cost and (valid := cost.estimate("mean")):
+        return Shown(valid.value, valid.interval)
+    new, old = shown_latency(trials, "mean"), shown_latency(base, "mean")
+    if new and old and _pairs(trials, base):
+        return Shown(new.value - old.value, mark=new.mark or old.mark)
+    return None
 
 
 def _latency(latencies: Sequence[TrialLatency], valid: set[str]) -> Latency:
@@ -274,13 +299,17 @@ def _operation(trials: Sequence[TrialRow], base: Sequence[TrialRow], name: str) 
         ok=sum(row.headline_ok for row in rows),
         errors=dict(sum((Counter(row.operations[name].errors) for row in rows), Counter())),
         response_ms=_response(rows),
+        shown_ms=_shown(rows),
     )
     if not trials[0].is_custom:
         return operation
     fewest, needed = min(row.headline_ok for row in rows), samples_needed(rows)
+    base = [with_headline(row, name) for row in base]
+    cost = _difference(rows, base)
     return replace(
         operation,
-        cost_ms=_difference(rows, [with_headline(row, name) for row in base]),
+        cost_ms=cost,
+        shown_cost_ms=_shown_cost(rows, base, cost),
         too_few_for=tuple(statistic for statistic in STATISTICS if fewest < needed[statistic]),
     )
 
@@ -357,19 +386,19 @@ def _is_due_to_store(
     On a busy machine 1 ms at k=0 is invalid, but 50 ms at k=3 still cost about 49 ms more: the
     machine added at most that 1 ms.
     """
-    refusals = [refused for group in (trials, base) if (refused := refusal(group, name))]
-    if not all(refused.because == "generator" or refused.is_due_to_machine for refused in refusals):
+    if not (is_upper_bound(trials, name) and is_upper_bound(base, name)):
         return False
     difference_ms = sum(
         getattr(new.response_ms, name) - getattr(old.response_ms, name) for new, old in pairs
     )
     distortion_ms = sum(_distortion_ms(new, name) - _distortion_ms(old, name) for new, old in pairs)
-    return not refusals or abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
+    is_valid = not (refusal(trials, name) or refusal(base, name))
+    return is_valid or abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
 
 
 def _distortion_ms(trial: TrialRow, name: str) -> float:
     """An upper bound of what the generator and the machine added to a response time."""
-    if trial.stamp == "machine-bound":
+    if trial.stamp != "ok":
         return getattr(trial.response_ms, name) or 0.0
     return generator_ms(trial, name)
 

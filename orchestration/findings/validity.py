@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 # --------------------------------------------------------------------------------------------------
 # Whether a statistic of a configuration is valid. Reports and comparisons share this rule, so that
-# no comparison uses a value that a report omits.
+# no comparison uses a value that a report marks.
 
 Because = Literal["stamp", "operations", "samples", "generator", "absent"]
 RATE = "achieved_rate"
@@ -63,12 +63,6 @@ class Refusal(NamedTuple):
     fewest: int
     needed: int
     late: float
-
-    @property
-    def is_due_to_machine(self) -> bool:
-        """Whether a busy machine is the only reason."""
-        is_bound = self.because == "stamp" and self.stamp == "machine-bound"
-        return is_bound and self.fewest >= self.needed
 
     def reasons(self, trials: Sequence[TrialRow]) -> list[Reason]:
         if self.because == "stamp":
@@ -150,6 +144,18 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
     }
     because = next((why for why, is_true in applies.items() if is_true), None)
     return because and Refusal(because, status, fewest, needed, late)
+
+
+def is_upper_bound(trials: Sequence[TrialRow], name: str) -> bool:
+    """Whether a statistic is valid, or only increased by CPU contention or scheduling lag."""
+    excused = [
+        replace(row, stamp="ok")
+        if row.stamp == "machine-bound" or (row.cause.code == Code.LAG_SHARE and _has_kept_up(row))
+        else row
+        for row in trials
+    ]
+    refused = refusal(excused, name)
+    return refused is None or refused.because == "generator"
 
 
 def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:

@@ -135,7 +135,7 @@ def every_trial(run: Run) -> Table:
         Column("dropped", [f"{row.dropped:,}" for row in rows]),
         Column(
             "p99 send delay (ms)",
-            [fixed(row.send_delay_ms.p99 if row.stamp == "ok" else None, 2) for row in rows],
+            [fixed(row.send_delay_ms.p99, 2) for row in rows],
         ),
         *[Column("p99 scheduling lag (ms)", [fixed(row.generator_lag_ms, 2) for row in rows])]
         * has_event_loop,
@@ -146,7 +146,7 @@ def every_trial(run: Run) -> Table:
         words("status", [row.stamp for row in rows]),
         words("reason", [row.reason for row in rows]),
     ]
-    return Table(heading="All trials", columns=columns, folded=f"Show {count(len(rows), 'trial')}")
+    return Table(heading="All trials", columns=columns)
 
 
 # --------------------------------------------------------------------------------------------------

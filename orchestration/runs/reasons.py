@@ -69,10 +69,7 @@ class _Wording(NamedTuple):
 
 _READ_LOGS: Final = "Look for the cause in the logs in the run's folder."
 _MORE_PROCESSES: Final = "Reduce the load, or spread it over more --processes."
-_IDLE_MACHINE: Final = (
-    "Stop other programs on this machine, or pass --pin to run local nodes and the load generator "
-    "on separate cores."
-)
+_IDLE_MACHINE: Final = "Stop other programs, or try --pin."
 _LOWER_RATE: Final = "Lower --rate, or find the highest sustainable rate with quorumeter saturate."
 _LONGER_TRIALS: Final = "Increase --duration to collect more samples."
 _CONTENTION: Final = "nodes spent about {share:%} of the mean service time waiting for a CPU"
@@ -135,11 +132,7 @@ _WORDINGS: Final[Mapping[str, _Wording]] = {
     Code.BACKLOG: _Wording(
         "the backlog grew by {growth:request} during the trial and ended at {open}", _LOWER_RATE
     ),
-    Code.CPU_CONTENTION: _Wording(
-        _CONTENTION,
-        "Reduce the load, use a machine with more cores, or pass --pin to run local nodes and the "
-        "load generator on separate cores.",
-    ),
+    Code.CPU_CONTENTION: _Wording(_CONTENTION, "Reduce the load, use more cores, or try --pin."),
     Code.CPU_THROTTLED: _Wording(
         f"{_CONTENTION} under a CPU limit", "Raise the CPU limit of the container or control group."
     ),

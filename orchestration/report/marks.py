@@ -1,0 +1,48 @@
+"""Prints and draws marked values, and explains their marks."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from orchestration.analysis.stats import Estimate
+from orchestration.findings.shown import TOO_HIGH, TOO_LOW, UNRELIABLE, Shown
+from orchestration.findings.wording import with_interval
+from orchestration.report.document import Caution
+from orchestration.report.markup import literal
+from orchestration.runs.reasons import Code, Reason, merge_reasons
+from orchestration.text import ABSENT, series
+
+DIRECTIONS: Final = {TOO_HIGH: "too high", TOO_LOW: "a lower bound", UNRELIABLE: "unreliable"}
+
+
+def marked(shown: Shown | None, decimals: int, *, sign: bool = False, margin: bool = False) -> str:
+    """Return "3.4" or "3.4*", and with `margin` "3.4 ±0.2"; a dash for None."""
+    if shown is None:
+        return ABSENT
+    value = Estimate(shown.value, shown.ci95 if margin else None)
+    return with_interval(value, decimals, sign=sign) + shown.mark
+
+
+def point_style(shown: Shown, colour: str) -> dict[str, Any]:
+    """Return matplotlib's options for a point, which is hollow if its value is marked."""
+    return {"color": colour, "mfc": "white" if shown.mark else colour, "mew": 1.5, "zorder": 4}
+
+
+def cautions(values: Iterable[tuple[str, Shown | None]], engine: str = "") -> list[Caution]:
+    """Return one warning per cause of the marks. Each value comes with its place, such as "k=0"."""
+    causes: dict[tuple[str, str], list[tuple[Reason, str]]] = {}
+    for place, shown in values:
+        if shown is None:
+            continue
+        for reason in shown.reasons:
+            code = Code.LAG_IN_STATISTIC if reason.code == Code.LAG_SHARE else reason.code
+            causes.setdefault((shown.mark, code), []).append((Reason(code, reason.values), place))
+    warnings, given = [], set[str]()
+    for (mark, _), group in causes.items():
+        reasons = [reason for reason, _ in merge_reasons(group)]
+        places = series(dict.fromkeys(place for _, place in group))
+        why = literal("; ".join(reason.describe(engine).removesuffix(".") for reason in reasons))
+        remedies = {reason.remedy for reason in reasons} - given
+        given |= remedies
+        cause = f"{places}: the latency is {DIRECTIONS[mark]}, because {why}."
+        warnings.append(Caution(cause, " ".join(sorted(remedies)), mark))
+    return warnings
