@@ -5,12 +5,12 @@ import sys
 
 from orchestration.engines.base.programs import availability
 from orchestration.engines.registry import ENGINES
-from tests.cluster.drill.proxies import HAPROXY, PGBOUNCER
+from tests.cluster.drill.proxies import HAPROXY, PGBOUNCER, PGPOOL
 
 
 def main():
     reasons = {name: availability(engine).why_not for name, engine in ENGINES.items()}
-    for names in (HAPROXY, PGBOUNCER):
+    for names in (HAPROXY, PGBOUNCER, PGPOOL):
         reasons[names[0]] = "" if any(map(shutil.which, names)) else "It was not found."
     missing = [f"  {name}: {reason}" for name, reason in reasons.items() if reason]
     if missing:

@@ -6,8 +6,8 @@
 #   kubectl apply -f drill-job.yaml
 #   kubectl logs --follow job/quorumeter-drill
 #
-# Cause a failover while the drill runs. The log ends with the result. To finish early, keep
-# following the log, and run `kubectl delete job quorumeter-drill`.
+# Cause a failover while the drill runs. The log ends with the result. To finish early once writes
+# have resumed, keep following the log, and run `kubectl delete job quorumeter-drill`.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -17,7 +17,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      # After SIGTERM, the drill waits up to --timeout for recovery, and then makes its final check.
+      # After SIGTERM, the drill checks for lost writes, removes its table and prints the result.
       terminationGracePeriodSeconds: 300
       automountServiceAccountToken: false
       securityContext:
@@ -31,7 +31,6 @@ spec:
             - drill
             - postgresql://app@shop-rw/shop  # the Service that your application uses
             - --duration=10m
-            - --timeout=120s
             - --require=downtime<60s and lost=0
             - --yes
           env:

@@ -9,15 +9,18 @@ import os
 import re
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
 
 from tests.cluster.drill import advice
+from tests.packaging.user import build_distributions
 
 ROOT = Path(__file__).parents[2]
 PYTHON = ROOT / ".nox" / "windows" / "python"
+WINE = PYTHON.with_name("wine")  # unlike PYTHON, it does not make the checkout importable
 # What differs there: timers, sockets, processes, files. Nothing with a disk: Wine never returns
 # from closing a database of RocksDB.
 TESTS = (
@@ -28,11 +31,11 @@ TESTS = (
     "tests/orchestration/system",
 )
 # Most commands end within a minute. On a busy machine, a sweep repeats trials, which is no failure.
-TIMEOUT_S = 400
+TIMEOUT_S = 600
 
 
-def on_windows(*arguments, state):
-    """What a Python program prints, which has to end well.
+def on_windows(*command, state, **variables):
+    """What a program prints, which has to end well.
 
     Its output is not read to the end of the pipe: what goes on in the background keeps that open.
     """
@@ -40,9 +43,9 @@ def on_windows(*arguments, state):
     environment = os.environ | {"QUORUMETER_STATE_DIR": as_there(state), "NO_COLOR": "1"}
     try:
         process = subprocess.run(
-            [str(PYTHON), *arguments],
+            command,
             cwd=state,
-            env=environment,
+            env=environment | variables,
             stdin=subprocess.DEVNULL,
             stdout=writer,
             stderr=writer,
@@ -72,6 +75,28 @@ def nodes():
     return {pid for pid, line in every if [part.split("\\")[-1] for part in line[:3]] == wanted}
 
 
+@pytest.fixture(scope="module")
+def programs(tmp_path_factory):
+    """The folder into which pipx for Windows has installed the command, from the wheel."""
+    home = tmp_path_factory.mktemp("pipx")
+    _, wheel = build_distributions(home / "dist")
+    base = PYTHON.with_name("base")
+    on_windows(
+        *(WINE, base / "python.exe", "-m", "pipx", "install", as_there(wheel)),
+        state=home,
+        WINEPATH=as_there(base / "Lib/site-packages/bin"),  # pipx is faster if it finds uv
+        PIPX_HOME=as_there(home),
+        PIPX_BIN_DIR=as_there(home / "bin"),
+    )
+    return home / "bin"
+
+
+@pytest.fixture
+def quorumeter(programs, tmp_path):
+    command = (WINE, programs / "quorumeter.exe")
+    return partial(on_windows, *command, state=tmp_path, WINEPATH=as_there(programs))
+
+
 @pytest.fixture(autouse=True)
 def no_node_left():
     before = nodes()
@@ -79,14 +104,11 @@ def no_node_left():
     assert nodes() <= before
 
 
-def test_a_sweep_ends_with_a_whole_report(tmp_path):
+def test_a_sweep_ends_with_a_whole_report(quorumeter, tmp_path):
     """Each k is measured and its replicas match; no log has a traceback."""
     options = ("--trials", "1", "--k", "0,1", "--followers", "2", "--duration", "3")
     reports = tmp_path / "reports"
-    output = on_windows(
-        *("-m", "orchestration", "sweep", *options, "--out", as_there(reports)),
-        state=tmp_path,
-    )
+    output = quorumeter("sweep", *options, "--out", as_there(reports))
     summary = json.loads((reports / "latest" / "summary.json").read_text())
     assert [cell["k"] for cell in summary["cells"]] == [0, 1], output
     for name in ("report.html", "report.md", "quorum_vs_latency.png", "percentile_spectrum.png"):
@@ -97,29 +119,19 @@ def test_a_sweep_ends_with_a_whole_report(tmp_path):
         assert "Traceback" not in log.read_text(), log
 
 
-def test_a_cluster_stays_until_it_is_ended(tmp_path):
+def test_a_cluster_stays_until_it_is_ended(quorumeter):
     """`up` leaves its nodes running, which other commands find, and `down` ends each of them."""
-
-    def quorumeter(*arguments):
-        return on_windows("-m", "orchestration", *arguments, state=tmp_path)
-
     assert "Stop it with: quorumeter down" in quorumeter("up", "--followers", "2")
     assert len(re.findall(r"\bfollower ", quorumeter("status"))) == 2
     assert quorumeter("parity").count("match") == 2
     assert "Ended 3 of 3 nodes." in quorumeter("down")
 
 
-def test_drill_follows_a_failover_and_removes_its_keys(tmp_path):
-    def quorumeter(*arguments):
-        return on_windows("-m", "orchestration", *arguments, state=tmp_path)
-
-    # cmd.exe runs the trigger, and the command quorumeter is not on its PATH.
-    python = on_windows("-c", "import sys; print(sys.executable)", state=tmp_path).split()[-1]
-    trigger = advice.KV_CRASH.replace("quorumeter", f"{python} -m orchestration")
+def test_drill_follows_a_failover_and_removes_its_keys(quorumeter, tmp_path):
     started = quorumeter("up", "--followers", "3", "--k", "2", "--delay", "0")
     try:
         url = re.search(r"Leader\s+(http://\S+)", started)[1]
-        options = ("--trigger", trigger, "--settle", "1", "--timeout", "1m", "--yes")
+        options = ("--trigger", advice.KV_CRASH, "--settle", "1", "--timeout", "1m", "--yes")
         output = quorumeter("drill", url, *options, "--out", as_there(tmp_path / "reports"))
     finally:
         quorumeter("down")
@@ -137,7 +149,7 @@ def test_tests_of_what_differs_there_pass(tmp_path):
     rootdir = f"--rootdir={as_there(ROOT)}"
     config = f"--config-file={as_there(ROOT / 'pyproject.toml')}"
     options = ("-q", "-p", "no:cacheprovider", "--no-header", rootdir, config)
-    output = on_windows("-m", "pytest", *options, *tests, state=tmp_path)
+    output = on_windows(PYTHON, "-m", "pytest", *options, *tests, state=tmp_path)
     sys.stdout.write(output)
 
 
