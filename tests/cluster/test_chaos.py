@@ -125,7 +125,7 @@ def test_leader_that_acknowledges_alone_takes_writes_with_it(tool, tmp_path):
     (goods,) = json.loads(done.stdout)["goods"]
     assert (goods["losing"], goods["forced"]) == (2, 2)
     assert goods["lost"] > 0
-    assert "Failovers lost data at k=0" in done.stderr
+    assert "lost data" in done.stderr
     run = run_folder(tmp_path)
     assert "acknowledged but then lost" in (run / "contradiction.svg").read_text()
     assert not [*run.glob("*data*")]
@@ -136,7 +136,8 @@ def test_writes_that_only_one_zone_has_are_lost_with_it(tool, tmp_path):
     options = ("--k", "1,2", "--kills", "1", "--faults", "zone", "--quiet")
     done = tool.run("chaos", *options, "--delay", "a=5,b=400:500,c=400:500", "--out", tmp_path)
     assert done.returncode == 1, done.stderr
-    assert "data loss at k=1 (expected), none observed at k=2" in done.stdout
+    assert summary_of(tmp_path)["is_loss_expected"]
+    assert "lost data" in done.stdout
     at_k1, at_k2 = summary_of(tmp_path)["goods"]
     assert (at_k1["losing"], at_k1["refused"]) == (1, 1)
     assert (at_k2["lost"], at_k2["refused"]) == (0, 0)
@@ -189,10 +190,8 @@ def test_silent_follower_of_a_full_quorum_blocks_writes(tool, tmp_path):
     _, outcome, _ = one_fault(tool, tmp_path, "kv", "silent-follower", "--k", "2")
     assert (outcome["lost"], outcome["outages"]["silent-follower"]["blocked"]) == (0, 1)
     page = (run_folder(tmp_path) / "report.html").read_text(encoding="utf-8")
-    assert "only because the run restored" in page
-    assert not re.search(
-        "failovers with data loss|forced promotion|each failover|to the promotion", page
-    )
+    assert "were restored" in page
+    assert not re.search("failovers with|forced promotion|each failover|to the promotion", page)
 
 
 def test_leader_acknowledges_nothing_once_its_zone_is_lost(tmp_path, monkeypatch):
@@ -268,7 +267,7 @@ def test_partition_that_is_interrupted_counts_as_a_failover_with_data_loss(tool,
     (outcome,) = summary_of(tmp_path)["goods"]
     assert (outcome["losing"], outcome["faults"], outcome["outages"]) == (1, 1, {})
     assert outcome["lost_in_a_fault"] == [outcome["lost"]]
-    assert "the run stopped during a fault" in " ".join(printed.split())
+    assert "incomplete" in printed
     (folder,) = re.findall(r"quorumeter chaos --resume ([^\s`]+)", printed)
     resumed = tool.run("chaos", "--resume", folder, "--json")
     (outcome,) = json.loads(resumed.stdout)["goods"]

@@ -23,7 +23,6 @@ from orchestration.commands.chaos.results import (
     ROUNDS_FILE,
     ChaosManifest,
     append,
-    counting_condition,
     fault_name,
     read,
     violations,
@@ -328,7 +327,7 @@ def _run_on_cluster(
                 rounds, part = judge_part(cluster_run, rounds, histories, final_state)
                 _record(cluster_run, rounds, part)
                 left = f" ({progress.time_left()})" * (is_complete and bool(progress.time_left()))
-                progress.say(_describe_part(cluster_run, rounds, part) + left, is_result=True)
+                progress.say(_describe_part(rounds, part) + left, is_result=True)
             cluster_run.run.remove_node_data()
 
 
@@ -341,30 +340,7 @@ def _record(cluster_run: ClusterRun, rounds: Sequence[Round], part: Part) -> Non
     append(cluster_run.run.path / PARTS_FILE, part)
 
 
-_READ_PROBLEMS = {
-    "violated": "Some reads violated the consistency model.",
-    "unknown": "The reads could not be checked.",
-}
-_REPLICA_PROBLEMS = {
-    "mismatch": "The replicas held different data at the end.",
-    "error": "The replicas could not be compared.",
-}
-
-
-def _describe_part(cluster_run: ClusterRun, rounds: Sequence[Round], part: Part) -> str:
-    """Return the results of one cluster as a line."""
+def _describe_part(rounds: Sequence[Round], part: Part) -> str:
     lost = sum(len(fault.lost) for fault in rounds) + len(part.lost_unseen)
     acknowledged = count(part.acknowledged, "acknowledged write")
-    sentences = [
-        f"k={cluster_run.k}: {count(len(rounds), 'fault')}, {lost:,} of {acknowledged} lost."
-    ]
-    uncounted = [fault for fault in rounds if not fault.counts and not fault.lost]
-    if idle := sum(not fault.is_interrupted for fault in uncounted):
-        condition = counting_condition(is_aimed=cluster_run.plan.is_aimed)
-        sentences.append(f"Not counted: {count(idle, 'fault')} that did not occur {condition}.")
-    if idle < len(uncounted):
-        sentences.append("The last fault was interrupted and is not counted.")
-    sentences += [_READ_PROBLEMS.get(part.verdict, ""), _REPLICA_PROBLEMS.get(part.replicas, "")]
-    if part.data:
-        sentences.append(f"The nodes' data was saved in {cluster_run.run.path / part.data}.")
-    return " ".join(filter(None, sentences))
+    return f"k={part.k}: {count(len(rounds), 'fault')}, {lost:,} of {acknowledged} lost."

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import statistics
 from dataclasses import replace
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
-import msgspec
-
-from orchestration.analysis.links import leaders_zone
-from orchestration.analysis.stats import NS_PER_MS
 from orchestration.commands.chaos import results
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.results import (
@@ -25,22 +20,24 @@ from orchestration.commands.chaos.results import (
     summarise,
 )
 from orchestration.config.cluster import ClusterRequest
+from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import MEANINGS, SILENT_FOLLOWER
 from orchestration.engines.registry import DEFAULT_ENGINE
 from orchestration.errors import OF_VERDICT, ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.histories.operation import Operation, acted
 from orchestration.report import charts as report_charts
 from orchestration.report import history_chart, junit, sections
-from orchestration.report.charts import PALE, VERMILLION
+from orchestration.report.charts import MAIN_SIZE_INCHES, PALE, VERMILLION
 from orchestration.report.document import (
+    Caution,
     Chart,
     Column,
     Curves,
     Document,
     Judgement,
     Prose,
+    Result,
     Table,
     Terms,
     words,
@@ -55,7 +52,6 @@ if TYPE_CHECKING:
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-    from matplotlib.lines import Line2D
 
     from orchestration.commands.chaos.plan import ChaosPlan
     from orchestration.commands.chaos.results import (
@@ -66,7 +62,6 @@ if TYPE_CHECKING:
         QuorumOutcome,
         Round,
     )
-    from orchestration.engines.engine import Engine
     from orchestration.report.document import Point, Tone
     from orchestration.report.junit import Case, Fault
 
@@ -82,40 +77,35 @@ RULES = {
     "first": "the first reachable node, no matter how far it lags",
     OWN_RULE: "chosen by the cluster itself",
 }
-# How many operations of a violation the table lists: a read, and the writes that contradict it.
-LISTED_OPERATIONS = 3
 
 
 def document(run: ChaosRun, summary: ChaosSummary) -> Document:
     plan, engine = run.manifest.plan, run.manifest.plan.engine
     return Document(
         name=summary.run,
-        sentence=summary.sentence,
-        judgements=[Judgement("Verdict", results.verdict_in_words(summary), _tone(plan, summary))],
-        missing=_missing(plan, summary),
-        notes=[*_notes(run, summary)],
-        blocks=[
-            _loss_table(plan, summary),
-            _zone_table(plan, summary),
-            _downtime_table(plan, summary),
-            Chart(
-                name="outage",
-                shows="Acknowledged writes per second before and after each fault",
-                brief="write throughput around each fault",
-                draw=lambda: draw_faults(run, footnote(run, summary)),
-                caption=_chart_caption(run),
-                is_empty=not _drawn_faults(run),
-                is_supplement=True,
-            ),
-            *(_response_times(run, fault) for fault in _drawn_faults(run)),
-            _operations_table(plan, summary),
+        sentence=results.headline(summary.goods, plan),
+        judgements=[_judgement(plan, summary)],
+        results=[*_results(plan, summary)],
+        chart=Chart(
+            name="outage",
+            shows="Acknowledged writes per second around each fault",
+            draw=lambda: draw_faults(run, footnote(run, summary)),
+            is_empty=not _drawn_faults(run),
+        ),
+        table=_main_table(plan, summary),
+        warnings=[*_warnings(run, summary)],
+        blocks=[_downtime_table(plan, summary), _zone_table(summary)],
+        details=[
+            _checks_table(summary),
+            _writes_table(plan, summary),
             *_violation_chart(run, summary),
             _violations_table(run),
-            Prose(heading="Method", paragraphs=[*_method(plan)]),
+            *(_response_times(run, fault) for fault in _drawn_faults(run)),
+            _method(run.manifest),
             Terms(
                 heading="Fault types",
                 terms={
-                    _fault_term(fault, engine): in_own_words(MEANINGS[fault], engine)
+                    fault_name(fault, engine): in_own_words(MEANINGS[fault], engine)
                     for fault in plan.faults
                 },
             ),
@@ -126,69 +116,63 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
     )
 
 
-def _tone(plan: ChaosPlan, summary: ChaosSummary) -> Tone:
-    if summary.verdict != "valid" and not summary.is_loss_expected:
-        return TONES[summary.verdict]
-    was_lucky = any(
-        outcome.faults and not outcome.lost and not plan.keeps_writes(outcome.k)
+def _judgement(plan: ChaosPlan, summary: ChaosSummary) -> Judgement:
+    text, tone = summary.verdict, TONES[summary.verdict]
+    if summary.is_loss_expected:
+        text, tone = "data loss (expected)", "good"
+    is_partial = summary.status != "complete"
+    if tone == "good" and (is_partial or results.exposure(summary.goods, plan)):
+        tone = "doubtful"
+    return Judgement("Verdict", text + f", {summary.status}" * is_partial, tone)
+
+
+def _results(plan: ChaosPlan, summary: ChaosSummary) -> Iterator[Result]:
+    engine = plan.engine
+    faults = series(dict.fromkeys(fault_name(fault, engine) for fault in plan.faults))
+    further = f", each with a crash of {count(plan.further, engine.follower_noun)}"
+    yield Result("Faults", faults + further * bool(plan.further))
+    bounds = {
+        outcome.k: bound
         for outcome in summary.goods
-    )
-    return "doubtful" if was_lucky else "good"
-
-
-def _missing(plan: ChaosPlan, summary: ChaosSummary) -> str | None:
-    if summary.status == "complete":
-        return None
-    ending = {"interrupted": "was interrupted", "failed": "failed"}.get(
-        summary.status, "has not finished"
-    )
-    tested = {outcome.k for outcome in summary.goods}
-    untested = series((f"k={k}" for k in plan.quorums if k not in tested), "or")
-    return f"The run {ending}." + f" There are no results for {untested}." * bool(untested)
-
-
-def _notes(run: ChaosRun, summary: ChaosSummary) -> Iterator[str]:
-    plan, engine = run.manifest.plan, run.manifest.plan.engine
-    if run.manifest.pilot and (sentence := run.manifest.pilot.describe()):
-        yield sentence
-    for outcome in summary.goods:
-        at_k = f"At k={outcome.k}"
-        # If faults caused data loss, that is the first reason, and the headline already has it.
-        yield from (f"{at_k}, {clause}." for clause in outcome.why[bool(outcome.losing) :])
-        if outcome.idle:
-            yield (
-                f"{at_k}, the results omit {count(outcome.idle, 'fault')} that did not occur "
-                f"{results.counting_condition(is_aimed=plan.is_aimed)}."
-            )
-        for fault, outage in outcome.outages.items():
-            if outage.blocked:
-                yield (
-                    f"{at_k}, writes did not resume until the failed nodes were restored "
-                    f"({fault_name(fault, engine)}, {outage.blocked:,} of "
-                    f"{count(outage.faults, 'fault')}). In production, you would have to add a "
-                    f"{engine.follower_noun} or lower k."
-                )
-        if outcome.lost_late:
-            yield (
-                f"{at_k}, the old {engine.leader_noun} acknowledged {outcome.lost_late:,} of the "
-                "lost writes after another node had been promoted."
-            )
-    yield from (_interruption(fault, engine) for fault in run.rounds if fault.is_interrupted)
-    for part in [part for part in run.parts if part.data][-MOST_VIOLATED:]:
-        yield (
-            f"At k={part.k}, the nodes' data was saved in {part.data} for inspection. Only the "
-            f"data of the latest {MOST_VIOLATED} violations is kept."
+        if outcome.verdict == "valid" and (bound := results.loss_bound(outcome))
+    }
+    if bounds:
+        yield Result(
+            f"Risk of loss at k={format_quorums(bounds)}",
+            f"0 to {share(max(bounds.values()))} per failover (95% confidence)",
         )
 
 
-def _interruption(fault: Round, engine: Engine) -> str:
-    stopped = f"At k={fault.k}, the run stopped during a fault ({fault_name(fault.fault, engine)})."
-    if not fault.lost:
-        return f"{stopped} That fault is not counted."
-    return (
-        f"{stopped} That fault lost {count(len(fault.lost), 'acknowledged write')}, so it counts "
-        "as a failover with data loss. Its downtime was not measured."
-    )
+def _warnings(run: ChaosRun, summary: ChaosSummary) -> Iterator[Caution]:
+    plan, pilot, outcomes = run.manifest.plan, run.manifest.pilot, summary.goods
+    yield from map(Caution, _reasons(summary))
+    # Without a failover that lost data, `_reasons` has this.
+    differing = {part.k for part in run.parts if part.replicas == "mismatch"}
+    if ks := format_quorums(differing & {outcome.k for outcome in outcomes if outcome.losing}):
+        yield Caution(f"At k={ks}, the replicas also differed at the end.")
+    if exposure := results.exposure(outcomes, plan):
+        yield Caution(exposure)
+    if blocked := format_quorums(outcome.k for outcome in outcomes if outcome.is_blocked):
+        yield Caution(
+            f"At k={blocked}, writes did not resume until the failed nodes were restored.",
+            f"Add a {plan.engine.follower_noun} or lower k.",
+        )
+    untested = format_quorums({*plan.quorums} - {outcome.k for outcome in outcomes})
+    if untested or summary.status != "complete":
+        yield Caution(f"The run is incomplete{f', without k={untested}' * bool(untested)}.")
+    if pilot and not pilot.is_sustained:
+        yield Caution("This machine was overloaded, so downtimes are too long.", "Use more cores.")
+    if saved := [part.data for part in run.parts if part.data][-MOST_VIOLATED:]:
+        yield Caution(f"The nodes' data was saved in {series(saved)} for inspection.")
+
+
+def _reasons(summary: ChaosSummary) -> list[str]:
+    """Return why verdicts are not valid, except for failovers with data loss and their effects."""
+    quorums: dict[str, list[int]] = {}
+    for outcome in summary.goods:
+        for clause in () if outcome.losing else outcome.why:
+            quorums.setdefault(clause, []).append(outcome.k)
+    return [f"At k={format_quorums(ks)}, {clause}." for clause, ks in quorums.items()]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -199,49 +183,39 @@ def _quorums(outcomes: Sequence[QuorumOutcome]) -> Column:
     return Column("k", [str(outcome.k) for outcome in outcomes], is_key=True)
 
 
-def _loss_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
+def _main_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     outcomes = summary.goods
-    columns = [_quorums(outcomes)]
-    sentences = []
-    if plan.leader_faults:
-        losses = [*map(results.failovers_with_loss, outcomes)]
-        columns.append(Column("failovers with data loss", losses))
-    if plan.leader_faults and plan.rule != OWN_RULE:
-        forced = [
-            f"{outcome.forced:,} of {outcome.faults:,}" if outcome.faults else ABSENT
-            for outcome in outcomes
-        ]
-        columns.append(Column("forced promotions", forced))
-        sentences.append(
-            "A promotion is forced when no reachable node is guaranteed to have every acknowledged "
-            "write, so it risks data loss even if none was observed."
-        )
-    columns.append(
-        Column(
-            "lost writes", [f"{outcome.lost:,} of {outcome.acknowledged:,}" for outcome in outcomes]
-        )
+    is_promoter = bool(plan.leader_faults) and plan.rule != OWN_RULE
+    losses = [*map(results.failovers_with_loss, outcomes)]
+    lost = [f"{outcome.lost:,} of {outcome.acknowledged:,}" for outcome in outcomes]
+    forced = [f"{outcome.forced:,} of {outcome.faults:,}" for outcome in outcomes]
+    return Table(
+        columns=[
+            _quorums(outcomes),
+            *[Column("failovers with\ndata loss", losses)] * bool(plan.leader_faults),
+            Column("lost writes", lost, rank=1),
+            *[Column("forced\npromotions", forced, rank=2)] * is_promoter,
+            Column(
+                "write downtime" + "\nafter detection" * is_promoter,
+                [*map(_worst_downtime, outcomes)],
+            ),
+        ],
+        caption="Downtime is the median for the worst type of fault."
+        + " A forced promotion risks data loss, even if none was observed." * is_promoter,
+        look="main",
     )
-    sentences.append("Lost writes were acknowledged to a client and later found missing.")
-    sentences.append("The verdict is valid if no write was lost and all consistency checks passed.")
-    bounds = Column(
-        "95% upper bound",
-        [share(results.loss_bound(outcome)) for outcome in outcomes],
-        rank=1,
-    )
-    columns += [bounds] * bool(plan.leader_faults)
-    columns.append(words("verdict", [outcome.verdict for outcome in outcomes], tones=TONES))
-
-    def caption(shown: Sequence[Column]) -> str:
-        bound = "The upper bound applies to the probability that a failover loses data."
-        return " ".join(sentences + [bound] * (bounds in shown))
-
-    return Table(heading="Data loss (RPO)", columns=columns, caption=caption, look="main")
 
 
-def _zone_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
+def _worst_downtime(outcome: QuorumOutcome) -> str:
+    severities = {
+        fault: (outage.blocked, outcome.is_split_brain(fault), outage.median_ms)
+        for fault, outage in outcome.outages.items()
+    }
+    return outcome.outage_in_words(max(severities, key=lambda fault: severities[fault], default=""))
+
+
+def _zone_table(summary: ChaosSummary) -> Table:
     outcomes = [outcome for outcome in summary.goods if outcome.forecast is not None]
-    zone, _ = leaders_zone(plan.cluster.link_per_follower)
-    name = f" ({literal(zone)})" * bool(zone)
     return Table(
         heading="Lost writes per zone failure",
         columns=[
@@ -249,12 +223,7 @@ def _zone_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
             Column("measured", [_writes(_lost_per_zone_failure(outcome)) for outcome in outcomes]),
             Column("predicted", [_writes(outcome.forecast) for outcome in outcomes]),
         ],
-        caption=lambda _: (
-            "Both are the mean number of acknowledged writes lost when the "
-            f"{plan.engine.leader_noun}'s zone{name} fails. The prediction is based on the "
-            "link delays and the write rate."
-        ),
-        is_detail=True,
+        caption="Both are means. The prediction uses the link delays and the write rate.",
     )
 
 
@@ -271,62 +240,55 @@ def _writes(mean: float | None) -> str:
 def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
     outcomes, engine = summary.goods, plan.engine
     faults = dict.fromkeys(fault for outcome in outcomes for fault in outcome.outages)
-    measured = [(outcome, fault) for outcome in outcomes for fault in outcome.outages]
-    sentences = {
-        "Write downtime is the time without any acknowledged write. The table shows the median "
-        "for each type of fault.": True,
-        "The test starts each failover as soon as messages in transit have arrived, so add the "
-        "time it takes you to detect a failure.": bool(plan.leader_faults)
-        and plan.rule != OWN_RULE,
-        f"In a split brain, the partitioned {engine.leader_noun} keeps acknowledging writes, and "
-        "those writes are lost.": any(outcome.is_split_brain(fault) for outcome, fault in measured),
-    }
     downtimes = [
-        Column(
-            f"downtime ({fault_name(fault, engine)})",
-            [outcome.outage_in_words(fault) for outcome in outcomes],
-        )
+        Column(fault_name(fault, engine), [outcome.outage_in_words(fault) for outcome in outcomes])
         for fault in faults
     ]
     return Table(
         heading="Write downtime (RTO)",
         columns=[_quorums(outcomes), *downtimes] if downtimes else [],
-        caption=lambda _: " ".join(text for text, applies in sentences.items() if text and applies),
+        caption="This is the median time without an acknowledged write. In a split brain, the old "
+        f"{engine.leader_noun} keeps acknowledging writes that are then lost. "
+        + engine.promotion_note
+        * bool(plan.leader_faults),
     )
 
 
-def _operations_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
+def _checks_table(summary: ChaosSummary) -> Table:
     outcomes = summary.goods
-    columns = [
-        _quorums(outcomes),
-        words("read consistency", [*map(_read_consistency, outcomes)]),
-        Column("reads checked", [f"{outcome.reads:,}" for outcome in outcomes]),
-    ]
-    sentences = []
-    if any(outcome.stale is not None for outcome in outcomes):
-        columns.append(Column("stale reads", [fixed(outcome.stale, 0) for outcome in outcomes]))
-        sentences.append(
-            "Where linearizable reads are not guaranteed, the check requires only session "
-            "consistency: for each key, a client sees its own writes and never sees an older value "
-            "than before. A stale read misses a write that was already acknowledged. That does not "
-            "affect the verdict unless it breaks one of these two rules."
-        )
-    columns.append(Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in outcomes]))
-    sentences.append("Writes/s is the median throughput just before a fault.")
-    if plan.engine.is_idempotent:
-        columns += [
-            Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in outcomes]),
-            Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in outcomes]),
-        ]
-        sentences.append(
-            "A write is in doubt if its client never learned the outcome. A retry after the "
-            "failover showed whether it had been applied. Neither case is data loss."
-        )
     return Table(
-        heading="Reads and writes",
-        columns=columns,
-        caption=lambda _: " ".join(sentences),
-        is_detail=True,
+        heading="Checks",
+        columns=[
+            _quorums(outcomes),
+            words("verdict", [outcome.verdict for outcome in outcomes], tones=TONES),
+            Column("95% upper bound", [share(results.loss_bound(outcome)) for outcome in outcomes]),
+            words("read consistency", [*map(_read_consistency, outcomes)]),
+            Column("reads", [f"{outcome.reads:,}" for outcome in outcomes]),
+            Column("stale reads", [fixed(outcome.stale, 0) for outcome in outcomes]),
+            words("reasons", ["; ".join(outcome.why) for outcome in outcomes]),
+        ],
+        caption="The bound is on the risk of loss per failover. Session consistency allows stale "
+        "reads, but none older than what the same client wrote or read before.",
+        look="words",
+    )
+
+
+def _writes_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
+    outcomes = summary.goods
+    in_doubt = [
+        Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in outcomes]),
+        Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in outcomes]),
+    ]
+    return Table(
+        heading="Writes",
+        columns=[
+            _quorums(outcomes),
+            Column("writes/s", [fixed(outcome.writes_per_s, 0) for outcome in outcomes]),
+            Column("lost", [f"{outcome.lost:,}" for outcome in outcomes]),
+            Column("lost after promotion", [f"{outcome.lost_late:,}" for outcome in outcomes]),
+            *in_doubt * plan.engine.is_idempotent,
+        ],
+        caption="A write in doubt was never acknowledged, so it does not count as lost.",
     )
 
 
@@ -339,29 +301,14 @@ def _read_consistency(outcome: QuorumOutcome) -> str:
 
 def _violations_table(run: ChaosRun) -> Table:
     parts = [part for part in run.parts if part.witness]
-    rows = []
-    for number, part in enumerate(parts, 1):
-        operations = msgspec.convert(part.witness[-LISTED_OPERATIONS:], list[Operation])
-        first_ns = min(operation.start_ns for operation in operations)
-        rows += [(number, part.k, first_ns, operation) for operation in operations]
-
-    def since(first_ns: int, moment_ns: int | None) -> str:
-        return fixed(None if moment_ns is None else (moment_ns - first_ns) / NS_PER_MS, 1)
-
     return Table(
         heading="Consistency violations",
         columns=[
-            Column("violation", [str(number) for number, *_ in rows]),
-            Column("k", [str(k) for _, k, *_ in rows]),
-            Column("start (ms)", [since(first_ns, op.start_ns) for *_, first_ns, op in rows]),
-            Column("end (ms)", [since(first_ns, op.end_ns) for *_, first_ns, op in rows]),
-            words("operation", [acted(op) for *_, op in rows]),
+            Column("k", [str(part.k) for part in parts]),
+            words("history", [literal(part.history) for part in parts]),
+            words("first violation", [part.reason for part in parts]),
         ],
-        caption=lambda _: (
-            "The table shows the first violation in each cluster of the run. Operations with the "
-            "same number contradict each other. Times are relative to the first of them."
-        ),
-        folded=count(len(parts), "violation"),
+        look="words",
     )
 
 
@@ -383,7 +330,8 @@ def _faults_table(run: ChaosRun) -> Table:
             Column("time to promotion", [*map(_time_to_promotion, rounds)]),
             words("counted", ["yes" if fault.counts or fault.lost else "no" for fault in rounds]),
         ],
-        folded=count(len(rounds), "fault"),
+        caption="A fault counts if it lost data, or if it was completed and occurred "
+        f"{results.counting_condition(is_aimed=run.manifest.plan.is_aimed)}.",
     )
 
 
@@ -418,46 +366,17 @@ def promotion_rule(plan: ChaosPlan) -> str:
     return f"the new {plan.engine.leader_noun} is {RULES[plan.rule]}"
 
 
-def _method(plan: ChaosPlan) -> Iterator[str]:
-    engine = plan.engine
-    leader, follower = engine.leader_noun, engine.follower_noun
-    sentences = [f"The test ran {describe_cluster(plan)}."]
-    if plan.leader_faults:
-        sentences.append(
-            f"It made the {leader} fail repeatedly under load. In each failover, "
-            f"{promotion_rule(plan)}."
-        )
-    if plan.lagging:
-        sentences.append(
-            f"Before each {leader} failure, it partitioned {count(plan.lagging, follower)} to "
-            "create replication lag."
-        )
-    if plan.most_taken:
-        sentences.append(
-            f"Up to {count(plan.most_taken, follower)} failed together with the {leader}. The test "
-            "does not cover power failures."
-        )
-    else:
-        sentences.append(
-            "Only one node failed at a time. The test does not cover power failures or correlated "
-            "failures of several nodes."
-        )
-    yield " ".join(sentences)
-    yield (
-        "Two thirds of the writes went to keys that are written only once. Only these writes are "
-        "counted, because a later write to the same key would hide a loss. After each fault, the "
-        "clients read back every such write that had been acknowledged since the previous fault."
-    )
-    meaning = wording.ack_meaning(plan.cluster.ack, plan.cluster.engine)
-    yield f"In this run, an acknowledgment means that {meaning}."
-    if engine.promise:
-        yield f"Documented guarantee: {engine.promise}"
-
-
-def _fault_term(fault: str, engine: Engine) -> str:
-    """Return a fault's name, with the value of --faults if that differs."""
-    name = fault_name(fault, engine)
-    return name if name == fault else f"{name} ({fault})"
+def _method(manifest: ChaosManifest) -> Prose:
+    plan, engine = manifest.plan, manifest.plan.engine
+    paragraphs = [
+        f"The test ran {describe_cluster(plan)}. It does not cover power failures.",
+        f"In each failover, {promotion_rule(plan)}." * bool(plan.leader_faults),
+        "Two thirds of the writes go to keys that are written once. Only those are checked.",
+        f"Acknowledgment: {wording.ack_meaning(plan.cluster.ack, plan.cluster.engine)}.",
+        engine.promise and f"Documented guarantee: {engine.promise}",
+        manifest.pilot.describe() if manifest.pilot else "",
+    ]
+    return Prose(heading="Method", paragraphs=[*filter(None, paragraphs)])
 
 
 def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
@@ -471,6 +390,9 @@ def _settings_shown(manifest: ChaosManifest) -> dict[str, Any]:
         f"zones of the {followers}": ", ".join(zone or "none" for zone in layout.zones)
         * any(layout.zones),
         "engine settings": ", ".join(plan.cluster.assignments),
+        f"lagging {followers}": str(plan.lagging),
+        "most nodes down at once": str(plan.most_taken + 1),
+        "faults": ", ".join(plan.faults),
         "promotion rule": plan.rule,
         "fault timing": "just after an acknowledgment" if plan.is_aimed else "random",
         "link delays": " to ".join(dict.fromkeys(map(exact, plan.delay_ms))) + " ms",
@@ -503,10 +425,8 @@ def _violation_chart(run: ChaosRun, summary: ChaosSummary) -> list[Chart]:
         Chart(
             name="contradiction",
             heading="Example of a violation",
-            shows="Client operations around a lost write or a consistency violation",
-            brief="client operations around a violation",
+            shows="Client operations around a violation",
             draw=lambda: _draw_violation(run, part, violation, footnote(run, summary)),
-            is_supplement=True,
         )
     ]
 
@@ -528,10 +448,8 @@ def _draw_violation(run: ChaosRun, part: Part, violation: Contradiction, footnot
 # --------------------------------------------------------------------------------------------------
 # Acknowledged writes before and after a fault, a panel for each type of fault.
 
-MOST_ROWS = 3
-LEGEND_COLUMNS = 7
-# A hatched area has to last this long to hold its full label.
-LONG_LABEL_S = 2.0
+PANEL_INCHES = 1.5
+LEGEND_COLUMNS = 6
 
 
 def _drawn_faults(run: ChaosRun) -> list[str]:
@@ -543,31 +461,15 @@ def _drawn_faults(run: ChaosRun) -> list[str]:
     ]
 
 
-def _chart_caption(run: ChaosRun) -> str:
-    plan, faults = run.manifest.plan, {*_drawn_faults(run)}
-    sentences = {
-        "Writes in the hatched area were acknowledged and then lost.": any(
-            fault.k == 0 and fault.lost and fault.fault in results.SPLIT_BRAIN_FAULTS
-            for fault in run.rounds
-        ),
-        plan.engine.promotion_note: bool({*results.SPLIT_BRAIN_FAULTS, "pause"} & faults),
-        "Blocked writes resume in the chart only because the run restored the failed nodes.": any(
-            fault.is_blocked for fault in run.rounds
-        ),
-    }
-    return " ".join(text for text, applies in sentences.items() if text and applies)
-
-
 def draw_faults(run: ChaosRun, footnote: str) -> Figure:
     faults = _drawn_faults(run)
-    subtitle = "Each line shows acknowledged writes per second, averaged over the faults."
-    if {*faults} - {SILENT_FOLLOWER}:
-        subtitle += " The shaded area lasts from the fault to the promotion."
+    width, height = MAIN_SIZE_INCHES
     with report_charts.style():
         figure = report_charts.new_figure(
             "Write throughput around each fault",
-            subtitle if faults else "No fault was completed.",
+            "Shading lasts from the fault to the promotion." * bool({*faults} - {SILENT_FOLLOWER}),
             footnote,
+            (width, max(height, PANEL_INCHES * len(faults))),
         )
         if faults:
             _draw_panels(figure, run, faults)
@@ -577,38 +479,24 @@ def draw_faults(run: ChaosRun, footnote: str) -> Figure:
 def _draw_panels(figure: Figure, run: ChaosRun, faults: Sequence[str]) -> None:
     timelines = [timeline for part in run.parts for timeline in part.timeline.values()]
     last_s = max(at_s for at_s, rate in _mean_line(timelines) if rate is not None) + STEP_S / 2
-    columns = math.ceil(len(faults) / MOST_ROWS)
-    rows = math.ceil(len(faults) / columns)
-    legend_rows = math.ceil(len(run.manifest.plan.quorums) / LEGEND_COLUMNS)
-    top = 0.82 - 0.04 * legend_rows
-    grid = figure.add_gridspec(
-        rows, columns, left=0.1, right=0.97, top=top, bottom=0.17, hspace=0.4, wspace=0.3
-    )
-    lines: dict[object, Line2D] = {}
-    for index, fault in enumerate(faults):
-        row, column = divmod(index, columns)
-        axes = figure.add_subplot(grid[row, column])
-        _draw_panel(axes, run, fault, is_wide=columns == 1)
-        axes.set_xlim(SHOWN_S[0], last_s)
-        if index + columns < len(faults):
-            axes.tick_params(labelbottom=False)
-        elif row == rows - 1:
-            axes.set_xlabel("Seconds since the fault")
-        if column == 0:
-            axes.set_ylabel("Writes/s")
-        lines |= {line.get_label(): line for line in axes.lines}
-    names = [f"k={k}" for k in run.manifest.plan.quorums if f"k={k}" in lines]
+    margins = {"right": 0.97, "top": 0.84, "hspace": 0.5}
+    figure.subplots(len(faults), sharex=True, gridspec_kw=margins)
+    for axes, fault in zip(figure.axes, faults, strict=True):
+        _draw_panel(axes, run, fault)
+    figure.axes[-1].set(xlim=(SHOWN_S[0], last_s), xlabel="Seconds since the fault")
+    lines = {line.get_label(): line for axes in figure.axes for line in axes.lines}
     figure.legend(
-        handles=[lines[name] for name in names],
-        loc="upper left",
-        bbox_to_anchor=(0.01, 0.885),
+        handles=[*lines.values()],
+        loc="lower right",
+        bbox_to_anchor=(0.99, 0.89),
         ncols=LEGEND_COLUMNS,
         frameon=False,
-        columnspacing=1.5,
+        columnspacing=1,
+        handlelength=1,
     )
 
 
-def _draw_panel(axes: Axes, run: ChaosRun, fault: str, *, is_wide: bool) -> None:
+def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
     plan = run.manifest.plan
     axes.set_title(fault_name(fault, plan.engine).capitalize(), size=12, loc="left")
     promotion_s = _median_promotion_s(run, fault)
@@ -625,9 +513,8 @@ def _draw_panel(axes: Axes, run: ChaosRun, fault: str, *, is_wide: bool) -> None
             round_.lost for round_ in run.rounds if (round_.k, round_.fault) == (k, fault)
         )
         if partitioned and has_lost and k == 0 and fault in results.SPLIT_BRAIN_FAULTS:
-            has_room = is_wide and promotion_s >= LONG_LABEL_S
-            _draw_lost(axes, partitioned, "acknowledged, then lost" if has_room else "lost")
-    axes.set_ylim(bottom=0)
+            _draw_lost(axes, partitioned)
+    axes.set(ylim=(0, None), ylabel="Writes/s")
 
 
 def _colour(run: ChaosRun, k: int) -> str:
@@ -656,10 +543,7 @@ def _response_times(run: ChaosRun, fault: str) -> Curves:
     has_failover = fault != SILENT_FOLLOWER
     return Curves(
         heading=f"Write latency: {fault_name(fault, run.manifest.plan.engine)}",
-        caption="The chart shows the latency of acknowledged writes, including those that were "
-        "later lost. A gap means that no write was acknowledged."
-        + " The shaded area lasts from the fault to the promotion."
-        * has_failover,
+        caption="Lost writes are included. A gap means that no write was acknowledged.",
         views={
             name: {
                 f"k={k}": _mean_line(
@@ -675,14 +559,14 @@ def _response_times(run: ChaosRun, fault: str) -> Curves:
     )
 
 
-def _draw_lost(axes: Axes, points: Sequence[tuple[float, float]], label: str) -> None:
+def _draw_lost(axes: Axes, points: Sequence[tuple[float, float]]) -> None:
     """Hatch the writes that the old leader acknowledged and that were lost in the failover."""
     seconds, writes = zip(*points, strict=True)
     axes.fill_between(seconds, writes, hatch="///", fc="white", ec=VERMILLION, lw=0)
     axes.text(
         statistics.median(seconds),
         statistics.median(writes) / 2,
-        label,
+        "lost",
         ha="center",
         va="center",
         color=VERMILLION,
@@ -698,11 +582,7 @@ _FAULTS: dict[str, Fault] = {"violated": "failure", "unknown": "error"}
 
 def conclude(summary: ChaosSummary, **_: bool) -> tuple[ExitCode, str]:
     code = OF_VERDICT[summary.verdict]
-    for outcome in summary.goods:  # the headline covers only lost writes
-        if outcome.why and outcome.verdict == summary.verdict and not outcome.lost:
-            reason = f"The verdict at k={outcome.k} is {outcome.verdict}: {outcome.why[0]}."
-            return code, f"{summary.sentence} {reason}" if outcome.faults else reason
-    return code, "" if code is ExitCode.OK else summary.sentence
+    return code, "" if code is ExitCode.OK else " ".join([summary.sentence, *_reasons(summary)])
 
 
 def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:

@@ -292,6 +292,10 @@ class QuorumOutcome(msgspec.Struct, frozen=True, kw_only=True):
         """How many lost writes only the final check found, so that their fault is unknown."""
         return self.lost - sum(self.lost_in_a_fault)
 
+    @property
+    def is_blocked(self) -> bool:
+        return any(outage.blocked for outage in self.outages.values())
+
     def is_split_brain(self, fault: str) -> bool:
         """Whether the old leader kept acknowledging writes, so that clients saw no downtime."""
         return self.k == 0 and fault in SPLIT_BRAIN_FAULTS
@@ -354,7 +358,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         verdict = "unknown"
     return ChaosSummary(
         run=manifest.run,
-        sentence=sentence(outcomes, plan),
+        sentence=f"{headline(outcomes, plan)} {exposure(outcomes, plan)}".strip(),
         verdict=verdict,
         status=manifest.status,
         engine=plan.cluster.engine,
@@ -534,68 +538,48 @@ def counting_condition(*, is_aimed: bool) -> str:
     return "while writes were in flight"
 
 
-def sentence(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
-    """Return the headline: at which k failovers lost data, and at which they did not."""
-    engine = plan.engine
-    losing = [outcome for outcome in outcomes if outcome.lost]
-    safe = [outcome for outcome in outcomes if not outcome.lost and outcome.faults]
-    sentences = []
-    if losing:
-        sentences.append(f"Failovers lost data at {series(map(_loss_at, losing))}.")
-    if safe:
-        sentences += _no_loss(safe, plan)
-    if sentences and plan.faults == ("zone",):
-        sentences.append(f"Each fault took down the {engine.leader_noun}'s whole zone.")
-    if sentences and plan.further:
-        others = count(
-            plan.further, f"{'additional ' * ('zone' in plan.faults)}{engine.follower_noun}"
-        )
-        sentences.append(f"Each time, {others} crashed together with the {engine.leader_noun}.")
-    if sentences:
-        return " ".join(sentences)
-    if silenced := [outcome for outcome in outcomes if SILENT_FOLLOWER in outcome.outages]:
-        effects = series(map(_silence_at, silenced))
-        return f"With an {fault_name(SILENT_FOLLOWER, engine)}, writes {effects}."
-    if not any(outcome.idle for outcome in outcomes):
-        return "The result is unknown, because no fault was completed."
-    condition = counting_condition(is_aimed=plan.is_aimed)
-    return f"The result is unknown, because no fault occurred {condition}."
+def headline(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
+    """Return a sentence for each finding with the k that have it. Violations come first."""
+    findings: dict[str, list[int]] = {}
+    for outcome in sorted(outcomes, key=lambda outcome: outcome.verdict != "violated"):
+        findings.setdefault(_finding(outcome, plan), []).append(outcome.k)
+    sentences = (f"{text} {_replication(ks, plan.engine)}." for text, ks in findings.items())
+    return " ".join(sentences) or "No fault was completed."
 
 
-def _loss_at(outcome: QuorumOutcome) -> str:
-    if not outcome.losing:
-        return f"k={outcome.k} ({count(outcome.lost, 'write')} missing at the end)"
-    return f"k={outcome.k} ({failovers_with_loss(outcome)})"
+def _finding(outcome: QuorumOutcome, plan: ChaosPlan) -> str:
+    if outcome.lost:
+        return "Failovers lost data" + ", as expected," * (not plan.keeps_writes(outcome.k))
+    if outcome.verdict == "violated":
+        return "A consistency check failed"
+    if outcome.verdict == "unknown":
+        return "The result is unknown"
+    if outcome.faults:
+        return "No data was lost"
+    pause = "for " * (not outcome.is_blocked) + outcome.outage_in_words(SILENT_FOLLOWER)
+    return f"Writes paused {pause}"
 
 
-def _no_loss(safe: Sequence[QuorumOutcome], plan: ChaosPlan) -> list[str]:
-    numbers = {outcome.faults for outcome in safe}
-    failovers = "at least " * (len(numbers) > 1) + count(min(numbers), "failover")
-    bound = max(outcome.losing_share_at_most or 0.0 for outcome in safe)
-    quorums = series((f"k={outcome.k}" for outcome in safe), "or")
-    observed = f"No data was lost at {quorums} in {failovers}{' each' * (len(safe) > 1)}"
-    sentences = [f"{observed} (95% upper bound: {share(bound)} per failover)."]
-    if exposed := series(f"k={outcome.k}" for outcome in safe if not plan.keeps_writes(outcome.k)):
-        sentences.append(
-            f"Data loss is still possible at {exposed}, because these faults can take down every "
-            "copy of a write."
-        )
-    return sentences
+def _replication(quorums: Sequence[int], engine: Engine) -> str:
+    """Return "when waiting for 1 or 2 standbys (k=1-2)"."""
+    modes = ["with asynchronous replication"] * (0 in quorums)
+    if waiting := sorted({*quorums} - {0}):
+        followers = [*map(str, waiting[:-1]), count(waiting[-1], engine.follower_noun)]
+        modes.append(f"when waiting for {series(followers, 'or')}")
+    return f"{series(modes)} (k={format_quorums(quorums)})"
 
 
-def _silence_at(outcome: QuorumOutcome) -> str:
-    if outcome.outages[SILENT_FOLLOWER].blocked:
-        return f"were blocked at k={outcome.k}"
-    return f"paused for {outcome.outage_in_words(SILENT_FOLLOWER)} at k={outcome.k}"
-
-
-def verdict_in_words(summary: ChaosSummary) -> str:
-    """Return the verdict, or a phrase if data was lost only where k does not protect it."""
-    if not summary.is_loss_expected:
-        return summary.verdict
-    losing = format_quorums(outcome.k for outcome in summary.goods if outcome.lost)
-    others = format_quorums(outcome.k for outcome in summary.goods if not outcome.lost)
-    return f"data loss at k={losing} (expected), none observed at k={others}"
+def exposure(outcomes: Sequence[QuorumOutcome], plan: ChaosPlan) -> str:
+    """Return a warning on the k that lost nothing only by luck; empty if there are none."""
+    lucky = format_quorums(
+        outcome.k
+        for outcome in outcomes
+        if outcome.faults and not outcome.lost and not plan.keeps_writes(outcome.k)
+    )
+    return lucky and (
+        f"Data loss is still possible at k={lucky}, because these faults can take down every "
+        "copy of a write."
+    )
 
 
 def failovers_with_loss(outcome: QuorumOutcome) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from orchestration.analysis.search import Attempt, Finding, Next, next_step, trials_to_find
+from orchestration.analysis.search import Attempt, Next, next_step, trials_to_find
 from orchestration.commands.saturate.results import ANSWERS, rate_in_words
 from orchestration.config import limits
 from orchestration.config.goal import make_goal
@@ -107,16 +107,17 @@ def dry_run(request: SaturateRequest, *, fresh_seed: int, is_json: bool) -> int:
     workload = scenario.custom.name if scenario.custom else scenario.workload
     followers = count(scenario.cluster.followers, scenario.engine.follower_noun)
     text = (
-        f"The search finds the highest rate that meets {goal.objective}, to within "
-        f"{exact(100 * rates.precision)}%, for k={', '.join(map(str, goal.quorums))} in this "
-        f"order. It runs the {workload} workload on "
-        f"{scenario.engine.display_name} with {followers} and "
-        f"{wording.delays(scenario.cluster)}. The seed is {scenario.seed}.\n"
-        f"The search starts at {rate_in_words(rates.first_rate_per_s)} requests/s and stays "
-        f"between {rate_in_words(rates.lowest_rate_per_s)} and "
-        f"{rate_in_words(rates.highest_rate_per_s)} requests/s.\n"
-        f"It runs at most {count(most, 'trial')} per k, including {rates.confirm} to confirm the "
-        f"result, and takes up to {limits.format_duration(longest_s)}. {_example(scenario, goal)}"
+        f"Cluster: {scenario.engine.display_name} with {followers} and "
+        f"{wording.delays(scenario.cluster)}.\n"
+        f"Write quorums: k={', '.join(map(str, goal.quorums))}.\n"
+        f"Workload: {workload}.\n"
+        f"SLO: {goal.objective}.\n"
+        f"Rates: {rate_in_words(rates.lowest_rate_per_s)} to "
+        f"{rate_in_words(rates.highest_rate_per_s)} requests/s, starting at "
+        f"{rate_in_words(rates.first_rate_per_s)}, to within {exact(100 * rates.precision)}%.\n"
+        f"Trials: at most {most} per k, including {rates.confirm} to confirm.\n"
+        f"Seed: {scenario.seed}.\n"
+        f"Duration: up to {limits.format_duration(longest_s)}. {_example(scenario, goal)}"
     )
     return print_plan(plan, text, is_json=is_json)
 
@@ -186,8 +187,6 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
     answer = check_slo(row, goal.threshold)
     attempts.append(Attempt(step.rung, step.purpose, answer))
     measurement.progress.say(describe(row, goal, answer), is_result=True)
-    if isinstance(finding := next_step(goal.search, attempts), Finding):
-        measurement.progress.say(_describe_finding(k, finding, goal), is_result=True)
 
 
 def _planned(goal: Goal, scenario: Scenario, k: int, index: int, step: Next) -> PlannedTrial:
@@ -201,18 +200,6 @@ def _planned(goal: Goal, scenario: Scenario, k: int, index: int, step: Next) -> 
         rate_per_s=rate_per_s,
         duration_s=goal.search_duration_s(scenario, rate_per_s) if is_search else None,
     )
-
-
-def _describe_finding(k: int, finding: Finding, goal: Goal) -> str:
-    """Return a line such as "k=3 sustains 2,786/s (SLO met in 2 of 3 trials)"."""
-    if finding.kind == "none":
-        return f"k={k} meets the SLO at none of the tested rates"
-    if finding.rung is None or finding.kind not in {"sustained", "at-least"}:
-        return f"k={k} has no result, because its trials were inconclusive"
-    rate = rate_in_words(goal.search.rate_per_s(finding.rung))
-    met, trials = finding.votes
-    confirmation = f" (SLO met in {met} of {count(trials, 'trial')})" * bool(trials)
-    return f"k={k} sustains {'at least ' * (finding.kind == 'at-least')}{rate}/s{confirmation}"
 
 
 def describe(row: TrialRow, goal: Goal, answer: Answer) -> str:

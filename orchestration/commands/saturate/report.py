@@ -2,154 +2,207 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
 from statistics import median
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from orchestration.commands.saturate import results as saturate_results
-from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
+from orchestration.commands.saturate.results import (
+    ANSWERS,
+    GENERATOR,
+    MACHINE,
+    OVERLOAD,
+    QuorumResult,
+    SearchRun,
+    summarise,
+)
 from orchestration.config.goal import Goal
+from orchestration.config.limits import format_quorums
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
+from orchestration.findings.validity import refusal
 from orchestration.report import charts as report_charts
 from orchestration.report import sections
-from orchestration.report.charts import GREY, MANY_KS
-from orchestration.report.document import Chart, Column, Document, Prose, Table, Terms, words
+from orchestration.report.charts import GREY, MAIN_SIZE_INCHES
+from orchestration.report.document import (
+    Caution,
+    Chart,
+    Column,
+    Document,
+    Judgement,
+    Prose,
+    Table,
+    words,
+)
 from orchestration.report.markup import literal, printable
 from orchestration.report.sections import STATUS_TONES
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
-from orchestration.text import ABSENT, count, exact, fixed, latency_decimals, plural
+from orchestration.text import ABSENT, exact, fixed, latency_decimals
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from orchestration.commands.saturate.results import SaturationSummary
-    from orchestration.config.thresholds import Threshold
-    from orchestration.report.document import Block
+    from orchestration.commands.saturate.results import Point, SaturationSummary
     from orchestration.runs.records import Run
+
+REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
+DOUBTS = (
+    Caution(
+        "This machine's CPUs were overloaded, so marked rates are too low and latencies too high.",
+        "Stop other programs, or use more cores.",
+        MACHINE,
+    ),
+    Caution(
+        "The load generator fell behind, so marked rates are too low and latencies too high.",
+        "Try --processes 2 or --pin.",
+        GENERATOR,
+    ),
+    Caution("A trial was saturated or invalid, so marked latencies may be too low.", mark=OVERLOAD),
+)
 
 
 def document(search: SearchRun, summary: SaturationSummary) -> Document:
+    counted = search.counted
+    table = _main_table(counted, summary)
     return Document(
         name=summary.run,
         sentence=summary.headline,
-        judgements=[sections.measured(summary.verdict, summary.status)],
-        missing=summary.missing,
-        notes=notes(summary),
-        blocks=_blocks(search, summary),
+        judgements=[_judgement(summary)],
+        chart=Chart(
+            name="throughput_vs_latency",
+            shows="Latency against throughput for each k",
+            draw=lambda: draw_rates(search, summary),
+        ),
+        table=table,
+        warnings=[*_warnings(summary), *_doubts(table.columns)],
+        details=[
+            _rates_table(counted, summary),
+            sections.over_time(search.run),
+            _method(search.run),
+            sections.acknowledgment(search.run),
+            # The search chooses the rates and the number of trials.
+            sections.settings(search.run, rate_per_s=None, trials=None, SLO=summary.objective),
+            sections.every_trial(search.run),
+        ],
         footnote=saturate_results.footnote(search.run),
     )
 
 
-def _blocks(search: SearchRun, summary: SaturationSummary) -> Sequence[Block]:
-    tried = sum(len(result.points) for result in summary.results)
-    return [
-        Chart(
-            name="throughput_vs_latency",
-            shows="Latency against throughput, with one curve per write quorum",
-            draw=lambda: draw_rates(search, summary),
-            is_supplement=True,
+def _judgement(summary: SaturationSummary) -> Judgement:
+    judgement = sections.measured(summary.verdict, summary.status)
+    doubtful = [result.k for result in summary.results if result.mark or result.reason]
+    if judgement.tone == "good" and doubtful:
+        return judgement._replace(text=f"doubtful at k={format_quorums(doubtful)}", tone="doubtful")
+    return judgement
+
+
+def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
+    if summary.verdict == "violated":
+        yield Caution(REPLICAS_DIFFER)
+    if summary.missing:
+        yield Caution(summary.missing)
+        return
+    for reason in dict.fromkeys(result.reason for result in summary.results if result.reason):
+        quorums = format_quorums(result.k for result in summary.results if result.reason == reason)
+        yield Caution(f"There is no result for k={quorums}, because {literal(reason)}.")
+
+
+def _doubts(columns: Sequence[Column]) -> list[Caution]:
+    """Return the explanation of each mark in a table."""
+    marks = {text[-1] for column in columns if column.is_number for text in column.texts}
+    return [doubt for doubt in DOUBTS if doubt.mark in marks]
+
+
+def _method(run: Run) -> Prose:
+    paragraphs = [
+        (
+            "The rate rises until it misses the SLO twice, and a binary search finds the limit. A "
+            "rate also misses it if over 1% of the requests fail, any are dropped, or too few "
+            "complete."
         ),
-        Table(
-            columns=columns(summary, search.goal.threshold),
-            caption=lambda shown: caption(summary, shown),
-            look="main",
+        (
+            "The result must meet the SLO in most confirmation trials. Its latency is their "
+            "median, counted from when each request was due. Another run may miss the SLO at that "
+            "rate."
         ),
-        sections.over_time(search.run),
-        sections.acknowledgment(search.run),
-        method(summary, search.goal.threshold),
-        limits(search.run),
-        Table(
-            heading="All tested rates",
-            columns=points(summary),
-            folded=f"Show {count(tried, 'rate')}",
-        ),
-        # The search chooses the rates and the number of trials.
-        sections.settings(search.run, rate_per_s=None, trials=None, SLO=summary.objective),
-        sections.every_trial(search.run),
+        "Trials are too short to reveal compactions, leaks or a slowly growing backlog.",
+        f"{wording.cores(run.manifest)} {wording.network(run)}",
     ]
+    return Prose(heading="Method", paragraphs=paragraphs)
 
 
 # --------------------------------------------------------------------------------------------------
 # The tables of a search for the highest rate.
 
-LATENCY_RANK, FAILED_RATE_RANK = 2, 3
+
+class Latency(NamedTuple):
+    """A latency to show. Unlike a stored one it may be doubtful, and then it has a mark."""
+
+    value_ms: float | None = None
+    mark: str = ""
 
 
-def columns(summary: SaturationSummary, objective: Threshold) -> list[Column]:
-    """Return a row per k; latencies are those at the sustained rate."""
-    results = summary.results
-    causes = [
-        saturate_results.why_not_met(point, objective)[0] if point else ABSENT
-        for point in (result.next_point for result in results)
+def _latency(run: Run, k: int, point: Point | None, name: str) -> Latency:
+    trials = [row for row in run.rows if point and (row.k, row.rate) == (k, point.rate)]
+    recorded_ms = [value for row in trials if (value := getattr(row.response_ms, name))]
+    if point is None or not recorded_ms:
+        return Latency()
+    value_ms = getattr(point.response_ms, name) or median(recorded_ms)
+    refused = refusal(trials, name)
+    if refused is None:
+        return Latency(value_ms)
+    if refused.fewest < refused.needed:
+        return Latency()
+    is_lag = refused.because == "generator" or refused.stamp == "generator-bound"
+    mark = MACHINE if refused.is_due_to_machine else GENERATOR if is_lag else OVERLOAD
+    return Latency(value_ms, mark)
+
+
+def _latency_column(
+    run: Run, points: Sequence[tuple[int, Point | None]], name: str, *, rank: int = 0
+) -> Column:
+    latencies = [_latency(run, k, point, name) for k, point in points]
+    decimals = latency_decimals(latency.value_ms for latency in latencies)
+    texts = [fixed(value_ms, decimals) + mark for value_ms, mark in latencies]
+    return Column(f"{name} (ms)", texts, rank=rank)
+
+
+def _main_table(run: Run, summary: SaturationSummary) -> Table:
+    results, base = summary.results, summary.results[0]
+    rates = [
+        saturate_results.sustained_in_words(result.found, result.rate) + result.mark
+        for result in results
     ]
-    return [
-        Column("k", [str(result.k) for result in results], is_key=True),
-        Column(
-            "max rate",
-            [saturate_results.sustained_in_words(result.found, result.rate) for result in results],
-        ),
-        *_shares(results),
-        Column("SLO met", [saturate_results.votes_in_words(result) for result in results]),
-        *(Column(name, _latencies(summary, name), rank=LATENCY_RANK) for name in _metrics(summary)),
-        Column(
-            "failed rate",
-            [saturate_results.rate_in_words(result.next_rate) for result in results],
-            rank=FAILED_RATE_RANK,
-        ),
-        words("limited by", causes),
-        Column("trials", [str(result.trials) for result in results], rank=4),
-    ]
+    shares = [saturate_results.share_in_words(result, base) for result in results]
+    points = [(result.k, None if result.reason else result.point) for result in results]
+    failed = [saturate_results.rate_in_words(result.next_rate) for result in results]
+    return Table(
+        columns=[
+            Column("k", [str(result.k) for result in results], is_key=True),
+            Column(f"max {summary.rate_unit}", rates),
+            *[Column(f"vs k={base.k}", shares)] * (len(results) > 1),
+            _latency_column(run, points, summary.quantity, rank=1),
+            Column("trials passed", [*map(saturate_results.votes_in_words, results)], rank=2),
+            Column("next rate tried", failed, rank=3),
+        ],
+        look="main",
+    )
 
 
-def caption(summary: SaturationSummary, shown: Sequence[Column]) -> str:
-    """Explain the columns; a narrow terminal shows only those up to some rank."""
-    of_operation = saturate_results.of_operation(summary.workload, summary.operation)
-    objective = saturate_results.objective_of(summary.objective, summary.quantity, of_operation)
-    unit = f"{plural(summary.noun)}/s"
-    rank = max((column.rank for column in shown), default=0)
-    parts = [
-        f"The max rate is the highest offered rate, in {unit}, that met {objective}.",
-        *["It counts all operations."] * bool(of_operation),
-        *[f"It counts the {plural(summary.noun)} of all names."] * (summary.workload == "custom"),
-        '"SLO met" counts the confirmation trials at that rate.',
-    ]
-    if rank >= LATENCY_RANK:
-        parts.append(f"Latencies{of_operation} are medians over those trials, in ms.")
-    higher = f"at most {exact(100 * summary.precision)}% higher"
-    if rank >= FAILED_RATE_RANK:
-        parts.append(f'The failed rate is {higher}, and "limited by" shows why it failed.')
-    else:
-        parts.append(f'"Limited by" shows why the next rate, {higher}, failed.')
-    if any(result.found == "at-least" for result in summary.results):
-        parts.append("A rate with ≥ is a lower bound, because the store's limit was not reached.")
-    if any(ABSENT in column.texts for column in shown):
-        parts.append("A dash means that there is no valid value.")
-    return " ".join(parts)
-
-
-def points(summary: SaturationSummary) -> list[Column]:
-    """Return a row for each rate that was tried."""
+def _rates_table(run: Run, summary: SaturationSummary) -> Table:
     tried = [(result.k, point) for result in summary.results for point in result.points]
-    decimals = _decimals(summary)
-    return [
+    columns = [
         Column("k", [str(k) for k, _ in tried]),
         Column("offered/s", [saturate_results.rate_in_words(point.rate) for _, point in tried]),
         Column("achieved/s", [fixed(point.achieved_rate, 1) for _, point in tried]),
-        *(
-            Column(
-                f"{name} (ms)", [fixed(getattr(p.response_ms, name), decimals) for _, p in tried]
-            )
-            for name in _metrics(summary)
-        ),
+        *(_latency_column(run, tried, name) for name in dict.fromkeys(("p50", summary.quantity))),
         Column("store CPU per request (µs)", [fixed(point.store_cpu_us, 0) for _, point in tried]),
         Column(
             "CPU utilization",
@@ -157,55 +210,18 @@ def points(summary: SaturationSummary) -> list[Column]:
         ),
         words("result", [ANSWERS.get(point.answer or "", "undecided") for _, point in tried]),
         Column("trials", [str(point.trials) for _, point in tried]),
-        words("status", [p.stamp for _, p in tried], tones=STATUS_TONES),
+        words("status", [point.stamp for _, point in tried], tones=STATUS_TONES),
         words("reason", [point.reason for _, point in tried]),
     ]
-
-
-def notes(summary: SaturationSummary) -> list[str]:
-    return [
-        f"There is no result for k={result.k}, because {literal(result.reason)}."
-        for result in summary.results
-        if result.reason
-    ]
-
-
-def _shares(results: Sequence[QuorumResult]) -> list[Column]:
-    texts = [saturate_results.share_in_words(result) for result in results]
-    return [Column(f"relative to k={results[0].k}", texts, rank=1)] if len(results) > 1 else []
-
-
-def _metrics(summary: SaturationSummary) -> list[str]:
-    return list(dict.fromkeys(("p50", summary.quantity)))
-
-
-def _decimals(summary: SaturationSummary) -> int:
-    """Return the decimals of all latencies on the page."""
-    points = (result.point for result in summary.results if result.point)
-    return latency_decimals(point.response_ms.p50 for point in points)
-
-
-def _latencies(summary: SaturationSummary, name: str) -> list[str]:
-    return [
-        fixed(getattr(result.point.response_ms, name), _decimals(summary))
-        if result.point and result.found in {"sustained", "at-least"}
-        else ABSENT
-        for result in summary.results
-    ]
+    caption = " ".join(map(str, _doubts(columns)))
+    return Table(heading="All tested rates", columns=columns, caption=caption)
 
 
 # --------------------------------------------------------------------------------------------------
 # Throughput against latency, all k on one chart: a store sustains what lies left of the bend.
 
-# The markers for the highest rate that met the SLO.
-MARKERS = {"sustained": "D", "at-least": ">"}
 ROOM = 1.35
-
-
-class Spot(NamedTuple):
-    achieved_per_s: float
-    latency_ms: float
-    is_quotable: bool
+LEGEND_COLUMNS = 6
 
 
 def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
@@ -213,132 +229,49 @@ def draw_rates(search: SearchRun, summary: SaturationSummary) -> Figure:
     with report_charts.style():
         figure = report_charts.new_figure(
             saturate_results.title(summary),
-            _subtitle(summary),
+            "Diamonds are the maximum rates, and hollow points are doubtful.",
             saturate_results.footnote(search.run),
+            MAIN_SIZE_INCHES,
         )
-        tried = [result for result in summary.results if _spots(run, result, summary.quantity)]
-        if not tried:
-            figure.text(0.5, 0.5, "No trial recorded a latency.", ha="center", color=GREY)
-            return figure
-        axes = figure.add_axes((0.1, 0.235, 0.7, 0.605))
-        for result in tried:
+        axes = figure.add_axes((0.13, 0.15, 0.84, 0.68))
+        _set_axes(axes, summary)
+        for result in summary.results:
             _draw_result(axes, run, summary, result)
-        _set_axes(axes, summary.noun)
         _draw_objective(axes, summary)
-        _list_results(axes, summary, tried)
+        axes.legend(
+            loc="lower right",
+            bbox_to_anchor=(1, 1),
+            ncols=LEGEND_COLUMNS,
+            frameon=False,
+            columnspacing=1,
+            handlelength=1,
+        )
     return figure
 
 
-def _subtitle(summary: SaturationSummary) -> str:
-    kinds = {result.found for result in summary.results}
-    has_invalid_points = any(
-        getattr(point.response_ms, summary.quantity) is None
-        for result in summary.results
-        for point in result.points
-    )
-    lines = f"Thick lines show {summary.quantity} latency, and thin lines show p50."
-    sentences = [
-        "Lines show p50 latency." if summary.quantity == "p50" else lines,
-        *["A diamond marks the highest rate that met the SLO."] * ("sustained" in kinds),
-        *["A triangle marks a lower bound on the highest rate."] * ("at-least" in kinds),
-        *["Hollow points are not valid."] * has_invalid_points,
-    ]
-    return " ".join(sentences)
-
-
-def _spots(run: Run, result: QuorumResult, name: str) -> list[Spot]:
-    spots = []
-    for point in result.points:
-        rows = [row for row in run.rows if (row.k, row.rate) == (result.k, point.rate)]
-        latencies_ms = [getattr(row.response_ms, name) for row in rows]
-        recorded_ms = [latency_ms for latency_ms in latencies_ms if latency_ms]
-        if recorded_ms and point.achieved_rate:
-            is_quotable = getattr(point.response_ms, name) is not None
-            spots.append(Spot(point.achieved_rate, median(recorded_ms), is_quotable))
-    return spots
-
-
 def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: QuorumResult) -> None:
-    """Draw the curves of one k, and mark its highest rate."""
     colour = report_charts.quorum_colour(result.k, summary.followers)
-    if summary.quantity != "p50":
-        _draw_curve(axes, _spots(run, result, "p50"), colour, is_thin=True)
-    spots = _spots(run, result, summary.quantity)
-    _draw_curve(axes, spots, colour, is_thin=False)
-    if result.found in MARKERS and result.point:
-        place = [s for s in spots if s.achieved_per_s == result.point.achieved_rate]
-        for spot in place:
-            axes.plot(
-                *spot[:2],
-                MARKERS[result.found],
-                ms=12,
-                mec=report_charts.INK if spot.is_quotable else colour,
-                mew=1.4 if spot.is_quotable else 2.0,
-                mfc=colour if spot.is_quotable else "white",
-                zorder=6,
-            )
+    curve = []
+    for point in result.points:
+        latency_ms, mark = _latency(run, result.k, point, summary.quantity)
+        if latency_ms and point.achieved_rate:
+            curve.append((point.achieved_rate, latency_ms))
+            is_max = point.rate == result.rate and not result.reason
+            fill = "white" if mark or (is_max and result.mark) else colour
+            marker, size = ("D", 11) if is_max else ("o", 5)
+            axes.plot(*curve[-1], marker, ms=size, mec=colour, mew=1.5, mfc=fill, zorder=size)
+    axes.plot([x for x, _ in curve], [y for _, y in curve], color=colour, label=f"k={result.k}")
 
 
-def _draw_curve(axes: Axes, spots: Sequence[Spot], colour: str, *, is_thin: bool) -> None:
-    """Draw a solid line between valid points, and a dotted one to others."""
-    for start, end in pairwise(spots):
-        is_solid = start.is_quotable and end.is_quotable
-        axes.plot(
-            [start.achieved_per_s, end.achieved_per_s],
-            [start.latency_ms, end.latency_ms],
-            lw=1.0 if is_thin or not is_solid else 2.2,
-            ls="-" if is_solid else ":",
-            color=colour,
-        )
-    for spot in spots:
-        axes.plot(
-            *spot[:2],
-            "o",
-            ms=3.5 if is_thin else 6,
-            mec=colour,
-            mfc=colour if spot.is_quotable else "white",
-            zorder=4,
-        )
-
-
-def _set_axes(axes: Axes, noun: str) -> None:
+def _set_axes(axes: Axes, summary: SaturationSummary) -> None:
     from matplotlib.ticker import LogLocator, NullLocator  # noqa: PLC0415 - see report/charts.py
 
-    axes.set_xlabel(f"throughput ({plural(noun)}/s)")
-    axes.set_ylabel("latency (ms)")
-    axes.yaxis.set_label_coords(-0.09, 0.5)
+    axes.set(xlabel=summary.rate_unit, ylabel=f"{summary.quantity} latency (ms)")
     for axis, set_scale in ((axes.xaxis, axes.set_xscale), (axes.yaxis, axes.set_yscale)):
         set_scale("log")
-        axis.set_major_locator(LogLocator(10, subs=(1.0, 2.0, 5.0)))
+        axis.set_major_locator(LogLocator(10, subs=(1.0, 3.0)))
         axis.set_minor_locator(NullLocator())
         axis.set_major_formatter(lambda value, _: exact(value))
-
-
-def _list_results(axes: Axes, summary: SaturationSummary, results: Sequence[QuorumResult]) -> None:
-    """Add a legend with each k's marker. Lines from labels to markers would look like data."""
-    from matplotlib.lines import Line2D  # noqa: PLC0415 - see report/charts.py
-
-    handles = [
-        Line2D(
-            [],
-            [],
-            color=report_charts.quorum_colour(result.k, summary.followers),
-            marker=MARKERS.get(result.found, ""),
-            label=f"k={result.k}: {saturate_results.sustained_in_words(result.found, result.rate)}",
-        )
-        for result in results
-    ]
-    axes.legend(
-        handles=handles,
-        title=f"max {plural(summary.noun)}/s",
-        loc="upper left",
-        bbox_to_anchor=(1.01, 1),
-        alignment="left",
-        frameon=False,
-        labelcolor="linecolor",
-        fontsize=12 if len(results) <= MANY_KS else 8,
-        markerscale=1.3 if len(results) <= MANY_KS else 0.8,
-    )
 
 
 def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
@@ -346,7 +279,7 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
     axes.set_ylim(min(low, summary.limit_ms / ROOM), max(high, summary.limit_ms * ROOM))
     axes.axhline(summary.limit_ms, color=GREY, lw=1.4, ls=(0, (6, 3)), zorder=1)
     axes.annotate(
-        f"SLO: {printable(sections.shortened(summary.objective, 60))}",
+        f"SLO: {printable(sections.shortened(summary.objective, 40))}",
         (0.01, summary.limit_ms),
         xycoords=("axes fraction", "data"),
         xytext=(0, 5),
@@ -356,64 +289,6 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
         bbox={"facecolor": "white", "edgecolor": "none", "pad": 1, "alpha": 0.8},
         zorder=5,
     )
-
-
-# --------------------------------------------------------------------------------------------------
-# How the highest rates were measured, and what they do not show.
-
-
-def method(summary: SaturationSummary, objective: Threshold) -> Terms:
-    operation = (summary.operation or "write").replace("_", "-")
-    if summary.workload == "custom":
-        operation = summary.noun + " of that name" * bool(objective.request)
-    terms = {
-        "SLO": (
-            f"The SLO is {literal(summary.objective)}. It applies to the latency of each "
-            f"{operation}, from "
-            "the time at which the request was scheduled until its response arrived. A rate also "
-            "misses the SLO if more than 1% of the requests fail, if requests are dropped, or if "
-            "too few requests complete."
-        ),
-        "Search": (
-            "The values of k are searched one at a time, in random order. The rate increases "
-            "until a trial misses the SLO. A binary search then narrows the gap between the "
-            "highest rate that met the SLO and the lowest rate that missed it, until they differ "
-            f"by at most {exact(100 * summary.precision)}%. The higher rate must miss the SLO in "
-            "two trials for the same reason."
-        ),
-        "Confirmation": (
-            "The resulting rate must meet the SLO in a majority of several further trials. The "
-            "trial that found the rate does not count, because it may have been lucky. The "
-            "confirmation trials run in blocks with one trial per k, so a slowdown of the machine "
-            "affects all values of k alike. If most of them miss the SLO, the search continues at "
-            "lower rates."
-        ),
-        "Latency at the max rate": (
-            "The reported latencies are medians over the confirmation trials. They are slightly "
-            "optimistic, because only a rate that passed those trials is reported. Another run may "
-            "miss the SLO at the same rate."
-        ),
-        "CPU contention": (
-            "The store and the load generator may share the cores of one machine. A missed SLO is "
-            "attributed to the store only if the scheduling lag of the load generator is a small "
-            "part of the latency."
-        ),
-        "Limit of the load generator": (
-            "A trial in which the load generator fell behind its schedule says nothing about the "
-            "store. If such a trial ended the search, the result is a lower bound."
-        ),
-    }
-    return Terms(heading="How it was measured", terms=terms)
-
-
-def limits(run: Run) -> Prose:
-    text = (
-        "Trials are too short to reveal compactions, memory leaks or full disks. If a backlog "
-        "grows by only a few requests per second, a trial may end before it misses the SLO. The "
-        f"result also depends on the hardware. {wording.cores(run.manifest)} "
-        f"{wording.network(run)}"
-    )
-    return Prose(heading="What this does not measure", paragraphs=[text])
 
 
 # --------------------------------------------------------------------------------------------------
@@ -460,7 +335,7 @@ def files(_: SearchRun, summary: SaturationSummary) -> dict[str, bytes]:
 
 def conclude(summary: SaturationSummary, **_: bool) -> tuple[ExitCode, str]:
     if summary.verdict == "violated":
-        return ExitCode.VIOLATED, "The replica check failed: the replicas differed after a trial."
+        return ExitCode.VIOLATED, REPLICAS_DIFFER
     return OF_VERDICT[summary.verdict], summary.headline if summary.verdict == "unknown" else ""
 
 

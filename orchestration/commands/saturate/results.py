@@ -21,6 +21,7 @@ from orchestration.findings.configurations import RunVerdict, configurations_of
 from orchestration.findings.threshold_results import why_no_request
 from orchestration.findings.validity import check_slo, for_slo, refusal
 from orchestration.report.markup import literal
+from orchestration.runs.engines import recorded_engine
 from orchestration.runs.records import WRITE, Run, TrialLatency, UnreadableRunError
 from orchestration.text import ABSENT, count, decimals_for, exact, fixed, ms, plural, series
 
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
 SCHEMA = 1
 SearchOutcome = Literal["sustained", "at-least", "none", "unknown"]
 Bound = Literal["exact", "at-least", "at-most"]
+# The marks of doubtful values, by cause.
+MACHINE, GENERATOR, OVERLOAD = "*", "†", "‡"
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +76,18 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
         """The lowest rate that did not meet the SLO."""
         return next((point for point in self.points if point.rate == self.next_rate), None)
 
+    @property
+    def mark(self) -> str:
+        """`MACHINE` or `GENERATOR` if that limited the rate, which is then too low."""
+        above = self.next_point
+        if above is None or self.found == "unknown":
+            return ""
+        if above.answer == "generator-bound":
+            return GENERATOR
+        # A worse status hides contention at the failed rate, so the sustained rate counts too.
+        statuses = {point.stamp for point in (self.point, above) if point}
+        return MACHINE if "machine-bound" in statuses or (above.busy or 0.0) >= BUSY else ""
+
 
 class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The results of a search; written as ``saturation.json``.
@@ -100,12 +115,12 @@ class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
     headline: str
     results: list[QuorumResult]
     unit: str | msgspec.UnsetType = msgspec.UNSET
-    """`noun`, which only the file of a custom workload has."""
+    """What the rates of a custom workload count: "request" or "transaction"."""
 
     @property
-    def noun(self) -> str:
-        """What the rates count: "request" or "transaction"."""
-        return "request" if self.unit is msgspec.UNSET else self.unit
+    def rate_unit(self) -> str:
+        noun = "write" if self.workload == "writes" else "request"
+        return f"{plural(noun if self.unit is msgspec.UNSET else self.unit)}/s"
 
 
 # --------------------------------------------------------------------------------------------------
@@ -144,7 +159,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         results=results,
         unit=wording.request_noun(manifest) if manifest.custom else msgspec.UNSET,
     )
-    return replace(summary, sentence=_sentence(summary), headline=_headline(summary, manifest))
+    return replace(summary, sentence=_sentence(summary), headline=_headline(summary))
 
 
 def _result(
@@ -346,8 +361,6 @@ def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
 
 # The cores count as busy at this utilization or above: processes then wait for a free core.
 BUSY = 0.9
-MARKS = {"at-least": "≥ ", "at-most": "≤ "}
-SHARES = {"exact": "", "at-least": "at least ", "at-most": "at most "}
 ANSWERS: Mapping[str, str] = {
     "met": "SLO met",
     "missed": "SLO missed",
@@ -356,82 +369,43 @@ ANSWERS: Mapping[str, str] = {
 }
 
 
-def of_operation(workload: str, operation: str) -> str:
-    """Return " of writes" for a mixed workload; empty if the SLO needs no explanation."""
-    if workload in {"", "writes", "custom"}:
-        return ""
-    return f" of {nouns_of(operation).plural.removeprefix('acknowledged ')}"
-
-
-def objective_of(objective: str, quantity: str, operation_suffix: str) -> str:
-    """Return the objective with its operation: "p99 of writes < 50ms"."""
-    return literal(objective.replace(quantity, f"{quantity}{operation_suffix}", 1))
+def _objective(summary: SaturationSummary) -> str:
+    """Return the SLO, which names its operation in a mixed workload: "p99 of writes < 50ms"."""
+    quantity = summary.quantity
+    if summary.workload not in {"", "writes", "custom"}:
+        quantity += f" of {nouns_of(summary.operation).plural.removeprefix('acknowledged ')}"
+    return literal(summary.objective.replace(summary.quantity, quantity, 1))
 
 
 def _subject(summary: SaturationSummary) -> QuorumResult | None:
     """Return the result of the majority quorum, or else that of the largest k that has one."""
     decided = [result for result in summary.results if result.found != "unknown"]
-    majority = [result for result in decided if result.k == _majority(summary)]
+    majority = [result for result in decided if result.k == (summary.followers + 1) // 2]
     return next(iter(majority or reversed(decided)), None)
-
-
-def _majority(summary: SaturationSummary) -> int:
-    return (summary.followers + 1) // 2
 
 
 def title(summary: SaturationSummary) -> str:
     """Return the main finding without a period."""
-    operation_suffix = of_operation(summary.workload, summary.operation)
-    objective = objective_of(summary.objective, summary.quantity, operation_suffix)
-    noun = "writes" if summary.workload == "writes" else plural(summary.noun)
-    result = _subject(summary)
+    result, objective, unit = _subject(summary), _objective(summary), summary.rate_unit
     if result is None:
         return f"The highest rate that meets {objective} is unknown"
-    is_majority = result.k == _majority(summary) and len(summary.results) > 1
-    quorum = f"k={result.k}{' (the majority quorum)' * is_majority}"
+    followers = count(result.k, recorded_engine(summary.engine).follower_noun)
+    mode = f"Waiting for {followers}" if result.k else "With asynchronous replication"
+    subject = f"{mode} (k={result.k}), the cluster"
     if result.found == "none":
-        lowest = f"{rate_in_words(result.next_rate)} {noun}/s"
-        return f"{quorum} does not meet {objective}, even at {lowest}"
-    rate = f"{'at least ' * (result.found == 'at-least')}{rate_in_words(result.rate)} {noun}/s"
-    return f"{quorum} sustains {rate} with {objective}"
+        lowest = f"{rate_in_words(result.next_rate)}{result.mark}"
+        return f"{subject} does not meet {objective}, even at {lowest} {unit}"
+    bound = "at least " * (result.found == "at-least" or bool(result.mark))
+    return f"{subject} sustains {bound}{rate_in_words(result.rate)} {unit} with {objective}"
 
 
-def _headline(summary: SaturationSummary, manifest: Manifest) -> str:
-    result, sentences = _subject(summary), [title(summary)]
-    if result is None:
-        return f"{sentences[0]}."
-    if result.share is not None:
-        share = f"{SHARES[result.share_is or 'exact']}{result.share:.0%}"
-        sentences.append(f"That is {share} of the throughput at k={summary.results[0].k}")
-    if effect_on_rate(result, summary.results[0]) == "noisy":
-        sentences[-1] = "The search is too coarse to tell what k costs; pass a smaller --precision"
-    met, trials = result.confirmed
-    if trials:
-        sentences.append(f"The SLO was met in {met} of {count(trials, 'confirmation trial')}")
-    if result.found != "none":
-        limit = describe_search_limit(result)
-        sentences += [limit[0].upper() + limit[1:], *_cpu_usage(result, manifest)]
-    majority = _majority(summary)
-    if result.k != majority and any(other.k == majority for other in summary.results):
-        sentences.append(f"There is no result for the majority quorum, k={majority}")
-    return " ".join(f"{sentence}." for sentence in sentences)
-
-
-def _cpu_usage(result: QuorumResult, manifest: Manifest) -> list[str]:
-    """Return a sentence on the local machine's use at the rate that missed the SLO, if known."""
-    point = result.next_point
-    if point is None or point.answer != "missed" or wording.is_attached(manifest):
-        return []
-    is_writes = manifest.scenario.get("workload") == "writes"
-    request = "write" if is_writes else wording.request_noun(manifest)
-    facts = []
-    if point.store_cpu_us is not None:
-        facts.append(f"the store used {point.store_cpu_us:,.0f} µs of CPU time per {request}")
-    if point.busy is not None:
-        cores = manifest.machine.get("cores")
-        size = f" ({count(cores, 'core')})" if cores else ""
-        facts.append(f"CPU utilization of this machine{size} was {point.busy:.0%}")
-    return [f"At that rate, {', and '.join(facts)}"] if facts else []
+def _headline(summary: SaturationSummary) -> str:
+    result, base = _subject(summary), summary.results[0]
+    if result is None or result.share_is != "exact" or result.mark or base.mark:
+        return f"{title(summary)}."
+    if effect_on_rate(result, base) == "noisy":
+        return f"{title(summary)}. To tell what k costs, pass a smaller --precision."
+    return f"{title(summary)}. That is {result.share:.0%} of the throughput at k={base.k}."
 
 
 def describe_search_limit(result: QuorumResult) -> str:
@@ -503,14 +477,20 @@ def sustained_in_words(outcome: SearchOutcome, rate_per_s: float | None) -> str:
     """Return 1,838, ≥ 1,838, none, or a dash."""
     if outcome in {"none", "unknown"}:
         return "none" if outcome == "none" else ABSENT
-    return f"{MARKS.get(outcome, '')}{rate_in_words(rate_per_s)}"
+    return f"{'≥ ' * (outcome == 'at-least')}{rate_in_words(rate_per_s)}"
 
 
-def share_in_words(result: QuorumResult) -> str:
+def share_in_words(result: QuorumResult, base: QuorumResult) -> str:
     """Return the rate relative to that of the smallest k: 71%, ≤ 71%, or a dash."""
     if result.share is None:
         return ABSENT
-    return f"{MARKS.get(result.share_is or '', '')}{result.share:.0%}"
+    # A ratio of two rates that are both too low can err in either direction.
+    signs = {
+        sign
+        for sign, part in (("≥ ", result), ("≤ ", base))
+        if part.mark or part.found == "at-least"
+    }
+    return f"{signs.pop() if len(signs) == 1 else ''}{result.share:.0%}{result.mark or base.mark}"
 
 
 def why_not_met(point: Point, objective: Threshold) -> list[str]:

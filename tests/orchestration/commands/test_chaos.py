@@ -338,8 +338,8 @@ def test_only_those_that_are_promoted_have_to_be_noticed_first():
     promoted = run_of([lost_leader()])
     chosen = run_of([lost_leader()])
     chosen.manifest.plan = make_plan(chaos_request(engine="etcd", followers=2), fresh_seed=1)
-    captions = [table_of(run, "Write downtime (RTO)").caption([]) for run in (promoted, chosen)]
-    assert ["to detect a failure" in caption for caption in captions] == [True, False]
+    headings = [table_of(run, "").columns[-1].heading for run in (promoted, chosen)]
+    assert ["detection" in heading for heading in headings] == [True, False]
 
 
 def test_no_loss_is_reported_with_its_bound():
@@ -349,7 +349,7 @@ def test_no_loss_is_reported_with_its_bound():
     assert (summary.verdict, goods.losing, goods.faults) == ("valid", 0, 300)
     assert goods.losing_share_at_most == pytest.approx(0.00994, abs=1e-5)
     assert chaos_results.losses_in_words(goods) == "0 of 300 (at most 0.99%)"
-    assert "0.99%" in summary.sentence
+    assert "0.99%" in document(run_of([lost_leader()]), summary).results[-1].value
     assert conclude(summary) == (ExitCode.OK, "")
 
 
@@ -361,10 +361,8 @@ def test_faults_that_hit_no_writes_leave_the_verdict_unknown(idle):
     assert (summary.verdict, summary.goods[0].faults, summary.goods[0].idle) == ("unknown", 1, 6)
     assert conclude(summary)[0] is ExitCode.UNKNOWN
     none = summarise(run_of(rounds[:6]))
-    assert (
-        none.sentence
-        == "The result is unknown, because no fault occurred while writes were in flight."
-    )
+    assert "unknown" in none.sentence
+    assert none.goods[0].why[0] in conclude(none)[1]
     assert chaos_results.losses_in_words(none.goods[0]) == "unknown"
 
 
@@ -391,14 +389,16 @@ def test_broken_promise_is_a_violation(rounds, part, why):
     assert why in summary.goods[0].why[0]
     code, reason = conclude(summary)
     assert code is ExitCode.VIOLATED
-    assert (why if not summary.goods[0].lost else "Failovers lost data at k=1") in reason
+    assert (why if not summary.goods[0].lost else "lost data") in reason
     assert b"<failure" in files(run, summary)["junit.xml"]
-    assert summary.goods[0].losing or why in document(run, summary).notes[0]
+    assert summary.goods[0].losing or why in document(run, summary).warnings[0].cause
 
 
 def test_loss_that_no_fault_showed_is_not_reported_as_none_of_them():
     run = run_of([lost_leader()], cluster(lost_unseen=["once-a-7"]))
-    assert "at k=1 (1 write missing at the end)" in summarise(run).sentence
+    page = document(run, summarise(run))
+    assert "lost data" in page.sentence
+    assert "1 lost write" in page.warnings[0].cause
 
 
 def test_run_that_lacks_a_write_quorum_is_not_valid():
@@ -450,8 +450,7 @@ def test_rate_before_a_fault_is_that_of_the_time_with_load(whole_since_ms):
 def test_lost_write_is_late_if_another_node_led_when_it_was_acknowledged(end_ms, late):
     measured = Writes([write(990, end_ms)]).measure(lost_leader(1, lost=["once-a"]))
     run = run_of([measured], cluster())
-    notes = " ".join(document(run, summarise(run)).notes)
-    assert (measured.lost_late, "the old leader acknowledged 1 of" in notes) == (late, bool(late))
+    assert (measured.lost_late, table_of(run, "Writes").rows[0][3]) == (late, str(late))
 
 
 def test_promoter_is_the_engine_that_has_it(capsys):

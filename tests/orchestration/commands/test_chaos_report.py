@@ -25,10 +25,10 @@ from orchestration.report.media import render_html, render_markdown
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
 from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader, run_of, table_of
+from tests.orchestration.commands.test_saturation_outputs import EXAMPLE, assert_short
 from tests.orchestration.histories.small import did
+from tests.orchestration.report import media
 from tests.orchestration.requests import chaos_request
-
-MAIN = "Data loss (RPO)"
 
 
 def planned(run, **options):
@@ -36,12 +36,15 @@ def planned(run, **options):
     return run
 
 
-def first_row(run, heading=MAIN):
-    return {column.heading: column.texts[0] for column in table_of(run, heading).columns}
+def first_row(run, heading=""):
+    return {
+        column.heading.replace("\n", " "): column.texts[0]
+        for column in table_of(run, heading).columns
+    }
 
 
-def notes_of(run):
-    return " ".join(document(run, summarise(run)).notes)
+def warnings_of(run):
+    return [warning.cause for warning in document(run, summarise(run)).warnings]
 
 
 def interrupted(number, fault="isolate"):
@@ -87,23 +90,58 @@ def test_lost_writes_never_stand_beside_zero_failovers_with_data_loss(
     row = first_row(run)
     assert row["failovers with data loss"] == failovers
     assert row["lost writes"].startswith(f"{lost} of ")
-    assert (row["95% upper bound"] == "unknown") == (not failovers[0].isdigit())
+    assert (first_row(run, "Checks")["95% upper bound"] == "unknown") == (
+        not failovers[0].isdigit()
+    )
     assert results.losses_in_words(summarise(run).goods[0]).startswith(failovers)
-    assert ("stopped during a fault" in notes_of(run)) == rounds[-1].is_interrupted
+    assert ("interrupted" in table_of(run, "All faults").rows[-1]) == rounds[-1].is_interrupted
     assert all(chart.draw() for chart in document(run, summarise(run)).charts)
 
 
 def test_interrupted_fault_has_no_downtime():
     stopped = replace(interrupted(2, "crash"), lost=["once-a"], outage_ms=9_000.0)
     run = run_of([lost_leader(1), stopped])
-    assert first_row(run, "Write downtime (RTO)")["downtime (crash)"] == "0.07 s"
+    assert first_row(run, "Write downtime (RTO)")["crash"] == "0.07 s"
 
 
 def test_unfinished_run_names_the_write_quorums_without_results():
     run = planned(run_of([lost_leader()]), quorums="1-3")
     run.manifest.status = "interrupted"
-    missing = document(run, summarise(run)).missing
-    assert missing == "The run was interrupted. There are no results for k=2 or k=3."
+    (warning,) = warnings_of(run)
+    assert "k=2-3" in warning
+    assert "interrupted" in document(run, summarise(run)).judgements[-1].text
+
+
+@pytest.mark.parametrize(
+    ("changes", "shown"),
+    [({"outage_ms": 3_000.0}, "3.00 s"), ({"is_blocked": True}, "until repaired")],
+)
+def test_main_table_has_the_worst_downtime(changes, shown):
+    run = run_of([lost_leader(1, outage_ms=500.0), lost_leader(2, fault="pause", **changes)])
+    assert table_of(run, "").rows[0][-1] == shown
+    assert len(warnings_of(run)) == ("is_blocked" in changes)
+
+
+@pytest.mark.parametrize("lost", [[], ["once-a"]])
+def test_replicas_that_differ_have_one_warning_and_no_reassurance(lost):
+    run = run_of([lost_leader(lost=lost)], cluster(replicas="mismatch"))
+    (warning,) = warnings_of(run)
+    assert "replicas" in warning
+    assert not re.search("No data|Risk", media.printed(document(run, summarise(run)), 200))
+
+
+@pytest.mark.parametrize(("is_blocked", "shown"), [(False, "0.07 s"), (True, "until repaired")])
+def test_run_without_failovers_answers_with_its_downtime(is_blocked, shown):
+    rounds = [lost_leader(fault="silent-follower", is_blocked=is_blocked)]
+    run = planned(run_of(rounds, cluster(timeline={})), faults="silent-follower")
+    answer = document(run, summarise(run))
+    assert shown in answer.sentence
+    assert not re.search("failovers with|forced promotion|each failover", media.page(answer))
+
+
+def test_ordinary_answer_is_short():
+    run = results.read(EXAMPLE / "chaos")
+    assert_short(document(run, summarise(run)))
 
 
 def test_forced_promotions_are_in_the_main_table_unless_the_cluster_elects():
@@ -113,20 +151,18 @@ def test_forced_promotions_are_in_the_main_table_unless_the_cluster_elects():
     assert "forced promotions" not in first_row(elected)
 
 
-def test_fault_that_is_not_counted_has_a_reason(tmp_path):
+def test_fault_that_is_not_counted_has_a_reason():
     run = run_of([lost_leader(1), lost_leader(2, in_flight=0)])
-    reason = "1 fault that did not occur while writes were in flight"
     assert first_row(run)["failovers with data loss"] == "0 of 1"
-    assert reason in notes_of(run)
-    cluster_run = ClusterRun(run.manifest.plan, RunFolder(tmp_path, tmp_path), 0, 1, SignalGuard())
-    assert reason in command._describe_part(cluster_run, run.rounds, run.parts[0])
+    assert [row[-1] for row in table_of(run, "All faults").rows] == ["yes", "no"]
+    assert "in flight" in table_of(run, "All faults").caption
 
 
 def test_stale_reads_beside_a_valid_verdict_are_explained():
     run = run_of([lost_leader()], cluster(model="session", stale=6))
-    row = first_row(run, "Reads and writes")
+    row = first_row(run, "Checks")
     assert (row["read consistency"], row["stale reads"]) == ("session-consistent", "6")
-    assert "does not affect the verdict" in table_of(run, "Reads and writes").caption([])
+    assert "stale" in table_of(run, "Checks").caption
 
 
 @pytest.mark.parametrize(
@@ -141,9 +177,10 @@ def test_stale_reads_beside_a_valid_verdict_are_explained():
 def test_only_a_loss_without_a_guarantee_is_expected(lost_at, part_at_0, is_expected):
     rounds = [lost_leader(k=k, part=k, lost=["once-a"] * (k in lost_at)) for k in range(3)]
     parts = [cluster(k=0, **part_at_0), cluster(k=1, part=1), cluster(k=2, part=2)]
-    summary = summarise(planned(run_of(rounds, *parts), quorums="0-2"))
+    run = planned(run_of(rounds, *parts), quorums="0-2")
+    summary = summarise(run)
     assert (summary.verdict, summary.is_loss_expected) == ("violated", is_expected)
-    assert ("(expected)" in results.verdict_in_words(summary)) == is_expected
+    assert document(run, summary).judgements[-1].tone == ("good" if is_expected else "bad")
 
 
 def test_no_observed_loss_without_a_guarantee_is_not_presented_as_safe():
@@ -152,7 +189,9 @@ def test_no_observed_loss_without_a_guarantee_is_not_presented_as_safe():
     run = run_of(rounds, *(cluster(k=k, part=k, timeline={}) for k in (1, 2)))
     planned(run, quorums="1,2", links=links, faults="zone")
     page = document(run, summarise(run))
-    assert "Data loss is still possible at k=1, because" in page.sentence
+    (warning,) = warnings_of(run)
+    assert "possible at k=1," in warning
+    assert warning in summarise(run).sentence
     assert page.judgements[0].tone == "doubtful"
 
 
@@ -180,18 +219,13 @@ def test_stored_violations_are_described_in_current_words(stored, model, witness
     assert part.contradiction.sentence.endswith("but then lost" if has_loss else ending)
 
 
-def test_violations_are_folded_numbered_and_timed():
+def test_violations_are_folded_and_name_their_history():
     witness = [did("write", 1, 0, 2 * MS), did("read", None, 5 * MS, 6 * MS)]
     part = cluster(verdict="violated", reason="a reason", witness=[*map(asdict, witness)])
     run = run_of([lost_leader()], part, part)
     rows = table_of(run, "Consistency violations").rows
-    assert [(number, start) for number, _, start, *_ in rows] == [
-        ("1", "0.0"),
-        ("1", "5.0"),
-        ("2", "0.0"),
-        ("2", "5.0"),
-    ]
-    assert "read no value" not in render_markdown(document(run, summarise(run)), has_charts=False)
+    assert rows == [("1", part.history, "a reason")] * 2
+    assert "first violation" not in render_markdown(document(run, summarise(run)), has_charts=False)
 
 
 @pytest.mark.parametrize("name", [name for name, engine in ENGINES.items() if engine.promotes])
@@ -233,7 +267,7 @@ def test_each_k_has_one_color_in_all_charts():
     page = document(run, summarise(run))
     panels = page.charts[0].draw().axes
     drawn = [{line.get_label(): line.get_color() for line in axes.lines} for axes in panels]
-    interactive = [block.colours for block in page.blocks if isinstance(block, Curves)]
+    interactive = [block.colours for block in page.details if isinstance(block, Curves)]
     assert drawn == interactive == [drawn[0]] * 2
     assert len({*drawn[0].values()}) == 2
 

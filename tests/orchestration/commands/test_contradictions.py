@@ -14,7 +14,7 @@ from orchestration.commands.chaos.results import HISTORIES, Contradiction, Part,
 from orchestration.histories.files import write_history
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
-from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader, run_of
+from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader, run_of, table_of
 from tests.orchestration.histories.small import did
 from tests.orchestration.requests import chaos_request
 
@@ -44,14 +44,14 @@ def test_picture_is_of_the_largest_k_at_which_something_went_wrong():
     assert " network partition" not in texts
 
 
-def test_fewest_faults_are_reported_where_write_quorums_had_different_numbers():
+def test_weakest_bound_is_reported_where_write_quorums_had_different_numbers():
     """A bound of 45% is not that of a k with 60 faults."""
     rounds = [
         lost_leader(number, k=k, part=k) for k, many in ((1, 5), (2, 60)) for number in range(many)
     ]
     run = run_of(rounds, cluster(part=1), cluster(k=2, part=2))
     run.manifest.plan = make_plan(chaos_request(quorums="1,2"), fresh_seed=1)
-    assert "at k=1 or k=2 in at least 5 failovers each" in summarise(run).sentence
+    assert "45%" in document(run, summarise(run)).results[-1].value
 
 
 def test_run_without_contradictions_has_no_picture_of_one():
@@ -75,7 +75,10 @@ def test_writes_that_a_partitioned_leader_acknowledged_are_drawn_as_lost():
     ]
     (lost,) = (area.get_paths()[0].get_extents() for area in areas)
     assert (lost.x0, lost.x1, lost.y0, lost.y1) == pytest.approx((0.05, 3.05, 0, 100))
-    assert f"waits {PROBE_TIMEOUT_S + SEAL_TIMEOUT_S:g} s for" in chart.caption
+    assert (
+        f"waits {PROBE_TIMEOUT_S + SEAL_TIMEOUT_S:g} s for"
+        in table_of(run, "Write downtime (RTO)").caption
+    )
 
 
 def test_picture_survives_the_files_of_a_run():

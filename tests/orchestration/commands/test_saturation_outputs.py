@@ -3,6 +3,8 @@
 import html
 import json
 import re
+from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -11,7 +13,7 @@ from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.runs.folder import run_type_name
 from orchestration.runs.records import UnreadableRunError
 from tests.orchestration.commands.test_files import Page
-from tests.orchestration.report import simulated
+from tests.orchestration.report import media, simulated
 from tests.orchestration.report.media import printed
 from tests.orchestration.report.simulated_search import (
     LATE,
@@ -24,11 +26,55 @@ from tests.orchestration.report.simulated_search import (
     write_run,
 )
 
+EXAMPLE = Path(__file__).parents[3] / "reports" / "example"
+
 
 @pytest.fixture
 def folder(tmp_path):
     """The folder of a run, below a root."""
     return tmp_path / "reports" / "saturate" / "now"
+
+
+def assert_short(document):
+    """Check the words outside tables and folds, with the line that names the report."""
+    assert len(printed(replace(document, table=None), 80).split()) + 2 <= 80
+    hidden = r"<(style|script|table|details)\b.*?</\1>|<.*?>"
+    assert len(re.sub(hidden, " ", media.page(document), flags=re.DOTALL).split()) <= 350
+
+
+def document_of(folder):
+    search = saturate_report.read(folder)
+    return saturate_report.document(search, SATURATE.summarise(search))
+
+
+def test_ordinary_answer_is_short():
+    assert_short(document_of(EXAMPLE / "saturate"))
+
+
+def busy(rate, n):
+    return queue(1_000)(rate, n) | {"stamp": "machine-bound", "reason": "busy"}
+
+
+@pytest.mark.parametrize(
+    ("stores", "marks", "share"),
+    [
+        ({}, ["", ""], r"\d+%"),
+        ({3: busy}, ["", "*"], r"≥ \d+%\*"),
+        ({0: limited(9_000, 1_500)}, ["†", ""], r"≤ \d+%†"),
+        ({0: limited(9_000, 1_500), 3: busy}, ["†", "*"], r"\d+%\*"),
+    ],
+)
+def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, stores, marks, share):
+    summary_of(folder, STORES | stores)
+    document = document_of(folder)
+    _, rates, shares, *_ = document.table.columns
+    assert [text.lstrip("≥ ,0123456789") for text in rates.texts] == marks
+    assert re.fullmatch(share, shares.texts[1])
+    assert [warning.mark for warning in document.warnings] == sorted(filter(None, marks))
+    assert ("at least" in document.sentence) == bool(marks[1])
+    assert ("%" in document.sentence) == (document.judgements[-1].tone == "good") == (not stores)
+    diamonds = [line for line in document.chart.draw().axes[0].lines if line.get_marker() == "D"]
+    assert [line.get_markerfacecolor() == "white" for line in diamonds] == [*map(bool, marks)]
 
 
 def test_run_is_drawn_the_same_again(folder):
@@ -73,25 +119,21 @@ def test_page_needs_nothing_but_itself_and_escapes_the_run(folder):
     assert all(reference.startswith("#") for reference in page.references)
     assert evil not in text
     assert html.escape(evil, quote=False) in text
-    title, _, rest = summary.headline.partition(". ")
-    assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(text)
+    assert f"<h1>{summary.headline}</h1>" in html.unescape(text)
 
 
 @pytest.mark.parametrize("width", [45, 60, 80, 120])
 @pytest.mark.usefixtures("no_charts")
 def test_table_fits_and_keeps_the_result(folder, width):
-    """k, what it sustains and what came next are not truncated at any width."""
+    """k, what it sustains and its share are not truncated at any width."""
     summary = summary_of(folder, {0: limited(9_000, 1_500), 3: queue(1_000)})
     text = printed(SATURATE.write(folder).document, width)
     lines = text.splitlines()
     assert max(len(line) for line in lines) <= width
     assert "…" not in text
-    heading = next(line for line in lines if "SLO met" in line or "limited" in line)
-    assert heading.split()[:3] == ["k", "max", "rate"]
-    assert heading.count("limited by") == 1
     assert summary.headline in " ".join(text.split())
     assert "≥ 1," in text
-    assert ("≤ " in text) == (width >= 60)
+    assert "≤ " in text
 
 
 @pytest.mark.parametrize(
@@ -145,12 +187,4 @@ def test_mix_says_whose_latency_is_bounded(folder, operation, noun):
     write_run(folder, goal([3]), written, scenario={"name": "saturate", "workload": "ycsb-b"})
     summary = SATURATE.write(folder).summary
     assert summary.operation == operation
-    assert re.fullmatch(
-        rf"k=3 sustains 8\d\d requests/s with p99 of {noun} < 50ms\. The SLO was met in 3 of 3 .*",
-        summary.headline,
-    )
-    caption = saturate_report.caption(
-        summary, saturate_report.columns(summary, goal([3]).threshold)
-    )
-    assert f"that met p99 of {noun} < 50ms. It counts all operations." in caption
-    assert f"Latencies of {noun} are medians" in caption
+    assert re.search(rf"8\d\d requests/s .* p99 of {noun} < 50ms", summary.headline)

@@ -11,9 +11,9 @@
       <property name="settings" value="ack=fsync, delay_ms=1:3, engine=postgres, followers=2, rate_per_s=200" />
     </properties>
     <testcase classname="quorumeter.chaos.quorums" name="k=0 keeps acknowledged writes" time="0.000">
-      <failure type="violated" message="violated: 1 of 2 faults caused data loss">1 of 2 (at most 97%)</failure>
+      <failure type="violated" message="(text)">(text)</failure>
     </testcase>
     <testcase classname="quorumeter.chaos.quorums" name="k=1 keeps acknowledged writes" time="0.000" />
-    <system-out>Failovers lost data at k=0 (1 of 2). No data was lost at k=1 in 2 failovers (95% upper bound: 78% per failover).</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>
