@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from itertools import pairwise
 from math import comb, inf
 from typing import TYPE_CHECKING
 
@@ -11,14 +10,13 @@ from orchestration.analysis.guarantees import Guarantees, guarantees, layout_of
 from orchestration.analysis.links import leaders_zone
 from orchestration.analysis.loss import exposed_ms, kth_ack_fractions
 from orchestration.analysis.wait import MS_PER_S, QuorumWait
-from orchestration.config.limits import format_duration
 from orchestration.engines.registry import find
-from orchestration.report.document import Column, Document, Table, words
+from orchestration.report.document import Caution, Column, Document, Table
+from orchestration.report.markup import literal
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
 from orchestration.system.terminal import make_console, print_json, print_note
 from orchestration.text import (
-    ABSENT,
     count,
     estimated,
     exact,
@@ -30,7 +28,7 @@ from orchestration.text import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from orchestration.analysis.links import Link
     from orchestration.config.cluster import ClusterRequest
@@ -39,15 +37,6 @@ if TYPE_CHECKING:
 
 # The keys of `Prediction.lost`; that of the leader's zone is followed by the zone's name.
 LEADER, ZONE, LEADER_AND_FOLLOWER = "leader", "its zone", "leader and one more"
-ROW_LOCKS = (
-    "In an SQL database a commit holds its row locks while it waits, which limits the commits per "
-    "second to any one row."
-)
-CONDITIONS = (
-    "Guarantees follow from k and the zones alone. They require that the {leader} never "
-    "acknowledges a write without its quorum, and that the most up-to-date remaining {follower} is "
-    "promoted."
-)
 DEFAULT_DELAY_MS = (0.0, 100.0)
 MINUTES_PER_YEAR = 365.25 * 24 * 60
 
@@ -75,8 +64,8 @@ class Prediction:
     last_share: float
     lost: Mapping[str, float | None]
     blocked_minutes: float
-    commits_per_s_per_row: float | None = None
-    guarantees: Guarantees | None = None
+    commits_per_s_per_row: float | None
+    guarantees: Guarantees
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,11 +113,6 @@ class Assumptions:
     def guarantees_at(self, k: int) -> Guarantees:
         return guarantees(layout_of(self.links, needs_majority=self.engine.needs_majority), k)
 
-    def worded(self, template: str) -> str:
-        """Fill in the engine's words for {leader}, {follower} and {followers}."""
-        leader, follower = self.engine.leader_noun, self.engine.follower_noun
-        return template.format(leader=leader, follower=follower, followers=plural(follower))
-
 
 def predict(assumed: Assumptions, k: int) -> Prediction:
     links, guaranteed = assumed.links_at(k), assumed.guarantees_at(k)
@@ -141,7 +125,7 @@ def predict(assumed: Assumptions, k: int) -> Prediction:
         k=k,
         p50_ms=p50_ms,
         p99_ms=p99_ms,
-        last=_name_of([last], links, "follower") if k else None,
+        last=_name_of(last, links[last]) if k else None,
         last_share=shares[last],
         lost=_expected_losses(assumed, k),
         blocked_minutes=MINUTES_PER_YEAR
@@ -167,11 +151,8 @@ def _expected_losses(assumed: Assumptions, k: int) -> dict[str, float | None]:
     return lost
 
 
-def _name_of(indexes: Sequence[int], links: Sequence[Link], noun: str) -> str:
-    """Return "follower 2 (zone b)", or "follower 2 or 3 (zone b or c)"."""
-    numbers = series((str(index + 1) for index in indexes), "or")
-    zones = series(filter(None, dict.fromkeys(links[index].zone for index in indexes)), "or")
-    return f"{noun} {numbers}" + f" (zone {zones})" * bool(zones)
+def _name_of(index: int, link: Link) -> str:
+    return f"follower {index + 1}" + f" (zone {link.zone})" * bool(link.zone)
 
 
 def _more_than(tolerated: int, followers: int, down_probability: float) -> float:
@@ -239,181 +220,76 @@ def run(
 
 
 def document(predictions: Sequence[Prediction], assumed: Assumptions) -> Document:
-    by_k = {k: assumed.guarantees_at(k) for k in assumed.possible_quorums}
-    sentences = [*_durability(by_k, assumed), *_zone_failures(by_k, assumed)]
+    # The smallest k that survives the leader's zone, or else the leader.
+    main = max(predictions, key=lambda row: (_survives_zone(row), row.k > 0, -row.k))
     return Document(
         name="predict",
-        sentence=" ".join([*sentences, *_largest_step(predictions)]),
-        blocks=[
-            _latency_table(predictions, assumed),
-            _loss_table(predictions, by_k, assumed),
-            _availability_table(predictions, by_k, assumed),
-        ],
-        notes=[assumed.worded(CONDITIONS)],
+        sentence=_sentence(main, assumed.engine),
+        table=_table(predictions, assumed),
+        warnings=[*_warnings(main, assumed.engine)],
     )
 
 
-def _quorums(predictions: Sequence[Prediction]) -> Column:
-    return Column("k", [str(row.k) for row in predictions])
+def _survives_zone(row: Prediction) -> bool:
+    zone = row.guarantees.leader_zone
+    return zone is not None and zone.keeps_writes
 
 
-def _latency_table(predictions: Sequence[Prediction], assumed: Assumptions) -> Table:
-    decimals = latency_decimals([min((row.p50_ms for row in predictions if row.k), default=0.0)])
-    cluster, engine, priority = assumed.cluster, assumed.engine, ""
-    if engine.waits_for_first(cluster.assignments):
-        counting = engine.who_counts("k", cluster.assignments)
-        priority = f"A write waits for {counting}, which is the order of --delay. "
-    limits = (row.commits_per_s_per_row for row in predictions)
+def _sentence(row: Prediction, engine: Engine) -> str:
+    if not row.k:
+        return "With asynchronous replication (k=0), any failover can lose acknowledged writes."
+    return (
+        f"Waiting for {count(row.k, engine.follower_noun)} (k={row.k}) is predicted to add "
+        f"{ms(row.p50_ms)} to median latency. Writes that have this quorum survive the failure of "
+        f"the {engine.leader_noun}{' and its zone' * _survives_zone(row)}, if the most up-to-date "
+        f"remaining {engine.follower_noun} is promoted."
+    )
+
+
+def _warnings(row: Prediction, engine: Engine) -> Iterator[Caution]:
+    if (home := row.guarantees.leader_zone) and not home.keeps_writes:
+        yield Caution(f"A failure of zone {literal(home.zone)} can lose writes at every k shown.")
+    if zones := [literal(zone.zone) for zone in row.guarantees.zones if not zone.accepts_writes]:
+        yield Caution(f"If zone {series(zones, 'or')} fails, too few nodes remain for k={row.k}.")
+    if engine.fallback_s is not None:
+        yield Caution(f"Without a quorum, {engine.manual.too_few}.")
+
+
+def _table(rows: Sequence[Prediction], assumed: Assumptions) -> Table:
+    decimals = latency_decimals([min((row.p50_ms for row in rows if row.k), default=0.0)])
+    losses = {
+        assumed.engine.leader_noun: [_lost(row.lost[LEADER], is_safe=row.k > 0) for row in rows]
+    }
+    if zone := leaders_zone(assumed.links)[0]:
+        losses[f"zone {literal(zone)}"] = [
+            _lost(row.lost[f"{ZONE} {zone}"], is_safe=_survives_zone(row)) for row in rows
+        ]
+    rate = f"{exact(assumed.writes_per_s)}/s"
     return Table(
         columns=[
-            _quorums(predictions),
-            Column("p50, ms", [fixed(row.p50_ms, decimals) for row in predictions]),
-            Column("p99, ms", [fixed(row.p99_ms, decimals) for row in predictions]),
-            words("usually waits for", [_waits_for(row.k, assumed) for row in predictions]),
-            Column(
-                "commits/s per row",
-                [ABSENT if limit is None else f"≤ {limit:,.0f}" for limit in limits],
+            Column("k", [str(row.k) for row in rows]),
+            Column("added\np50\n(ms)", [fixed(row.p50_ms, decimals) for row in rows]),
+            Column("added\np99\n(ms)", [fixed(row.p99_ms, decimals) for row in rows], rank=1),
+            *(
+                Column(f"{failure} fails:\nmean writes\nlost at {rate}", texts)
+                for failure, texts in losses.items()
             ),
-        ],
-        caption=lambda _: (
-            f"Latency that the links add to a write (--delay-model {cluster.delay_model}). "
-            f"{priority}{ROW_LOCKS}"
-        ),
+            Column(
+                f"{plural(assumed.engine.follower_noun)}\nthat can\nbe down",
+                [str(row.guarantees.failures_without_blocking) for row in rows],
+                rank=1,
+            ),
+            Column(
+                "without\nquorum\n(min/year)",
+                [estimated(row.blocked_minutes) for row in rows],
+                rank=2,
+            ),
+        ]
     )
 
 
-def _waits_for(k: int, assumed: Assumptions) -> str:
-    """Name the follower that most often completes the quorum, with all that have equal delays."""
-    links, noun = assumed.links_at(k), assumed.engine.follower_noun
-    if not k:
-        return f"no {noun}"
-    equal: dict[object, list[int]] = {}
-    for index, link in enumerate(links):
-        equal.setdefault((link.delay_ms, link.ack_ms), []).append(index)
-    if len(equal) == 1 and len(links) > 1:
-        return f"any {noun}" if k == 1 else f"all {plural(noun)}" if k == len(links) else f"any {k}"
-    shares = kth_ack_fractions(links, k, assumed.spacing_ms)
-    usual = max(equal.values(), key=lambda group: sum(shares[index] for index in group))
-    return _name_of(usual, links, noun)
-
-
-def _loss_table(
-    predictions: Sequence[Prediction], by_k: Mapping[int, Guarantees], assumed: Assumptions
-) -> Table:
-    headings = {
-        LEADER: assumed.worded("{leader} fails"),
-        LEADER_AND_FOLLOWER: assumed.worded("{leader} and 1 {follower} fail"),
-    }
-    zone, _ = leaders_zone(assumed.links)
-    columns = [
-        Column(
-            headings.get(failure, f"zone {zone} fails"),
-            [_lost(row.lost[failure], failure, by_k[row.k]) for row in predictions],
-        )
-        for failure in predictions[0].lost
-    ]
-    return Table(
-        columns=[_quorums(predictions), *columns],
-        caption=lambda _: (
-            'Acknowledged writes lost per failure. "None" is guaranteed. '
-            f"A number is an average, not a bound: a lagging {assumed.engine.follower_noun} makes "
-            f"the loss larger. It assumes {exact(assumed.writes_per_s)} writes/s (--writes-per-s), "
-            "and that the nodes lose all connections at once, so that writes in transit are lost."
-        ),
-    )
-
-
-def _lost(writes: float | None, failure: str, guaranteed: Guarantees) -> str:
+def _lost(writes: float | None, *, is_safe: bool) -> str:
+    """Return "none" only for a guarantee: a mean of 0 ignores that a follower can lag."""
     if writes is None:
         return "all"
-    if failure in {LEADER, LEADER_AND_FOLLOWER}:
-        is_safe = guaranteed.failures_without_loss >= 1 + (failure == LEADER_AND_FOLLOWER)
-    else:
-        is_safe = guaranteed.zones[0].keeps_writes
     return "none" if is_safe else estimated(writes) if writes else "< 0.01"
-
-
-def _availability_table(
-    predictions: Sequence[Prediction], by_k: Mapping[int, Guarantees], assumed: Assumptions
-) -> Table:
-    guaranteed = [by_k[row.k] for row in predictions]
-    blocking = [[zone.zone for zone in row.zones if not zone.accepts_writes] for row in guaranteed]
-    zones = words("blocked by failure of zone", [", ".join(row) or "none" for row in blocking])
-    engine, followers = assumed.engine, plural(assumed.engine.follower_noun)
-    majority = " or no majority of all nodes" * engine.needs_majority
-    caption = (
-        f"Write availability. Downtime is the expected time with fewer than k {followers} up"
-        f"{majority}, if each is down {exact(assumed.outages)} times per year (--outages) for "
-        f"{format_duration(assumed.outage_s)} (--outage), independently of the others. It does "
-        "not include failovers or zone failures."
-    )
-    if engine.fallback_s is not None:
-        caption += f" During that time, {engine.manual.too_few}."
-    if engine.waits_for_first(assumed.cluster.assignments):
-        caption += assumed.worded(" Writes also pause until a failed {follower} is replaced.")
-    return Table(
-        columns=[
-            _quorums(predictions),
-            Column(
-                f"{followers} that can fail",
-                [str(row.failures_without_blocking) for row in guaranteed],
-            ),
-            *[zones] * bool(guaranteed[0].zones),
-            Column("downtime, min/year", [estimated(row.blocked_minutes) for row in predictions]),
-        ],
-        caption=lambda _: caption,
-    )
-
-
-def _durability(by_k: Mapping[int, Guarantees], assumed: Assumptions) -> list[str]:
-    failures = {1: "the {leader}", 2: "the {leader} and one {follower}"}
-    clauses = []
-    for nodes, template in failures.items():
-        safe = [k for k, guaranteed in by_k.items() if guaranteed.failures_without_loss >= nodes]
-        failure = assumed.worded(template)
-        clauses += [f"of {failure} with k={k}{' or more' * (len(safe) > 1)}" for k in safe[:1]]
-    if not clauses:
-        return [
-            assumed.worded("Without {followers}, no write survives the failure of the {leader}.")
-        ]
-    return [f"Acknowledged writes are guaranteed to survive the failure {', and '.join(clauses)}."]
-
-
-def _zone_failures(by_k: Mapping[int, Guarantees], assumed: Assumptions) -> list[str]:
-    engine, largest = assumed.engine, assumed.guarantees_at(assumed.cluster.followers)
-    if not largest.zones:
-        return []
-    home, leader = largest.zones[0].zone, engine.leader_noun
-    if not largest.zones[0].keeps_writes:
-        return [f"No k protects against the failure of zone {home}, which contains every node."]
-    k = next((k for k, guaranteed in by_k.items() if guaranteed.zones[0].keeps_writes), None)
-    if k is None:
-        limit = f"a write waits for at most {count(max(by_k), engine.follower_noun)}"
-        return [f"The failure of zone {home} can lose acknowledged writes, because {limit}."]
-    sentences = [
-        f"Surviving the failure of the {leader}'s zone, {home}, requires at least k={k}."
-        if len(by_k) > 1
-        else f"They also survive the failure of the {leader}'s zone, {home}."
-    ]
-    if blocking := [zone.zone for zone in by_k[k].zones if not zone.accepts_writes]:
-        can_lower = len(by_k) > 1 and not engine.needs_majority
-        remedy = "lower k or restore the nodes" if can_lower else "restore the nodes"
-        zones = series(blocking, "or")
-        sentences.append(
-            f"With k={k}, writes stop if zone {zones} fails, until you {remedy}."
-            if engine.fallback_s is None
-            else f"With k={k}, too few nodes remain for the quorum if zone {zones} fails."
-        )
-    else:
-        sentences.append(f"With k={k}, enough nodes remain for writes after any one zone fails.")
-    return sentences
-
-
-def _largest_step(predictions: Sequence[Prediction]) -> list[str]:
-    steps = [
-        (after.p50_ms - before.p50_ms, before.k, after.k) for before, after in pairwise(predictions)
-    ]
-    added_ms, low, high = max(steps, key=lambda step: step[0], default=(0.0, 0, 0))
-    if added_ms <= 0:
-        return []
-    return [f"Median latency rises most from k={low} to k={high}, by {ms(added_ms)}."]

@@ -79,7 +79,7 @@ def test_every_command_runs_it_and_its_runs_outlive_it(site, tool, tmp_path):
     advice = tool.run("advise", sweep, search, chaos, "--out", out, **with_packages(site))
     assert advice.returncode in COMPLETE, advice.stdout + advice.stderr
     memo = (out / "advice/report.md").read_text()
-    assert memo.startswith("# Use k=1.")
+    assert "(k=1)" in memo.splitlines()[0]
     assert '{"op": "set_quorum", "k": 1}' in memo
     assert f"saturate/{search.name}" in memo
 

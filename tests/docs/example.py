@@ -103,16 +103,17 @@ def figures():
     links = read_run(EXAMPLE).rows[0].links
     assert [link.zone for link in links] == others
     followers = series(f"`{link.zone}` ({link.min_ms:g} to {link.max_ms:g} ms)" for link in links)
-    chosen = report.sentence(msgspec.convert(advice, Advice)).replace(". ", ".** ", 1)
+    page = report.document(msgspec.convert(advice, Advice), "")
+    results = "\n".join(f"- **{result.name}:** {result.value}" for result in page.results)
     layout = (
         "The example simulates a cluster that spans four *zones*, which are groups of machines "
         f"that can fail together. The leader is in zone `{leader}`. There is one follower in each "
         f"zone, with these round-trip times to the leader: {followers}. The chart shows mean "
         "latency and the table shows median latency, which are nearly equal here."
     )
-    paragraphs = (layout, RISK, f"**{chosen}")
+    paragraphs = (layout, RISK, f"**{page.sentence}**")
     layout, *after = (textwrap.fill(text, 130, break_on_hyphens=False) for text in paragraphs)
-    return "\n\n".join([layout, table, *after])
+    return "\n\n".join([layout, table, *after, results])
 
 
 RISK = (

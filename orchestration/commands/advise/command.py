@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from shlex import join, quote
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -17,7 +16,7 @@ from orchestration.commands.advise.joining import (
     mismatches,
     workload_difference,
 )
-from orchestration.commands.advise.report import document
+from orchestration.commands.advise.memo import UNKNOWN_COST
 from orchestration.commands.advise.results import (
     Advice,
     Conditions,
@@ -33,6 +32,8 @@ from orchestration.findings import wording
 from orchestration.runner.output import OutputOptions, report_page
 from orchestration.runs import folder
 from orchestration.runs.records import UnreadableRunError, read_run
+from orchestration.shell import join, quote
+from orchestration.system.files import replace_file
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count
 
@@ -94,13 +95,15 @@ def run(
     own_command = join(["quorumeter", *sys.argv[1:]])
     advice = replace(advice, commands=[*advice.commands, own_command])
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
-    page = document(advice, _footnote(sweeps))
+    page = report.document(advice, _footnote(sweeps))
     report_page(root / FOLDER, "advice.json", advice, page, output)
+    memo = root / FOLDER / "summary.md"
+    replace_file(memo, report.memo_text(page).encode())
     if not is_quiet and advice.chosen:
-        print_note(f"Memo for a pull request: {root / FOLDER / 'summary.md'}")
+        print_note(f"Memo with the setting: {memo}")
     code = _exit_code(advice)
-    if code is not ExitCode.OK:
-        print_problem(report.sentence(advice))
+    if is_json and code is not ExitCode.OK:
+        print_problem(UNKNOWN_COST if advice.chosen else page.sentence)
     return code
 
 
@@ -114,7 +117,7 @@ def _footnote(sweeps: Sequence[Run]) -> str:
     """Return the measurement conditions: in full for one engine, or one line per engine."""
     notes = {name_of(run): wording.footnote(run) for run in sweeps if run.rows}
     if len(notes) == 1:
-        return f"Conditions of the latency results: {next(iter(notes.values()))}"
+        return next(iter(notes.values()))
     return "\n".join(f"{name}: {note.splitlines()[0]}" for name, note in notes.items())
 
 

@@ -2,44 +2,32 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.guarantees import guarantees
+from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.commands.advise.results import leaving_zone, recommended_ack, resume_command
-from orchestration.commands.chaos.results import loss_bound
-from orchestration.commands.sweep.requests import most_affected
-from orchestration.config.limits import format_quorums
+from orchestration.commands.advise.cost import cost_of, main_cost, slowest_request
+from orchestration.commands.advise.results import recommended_ack, resume_command
+from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.runbook import Policy, runbook_of
-from orchestration.findings.configurations import latency_effect
-from orchestration.findings.wording import no_difference, throughput_effect
-from orchestration.report.document import Passage, Section
+from orchestration.findings.wording import percent_change
+from orchestration.report.document import Passage, Result, Section
 from orchestration.report.markup import code, literal
+from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import count, fixed, latency_decimals, plural, series, share
+from orchestration.text import count, fixed, ms, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from orchestration.analysis.stats import Effect, Estimate
-    from orchestration.commands.advise.results import Advice, Option, OwnWorkload
+    from orchestration.commands.advise.results import Advice, Option
     from orchestration.engines.runbook import Runbook, Step
 
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
-TIGHT_LOSS_BOUND = 0.05
-FAULT_NAMES = {
-    "crash": "a crash",
-    "isolate": "a network partition",
-    "pause": "a pause",
-    "wipe": "a lost disk",
-    "full-disk": "a full disk",
-    "zone": "a zone failure",
-    "crash-server": "a server crash",
-    "long-isolate": "a long network partition",
-    "silent-follower": "a {follower} went silent",
-}
+TIGHT_LOSS_BOUND = 0.055
+UNKNOWN_COST = "The added latency is not known. It requires a valid sweep of this k and of k=0."
 
 
 def policy_of(option: Option, advice: Advice) -> Policy:
@@ -68,119 +56,33 @@ def policy_of(option: Option, advice: Advice) -> Policy:
     )
 
 
-def sections(option: Option, advice: Advice) -> list[Section]:
-    policy = policy_of(option, advice)
-    runbook = runbook_of(policy)
-    prefix = f"{option.engine}: " * advice.has_several_engines
-
-    def prose(heading: str, *paragraphs: Iterable[str], is_on_console: bool = False) -> Section:
-        texts = (" ".join(sentences) for sentences in paragraphs)
-        passages = [Passage(text) for text in texts if text]
-        return Section(heading=prefix + heading, passages=passages, is_on_console=is_on_console)
-
-    def steps(heading: str, runbook_steps: Iterable[Step], **flags: bool) -> Section:
-        passages = [Passage(step.text, step.code, step.language) for step in runbook_steps]
-        return Section(heading=prefix + heading, passages=passages, **flags)
-
-    parts = [
-        prose("Recommendation", [reasons(option, advice)], is_on_console=True),
-        steps("Configuration", [*runbook.configuration], is_on_console=True),
-        *_weaker_runs(option, advice, policy, runbook, prefix),
-        steps("Verification", runbook.verification),
-        prose("Added latency", _added_latency(option, advice, policy)),
-        prose(
-            "Data loss (RPO)",
-            _guarantees(policy),
-            runbook.conditions * (policy.k > 0),
-            _tested(option),
-        ),
-        prose("Downtime (RTO)", _downtime(option, policy, runbook), _availability(policy, runbook)),
-        steps("Failover", runbook.failover, is_numbered=len(runbook.failover) > 1),
-        steps("Rollback", runbook.rollback),
-        prose("Not tested", _not_tested(option, advice, runbook)),
-    ]
-    return [section for section in parts if section.passages]
-
-
-def reasons(option: Option, advice: Advice) -> str:
-    """Return why this k was chosen, what it costs, and what the failovers showed."""
-    policy = policy_of(option, advice)
-    engine, zones = policy.engine, advice.zones.get(option.engine, {})
-    goal = f"prevents data loss when the {engine.leader_noun} fails"
-    if advice.conditions.requirements:
-        goal = "meets your requirements"
-    elif option.k > 1 and option.k == leaving_zone(option.engine, zones, _measured_ack(option)):
-        goal = f"copies every acknowledged write outside the {engine.leader_noun}'s zone"
-    subject = f"On {option.engine}, k={option.k}" if advice.has_several_engines else "This"
-    sentences = [f"{subject} is the smallest measured write quorum that {goal}."]
-    if option.k:
-        sentences.append(
-            f"With k={option.k}, each write waits for acknowledgments from {option.k} of the "
-            f"{_followers(policy, option.followers)}."
-        )
-    if policy.wait.among:
-        sentences.append(f"Only {plural(engine.follower_noun)} in other zones count.")
-    equivalent = _option_with_same_latency(option, advice, policy)
-    cost = equivalent.price.cost_ms if equivalent and equivalent.price else None
-    own = advice.workloads.get(option.engine)
-    if own:
-        sentences.append(f"The cost was measured with {literal(own.description)}.")
-        sentences += _throughput(equivalent, own)
-    if unclear := _no_rise(equivalent, "p50"):
-        sentences.append(unclear)
-    elif cost is not None and cost.p50 is not None:
-        about = "about " * bool(policy.wait.among)
-        sentences.append(
-            f"It adds {about}{_ms(cost.p50)} ms to median latency compared with k={cost.against}."
-        )
-    elif option.added_ms is None:
-        sentences.append(
-            "Its added latency is not known, because the sweep has no valid latency for it. "
-            "Run `quorumeter sweep` again."
-        )
-    return " ".join([*sentences, *_observed_losses(option), *_blocking_zones(policy)])
-
-
-def _throughput(option: Option | None, own: OwnWorkload) -> list[str]:
-    if option is None or option.price is None or option.price.throughput is None:
-        return []
-    return [throughput_effect(option.k, option.price.throughput, own.noun)[1]]
-
-
 def _measured_ack(option: Option) -> str:
     return option.price.ack if option.price else ""
 
 
-def _ms(value: float) -> str:
-    return fixed(value, latency_decimals([value]))
+def is_measured_weaker(option: Option, advice: Advice) -> bool:
+    return _measured_ack(option) != policy_of(option, advice).ack
 
 
-def _weaker_runs(
-    option: Option, advice: Advice, policy: Policy, runbook: Runbook, prefix: str
-) -> list[Section]:
-    measured = _measured_ack(option)
-    if measured == policy.ack:
-        return []
-    text = (
-        f"The runs measured `--ack {measured}`. That is weaker than the configuration above, which "
-        f"does not go below the defaults of {option.engine}, so its latency can be higher than "
-        "reported here."
-    )
-    commands = advice.repeat_commands.get(option.engine, {}).get(policy.ack, [])
-    if any(word.startswith("--attach") for command in commands for word in shlex.split(command)):
-        text += " Apply the configuration to the attached cluster before you repeat its sweep."
-        text = " ".join([text, *runbook.attach_notes])
-    passage = Passage(f"{text} To measure it:" if commands else text, "\n".join(commands), "sh")
-    return [
-        Section(
-            heading=f"{prefix}Measured with weaker durability",
-            passages=[passage],
-            is_on_console=True,
-        )
-    ]
+# --- the answer -----------------------------------------------------------------------------------
 
 
-# --- latency --------------------------------------------------------------------------------------
+def replication(policy: Policy) -> str:
+    if not policy.k:
+        return "asynchronous replication (k=0)"
+    return f"synchronous replication to {policy.k} of {_candidates(policy)} (k={policy.k})"
+
+
+def results(option: Option, advice: Advice) -> list[Result]:
+    policy = policy_of(option, advice)
+    lines = {
+        "Cost": _cost(option, advice, policy) if option.k else ["None."],
+        "Benefit" if option.k else "Data loss": _benefit(option, advice, policy),
+        "Downtime": _downtime(option, policy),
+        "New risk": [runbook_of(policy).too_few, *_blocking_zones(policy)] if option.k else [],
+    }
+    suffix = f" on {option.engine}" * advice.has_several_engines
+    return [Result(name + suffix, " ".join(texts)) for name, texts in lines.items() if texts]
 
 
 def _option_with_same_latency(option: Option, advice: Advice, policy: Policy) -> Option | None:
@@ -189,79 +91,118 @@ def _option_with_same_latency(option: Option, advice: Advice, policy: Policy) ->
     To wait for k followers in other zones takes as long as to wait for those k and all nearer ones.
     """
     k = option.k + policy.followers - policy.candidates
-    same = (other for other in advice.options if (other.engine, other.k) == (option.engine, k))
-    return next(same, None)
+    return next((other for other in advice.options_of(option.engine) if other.k == k), None)
 
 
-def effect_on(option: Option | None, statistic: str) -> Effect:
-    """Return the effect of a k. Waiting makes no write faster, so a lower latency is noise."""
-    effect = latency_effect(option.price, statistic) if option and option.price else "untested"
-    return "noisy" if effect == "lower" else effect
-
-
-def _no_rise(option: Option | None, statistic: str) -> str:
-    """Return what to say in place of an added latency that the trials do not show; else ""."""
-    if option is None or (effect := effect_on(option, statistic)) not in {"none", "noisy"}:
-        return ""
-    is_median = statistic == "p50"
-    metric = f"{'median' if is_median else statistic} latency"
-    remedy = " Repeat the sweep with more or longer trials." * (is_median and effect == "noisy")
-    return f"{no_difference(effect, f'k={option.k}', metric)}.{remedy}"
-
-
-def has_p99_baseline(option: Option, advice: Advice) -> bool:
-    """Whether the sweep reports a p99 for the smallest k, with which this option is compared."""
-    prices = (other.price for other in advice.options if other.engine == option.engine)
-    baseline = next(filter(None, prices), None)
-    return baseline is not None and baseline.response_ms.p99 is not None
-
-
-def _added_latency(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
-    equivalent = _option_with_same_latency(option, advice, policy)
-    cost = equivalent.price.cost_ms if equivalent and equivalent.price else None
-    p50, p99 = (cost.estimate(name) if cost else None for name in ("p50", "p99"))
-    if own := advice.workloads.get(option.engine):
-        yield f"These results cover all {plural(own.noun)} of {literal(own.description)}."
-        yield from _throughput(equivalent, own)
-    if equivalent is None or cost is None or p50 is None:
-        yield "The added latency is not known. It requires a valid sweep of this k and of k=0."
+def _cost(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
+    same = _option_with_same_latency(option, advice, policy)
+    if same is None or same.price is None:
+        yield UNKNOWN_COST
         return
-    if equivalent.k != option.k:
-        yield f"The results are those of k={equivalent.k}, which also waits for another zone."
-    yield (
-        _no_rise(equivalent, "p50")
-        or f"Compared with k={cost.against}, median latency rises by {_with_interval(p50)}."
-    )
-    if not has_p99_baseline(equivalent, advice):
+    added, total_ms, mark = main_cost(same, advice)
+    if added is None or same.price.cost_ms is None or None in {option.added_ms, same.added_ms}:
+        yield UNKNOWN_COST
+    elif mark:
+        yield "The added latency is not known, because its measurement is doubtful."
+    else:
+        request, base = slowest_request(advice, option.engine), same.price.cost_ms.against
         yield (
-            "The change in p99 latency is not known: the sweep has no valid p99 at "
-            f"k={cost.against}."
+            f"{code(shortened(request)) if request else 'Median latency'} "
+            + ms(added.value, sign=True)
+            + (f" (to {ms(total_ms)})" if total_ms else "")
+            + f" compared with k={base}" * (base > 0)
+            + f", as at k={same.k}" * (same is not option)
+            + "."
         )
-    elif p99 is not None:
-        yield _no_rise(equivalent, "p99") or f"p99 latency rises by {_with_interval(p99)}."
-    if own and equivalent.price:
-        yield from filter(None, [most_affected(equivalent.price, own.noun)])
-    elif (
-        policy.engine.has_row_locks
-        and cost.mean
-        and cost.mean > 0
-        and not _no_rise(equivalent, "mean")
-    ):
-        yield (
-            "A commit holds its row locks while it waits, so transactions that update the same row "
-            f"cannot exceed about {MS_PER_S / cost.mean:,.0f} commits per second in total. The "
-            "sweep does not show such contention unless it uses `--record-count 1`."
+    if change := same.price.throughput:
+        unclear = {"none": "is unchanged", "noisy": "is too noisy to compare"}
+        yield f"Throughput {unclear.get(effect_of(change.ci95), percent_change(change)[0])}."
+
+
+def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
+    first = advice.options_of(option.engine)[0]
+    if option.goods:
+        yield f"Test failovers that lost data: {failovers_with_loss(option.goods)}" + (
+            f" (asynchronous: {failovers_with_loss(first.goods)})."
+            if first.goods and first.k == 0 < option.k
+            else "."
         )
+    if not option.k:
+        yield "Any failover can lose acknowledged writes."
+    elif not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):
+        verb = "are copied outside" if home.keeps_writes else "can still be lost with"
+        yield f"Writes {verb} zone {literal(home.zone)}."
 
 
-def _with_interval(estimate: Estimate) -> str:
-    if estimate.interval is None:
-        return f"{_ms(estimate.value)} ms"
-    low, high = (fixed(end, latency_decimals([estimate.value])) for end in estimate.interval)
-    return f"{_ms(estimate.value)} ms (95% CI: {low} to {high} ms)"
+def _downtime(option: Option, policy: Policy) -> Iterator[str]:
+    outcome = option.goods
+    outages = [
+        outage
+        for fault, outage in (outcome.outages.items() if outcome else ())
+        if outcome and not outcome.is_split_brain(fault)
+    ]
+    if medians := [outage.median_ms / MS_PER_S for outage in outages if not outage.blocked]:
+        span = " to ".join(dict.fromkeys(fixed(end, 2) for end in (min(medians), max(medians))))
+        detection = ", plus detection time" * (OWN_RULE not in policy.engine.promotes)
+        yield f"{span} s per failover in local tests{detection}."
+    if len(medians) < len(outages):
+        yield "Some failures blocked writes until the nodes were restored."
+    if not outages:
+        yield "Not measured."
 
 
-# --- data loss ------------------------------------------------------------------------------------
+# --- the sections ---------------------------------------------------------------------------------
+
+
+def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Section]]:
+    """Return the sections that a page shows, and those that it folds."""
+    policy = policy_of(option, advice)
+    runbook = runbook_of(policy)
+    prefix = f"{option.engine}: " * advice.has_several_engines
+
+    def prose(heading: str, *paragraphs: Iterable[str]) -> Section:
+        texts = (" ".join(sentences) for sentences in paragraphs)
+        return Section(heading=prefix + heading, passages=[Passage(text) for text in texts if text])
+
+    def steps(heading: str, parts: Iterable[Step | Passage], **flags: bool) -> Section:
+        passages = [Passage(step.text, step.code, step.language) for step in parts]
+        return Section(heading=prefix + heading, passages=passages, **flags)
+
+    return [
+        steps("Configuration", runbook.configuration),
+        steps("Verification", runbook.verification),
+        steps("Rollback", runbook.rollback),
+        prose("Row locks", _row_limit(option, advice, policy)),
+        prose("Data loss (RPO)", *[_guarantees(policy), runbook.conditions] * (policy.k > 0)),
+        prose("Downtime (RTO)", [_availability(policy), *runbook.downtime_notes]),
+    ], [
+        steps("Failover", runbook.failover, is_numbered=len(runbook.failover) > 1),
+        steps("Measured with weaker durability", _weaker_runs(option, advice, policy, runbook)),
+        prose("Not tested", _not_tested(option, advice, runbook)),
+    ]
+
+
+def _weaker_runs(option: Option, advice: Advice, policy: Policy, runbook: Runbook) -> list[Passage]:
+    commands = "\n".join(advice.repeat_commands.get(option.engine, {}).get(policy.ack, []))
+    texts = ["These commands measure the recommended configuration."]
+    if "--attach" in commands:
+        texts += ["Apply it to the attached cluster first.", *runbook.attach_notes]
+    return [Passage(" ".join(texts), commands, "sh")] if commands else []
+
+
+def _row_limit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
+    same = _option_with_same_latency(option, advice, policy)
+    if same and policy.engine.has_row_locks and option.engine not in advice.workloads:
+        added, _, mark = cost_of(same, advice, "mean")
+        if added and not mark and (added.interval or [added.value])[0] > 0:
+            yield (
+                "A commit holds its row locks while it waits, so one row can take at most about "
+                f"{MS_PER_S / added.value:,.0f} commits per second."
+            )
+
+
+def _candidates(policy: Policy) -> str:
+    return _followers(policy, policy.candidates) + " in other zones" * bool(policy.wait.among)
 
 
 def _followers(policy: Policy, number: int) -> str:
@@ -270,12 +211,6 @@ def _followers(policy: Policy, number: int) -> str:
 
 def _guarantees(policy: Policy) -> Iterator[str]:
     leader, follower = policy.engine.leader_noun, policy.engine.follower_noun
-    if not policy.k:
-        yield (
-            "With k=0, replication is asynchronous, so any failover can lose acknowledged writes. "
-            "The amount depends on replication lag."
-        )
-        return
     others = guarantees(policy.layout, policy.k).failures_without_loss - 1
     with_followers = f" together with {_followers(policy, others)}" * (others > 0)
     yield (
@@ -300,86 +235,10 @@ def _guarantees(policy: Policy) -> Iterator[str]:
         yield f"That no longer holds after a failover to {series(exposed, 'or')}."
 
 
-def _observed_losses(option: Option) -> list[str]:
-    outcome = option.goods
-    if outcome is None or not outcome.faults:
-        return []
-    highest = loss_bound(outcome)
-    if highest is None:
-        return ["In testing, writes were lost that could not be attributed to a failover."]
-    # At k=0 the bound holds for the links of this run only.
-    bound = f" (95% upper bound: {share(highest)} per failover)" * (option.k > 0)
-    return [
-        f"In testing, {outcome.losing} of {count(outcome.faults, 'failover')} lost data{bound}."
-    ]
-
-
-def _tested(option: Option) -> Iterator[str]:
-    outcome = option.goods
-    if outcome is None or not outcome.faults:
-        return
-    yield from _observed_losses(option)
-    if zone := outcome.outages.get("zone"):
-        losing = len(outcome.lost_by_fault.get("zone", ()))
-        yield f"Of these, {zone.faults} followed a zone failure, and {losing} of those lost data."
-    if outcome.idle:
-        yield (
-            f"The total omits {count(outcome.idle, 'fault')} that occurred while no write was in "
-            "progress, because counting such easy cases would understate the risk."
-        )
-    if outcome.forced:
-        yield (
-            f"{outcome.forced} of the promotions had to be forced, because no reachable node was "
-            "guaranteed to have every acknowledged write."
-        )
-    if (
-        option.k
-        and not outcome.losing
-        and (outcome.losing_share_at_most or 0) >= TIGHT_LOSS_BOUND + 0.005
-    ):
-        yield f"To tighten the bound, run {resume_command(option.folder, 60)}."
-
-
-# --- downtime -------------------------------------------------------------------------------------
-
-
-def _downtime(option: Option, policy: Policy, runbook: Runbook) -> Iterator[str]:
-    outcome, engine = option.goods, policy.engine
-    if outcome is None or not outcome.outages:
-        yield "No failover was measured."
-        return
-    names = {
-        fault: FAULT_NAMES.get(fault, fault).format(follower=engine.follower_noun)
-        for fault in outcome.outages
-    }
-    blocked = [fault for fault, outage in outcome.outages.items() if outage.blocked]
-    medians = [
-        f"{outcome.outage_in_words(fault)} after {names[fault]}"
-        for fault in outcome.outages
-        if fault not in blocked and not outcome.is_split_brain(fault)
-    ]
-    if medians:
-        yield f"Median write downtime was {series(medians)}."
-    if blocked:
-        after = " or ".join(names[fault] for fault in blocked)
-        yield f"After {after}, writes did not resume until the failed nodes were restored."
-    if OWN_RULE not in engine.promotes:
-        yield "The tests failed over immediately, so add the time you need to detect a failure."
-    yield from runbook.downtime_notes
-
-
-def _availability(policy: Policy, runbook: Runbook) -> Iterator[str]:
-    if not policy.k:
-        yield f"Writes continue even if every {policy.engine.follower_noun} is down."
-        return
-    spare = guarantees(policy.layout, policy.k).failures_without_blocking
-    candidates = _followers(policy, policy.candidates) + " in other zones" * bool(policy.wait.among)
-    if spare:
-        yield f"Writes continue with up to {spare} of the {candidates} down."
-    else:
-        yield f"Writes require {'all' if policy.candidates > 1 else 'the'} {candidates} to be up."
-    yield runbook.too_few
-    yield from _blocking_zones(policy)
+def _availability(policy: Policy) -> str:
+    if spare := guarantees(policy.layout, policy.k).failures_without_blocking:
+        return f"Writes continue with up to {spare} of the {_candidates(policy)} down."
+    return f"Writes require {_candidates(policy)} to be up."
 
 
 def _blocking_zones(policy: Policy) -> list[str]:
@@ -408,8 +267,6 @@ def _can_resume_after_zone_failure(policy: Policy, leader: str) -> bool:
 
 
 def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[str]:
-    same_engine = [other for other in advice.options if other.engine == option.engine]
-    untested_ks = [other.k for other in same_engine if not other.goods]
     faults = option.goods.outages if option.goods else {}
     tested = advice.fault_settings.get(option.engine, ())
     follower = recorded_engine(option.engine).follower_noun
@@ -421,7 +278,6 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
     gaps = [
         "power failures",
         *(f"{name} (`--faults {fault}`)" for fault, name in others.items() if fault not in faults),
-        *([f"failovers at k={format_quorums(untested_ks)}"] if untested_ks else []),
         *(
             f"failovers with {code(setting)}"
             for setting in advice.settings.get(option.engine, ())
@@ -430,4 +286,10 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
         *runbook.untested,
     ]
     yield f"The runs did not cover {'; '.join(gaps)}."
-    yield "Failovers were tested on one machine, under steady load, with injected link delays."
+    yield "Failovers were tested on one machine, with single writes and injected link delays."
+    if option.k and not is_bound_tight(option):
+        yield f"To test more failovers, run {resume_command(option.folder, 60)}."
+
+
+def is_bound_tight(option: Option) -> bool:
+    return option.goods is not None and (option.goods.losing_share_at_most or 1) <= TIGHT_LOSS_BOUND

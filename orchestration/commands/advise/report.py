@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import statistics
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
 from orchestration.commands.advise import memo
+from orchestration.commands.advise.cost import DISTORTED, NOISY, cost_of, main_cost, slowest_request
 from orchestration.commands.advise.results import (
     LOSS_EVENTS,
     MET,
@@ -23,10 +23,11 @@ from orchestration.commands.chaos.results import (
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE
-from orchestration.findings.wording import percent_change, with_ends
+from orchestration.findings.wording import percent_change, with_interval
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, GREY, INK, VERMILLION
+from orchestration.report.charts import BLUE, VERMILLION
 from orchestration.report.document import (
+    Caution,
     Chart,
     Column,
     Document,
@@ -38,173 +39,140 @@ from orchestration.report.document import (
     words,
 )
 from orchestration.report.markup import literal
+from orchestration.report.media import render_markdown
+from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import ABSENT, count, estimated, exact, fixed, latency_decimals, ms, series
+from orchestration.text import ABSENT, estimated, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from orchestration.commands.advise.cost import Cost
     from orchestration.commands.advise.results import Advice, Option
     from orchestration.report.document import Tone
 
 
 TONES: dict[str, Tone] = {MET: "good", MISSED: "bad", UNKNOWN: "doubtful"}
-NO_RISE: Final = {"none": "no effect", "noisy": "too noisy"}
 ASSESSMENTS: Final = {MET: "safe", MISSED: "unsafe", UNKNOWN: "inconclusive"}
 NOT_TESTED = "not tested"
+MARKS: Final = {
+    NOISY: Caution("The trials are too noisy to tell.", "Sweep with more or longer trials.", NOISY),
+    DISTORTED: Caution(
+        "The sweep was distorted.", "Its report says how, and what to do.", DISTORTED
+    ),
+}
 EVIDENCE = (
-    "Added latency is compared with the smallest k, with its 95% confidence interval in "
-    'parentheses. "At most" is the 95% upper bound on the probability that a failover loses data. '
-    "If no reachable node is guaranteed to have every acknowledged write, an operator has to force "
-    "the promotion, which the tests did. "
-    "Data loss is then possible, even if none occurred."
+    '± is the 95% confidence margin, and "at most" the 95% upper bound. A promotion is forced if '
+    "no reachable node is guaranteed to have every acknowledged write."
 )
-DETAILS = (
-    '"Writes lost" is the number of acknowledged writes that one failover lost, among the '
-    'failovers with data loss. "Write downtime" is the median time without an acknowledged write. '
-    '"Max followers down" is the number of followers that can fail without blocking new writes.'
-)
-SPLIT_BRAIN = (
-    "In a split brain, the partitioned leader keeps acknowledging writes, and those writes are "
-    "lost."
-)
-RATES = (
-    "Max {unit} is the highest throughput that met the SLO. It was measured separately by "
-    "`quorumeter saturate`, with clients and all nodes on one machine."
-)
-LOWER_BOUND = "≥ marks a lower bound, and a dash means that the throughput is not known."
-ASSUMPTIONS = (
-    "Loss events per year assume {failures} leader failures per year (--leader-failures-per-year)."
+FAILOVERS = (
+    "Writes lost are counted per failover that lost data, and downtime is a median. In a split "
+    "brain, the partitioned leader keeps acknowledging writes, which are lost."
 )
 
 
 def document(advice: Advice, footnote: str) -> Document:
-    # First, because the memo reports a baseline without a valid latency.
-    memos = [part for option in advice.chosen_options for part in memo.sections(option, advice)]
-    advice = replace(advice, options=_with_baseline(advice.options))
-    options = advice.options
-    evidence, details, capacity = tables(advice)
+    chosen = advice.chosen_options
+    memos = [memo.sections(option, advice) for option in chosen]
+    evidence, *further = tables(advice)
+    runs = f"This advice is based on the runs {series(map(literal, advice.runs))}."
     return Document(
         name="advice",
         index_url="../index.html",
-        sentence=headline(advice),
         judgements=[_judgement(advice)],
-        warnings=advice.warnings,
-        notes=[
-            f"The maximum throughput of {option.engine} at k={option.k} is not known: "
-            f"{option.sustained.why}."
-            for option in options
-            if option.sustained and option.sustained.found == "unknown"
-        ],
+        sentence=sentence(advice),
+        results=[result for option in chosen for result in memo.results(option, advice)],
+        chart=Chart(
+            name="frontier",
+            shows="The added latency of each k, beside its failovers with data loss",
+            draw=lambda: draw_frontier(advice, footnote),
+        ),
+        table=evidence,
+        warnings=[*_warnings(advice)],
         blocks=[
-            *memos[:1],
-            evidence,
-            *memos[1:],
-            Chart(
-                heading="Latency against risk",
-                name="frontier",
-                shows="Failovers with data loss and forced promotions, against the added latency",
-                brief="risk against added latency",
-                draw=lambda: draw_frontier(advice, footnote),
-                is_empty=not any(option.price and option.goods for option in options),
-                is_supplement=True,
-            ),
-            Table(
-                heading="Why other values of k were not chosen",
-                columns=_reasons(advice),
-                look="words",
-            ),
-            details,
-            capacity,
-            Prose(
-                heading="Runs and assumptions",
-                paragraphs=[
-                    *[ASSUMPTIONS.format(failures=exact(advice.conditions.failures_per_year))]
-                    * bool(_losses_per_year(advice)),
-                    f"This advice is based on the runs {series(map(literal, advice.runs))}.",
-                ],
-            ),
-            *_how_to_repeat(advice),
+            *(section for shown, _ in memos for section in shown if section.passages),
+            Prose(heading="Other values of k", paragraphs=_reasons(advice) if chosen else []),
         ],
-        footnote=footnote,
+        details=[
+            *(section for _, folded in memos for section in folded if section.passages),
+            *further,
+            Section(
+                heading="How to repeat", passages=[Passage(runs, "\n".join(advice.commands), "sh")]
+            ),
+            Prose(
+                heading="Conditions of the sweep", paragraphs=[*map(literal, footnote.splitlines())]
+            ),
+        ],
     )
 
 
-def _how_to_repeat(advice: Advice) -> list[Section]:
-    text = (
-        "These commands produced this advice. When you repeat the runs, replace the last command "
-        "with plain `quorumeter advise`, which uses the newest runs."
-    )
-    passage = Passage(text, "\n".join(advice.commands), "sh")
-    return [Section(heading="How to repeat", passages=[passage])] if advice.commands else []
+def memo_text(page: Document) -> str:
+    """Return ``summary.md``. Unlike a run's, it has the details, which a reviewer must approve."""
+    return render_markdown(replace(page, blocks=[*page.blocks, *page.details]), has_charts=False)
 
 
-def _with_baseline(options: Sequence[Option]) -> list[Option]:
-    """Return the options with +0 ms at each engine's smallest k, even if its latency is unknown."""
-    least: dict[str, int] = {}
-    for option in options:
-        if option.price is not None:
-            least.setdefault(option.engine, option.k)
-    return [
-        replace(option, added_ms=0.0) if least.get(option.engine) == option.k else option
-        for option in options
-    ]
+def _warnings(advice: Advice) -> Iterator[Caution]:
+    yield from _cautions([main_cost(option, advice) for option in advice.options])
+    yield from map(Caution, advice.warnings)
+    if any(memo.is_measured_weaker(option, advice) for option in advice.chosen_options):
+        yield Caution("The runs used a weaker `--ack` than recommended, so the cost can be higher.")
+    if not advice.chosen:
+        yield from map(Caution, _reasons(advice))
+
+
+def _cautions(costs: Sequence[Cost]) -> list[Caution]:
+    return [caution for mark, caution in MARKS.items() if any(cost.mark == mark for cost in costs)]
 
 
 def _judgement(advice: Advice) -> Judgement:
     if not advice.chosen:
-        about = f"Some k {needs(advice)}"
-        return Judgement(about, *(("not known", "doubtful") if advice.is_open else ("no", "bad")))
-    if requirements := advice.conditions.requirements:
         return Judgement(
-            " and ".join(requirement.text for requirement in requirements), "yes", "good"
+            "Result",
+            *(("inconclusive", "doubtful") if advice.is_open else ("no k qualifies", "bad")),
         )
-    outcomes = [option.goods for option in advice.chosen_options if option.goods is not None]
-    faults = min(outcome.faults for outcome in outcomes)
-    is_bound_tight = all(
-        (outcome.losing_share_at_most or 0.0) <= memo.TIGHT_LOSS_BOUND for outcome in outcomes
-    )
-    return Judgement(
-        "Failovers with data loss", f"0 of {faults}", "good" if is_bound_tight else "doubtful"
-    )
+    chosen = advice.chosen_options
+    if any(option.added_ms is None or main_cost(option, advice).mark for option in chosen):
+        return Judgement("Result", "cost not known", "doubtful")
+    if advice.conditions.requirements or all(map(memo.is_bound_tight, chosen)):
+        return Judgement("Result", "recommended", "good")
+    return Judgement("Result", "few failovers tested", "doubtful")
+
+
+def _label(option: Option, advice: Advice) -> str:
+    return f"{option.engine} " * advice.has_several_engines + f"k={option.k}"
+
+
+def _metric(advice: Advice) -> str:
+    """Return what `main_cost` is added to."""
+    requests = (slowest_request(advice, option.engine) for option in advice.options)
+    return " or ".join(dict.fromkeys(shortened(request, 24) or "median" for request in requests))
 
 
 def tables(advice: Advice) -> tuple[Table, Table, Table]:
-    """Return the evidence for the choice, further results, and the rates; five columns at most."""
-    options = advice.options
-    costs = [option.price.cost_ms if option.price else None for option in options]
-    decimals = latency_decimals(cost.p50 for cost in costs if cost)
-    has_requirements = advice.conditions.requirements or advice.rate_needed
-    engines = [f"{option.engine} " * advice.has_several_engines for option in options]
-    quorums = [
-        f"{name}{option.k} of {option.followers}"
-        for name, option in zip(engines, options, strict=True)
-    ]
-    key = Column("k", quorums, is_key=True)
+    """Return the evidence for the choice, and further results on failovers and on performance."""
+    options, conditions = advice.options, advice.conditions
+    key = words("quorum", [_label(option, advice) for option in options], is_key=True)
     evidence = [
         key,
-        _answers(options) if has_requirements else _assessments(options),
-        Column("added p50 (ms)", [_added(option, "p50", decimals) for option in options]),
-        Column("failovers with data loss", [_lost(option) for option in options]),
-        Column("forced promotions", [_forced(option) for option in options]),
+        _added(
+            f"ms added to\n{literal(_metric(advice))}",
+            [main_cost(option, advice) for option in options],
+        ),
+        Column(
+            "failovers with\ndata loss",
+            [_lost(option) for option in options],
+            short=[_losing(option) for option in options],
+        ),
+        Column("forced\npromotions", [_forced(option) for option in options], rank=2),
+        _answers(options)
+        if conditions.requirements or advice.rate_needed
+        else _assessments(options),
     ]
-    added_p99 = [
-        _added(option, "p99", decimals) if memo.has_p99_baseline(option, advice) else ABSENT
-        for option in options
-    ]
-    throughputs = [
-        percent_change(change)[0]
-        if (change := option.price and option.price.throughput)
-        else ABSENT
-        for option in options
-    ]
-    details = [
+    failovers = [
         key,
-        *[Column("throughput change", throughputs)] * any(text != ABSENT for text in throughputs),
-        *[Column("added p99 (ms)", added_p99)] * any(text != ABSENT for text in added_p99),
         words("writes lost", [_writes_lost(option) for option in options]),
         words("write downtime", [_downtime(option) for option in options]),
         Column(
@@ -214,56 +182,39 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
                 for option in options
             ],
         ),
+        *_losses_per_year(advice),
     ]
-    capacity = [*_losses_per_year(advice), *_rates(options, advice.rate_unit)]
+    p99 = [cost_of(option, advice, "p99") for option in options]
+    changes = [option.price.throughput if option.price else None for option in options]
+    throughputs = [percent_change(change)[0] if change else ABSENT for change in changes]
+    performance = [
+        key,
+        _added("ms added to p99", p99),
+        *[Column("throughput change", throughputs)] * any(changes),
+        *_rates(options, advice.rate_unit),
+    ]
     return (
+        Table(columns=evidence, caption=EVIDENCE, look="main"),
+        Table(heading="Failovers at each k", columns=failovers, caption=FAILOVERS, look="words"),
         Table(
-            columns=evidence,
-            caption=lambda _: " ".join([*_workloads(advice), EVIDENCE]),
-            look="main",
-        ),
-        Table(
-            heading="Further results",
-            columns=details,
-            caption=lambda _: _details_caption(options),
-            look="words",
-        ),
-        Table(
-            columns=[key, *capacity] if capacity else [],
-            caption=lambda _: _rates_caption(options, advice.rate_unit),
+            heading="Performance at each k",
+            columns=performance,
+            caption=" ".join(map(str, _cautions(p99))),
         ),
     )
-
-
-def _workloads(advice: Advice) -> list[str]:
-    return [
-        f"The latency{f' of {engine}' * advice.has_several_engines} is that of "
-        f"{literal(own.description)}, but the failovers were tested with single writes."
-        for engine, own in advice.workloads.items()
-    ]
 
 
 def _answers(options: Sequence[Option]) -> Column:
     tones = {ANSWERS[answer]: tone for answer, tone in TONES.items()}
-    return words("meets requirements", [ANSWERS[option.answer] for option in options], tones=tones)
+    return words(
+        "meets\nrequirements", [ANSWERS[option.answer] for option in options], tones=tones, rank=1
+    )
 
 
 def _assessments(options: Sequence[Option]) -> Column:
-    texts = [
-        ASSESSMENTS[option.answer] if option.goods else "no failover test" for option in options
-    ]
+    texts = [ASSESSMENTS[option.answer] if option.goods else NOT_TESTED for option in options]
     tones = {ASSESSMENTS[answer]: tone for answer, tone in TONES.items()}
-    return words("assessment", texts, tones=tones)
-
-
-def _details_caption(options: Sequence[Option]) -> str:
-    outcomes = [option.goods for option in options if option.goods]
-    is_split = any(
-        outcome.is_split_brain(fault) for outcome in outcomes for fault in outcome.outages
-    )
-    rates = [outcome.writes_per_s for outcome in outcomes if outcome.writes_per_s]
-    load = f"The failover tests ran at about {estimated(max(rates, default=0))} writes/s."
-    return " ".join([DETAILS, *[load] * bool(rates), *[SPLIT_BRAIN] * is_split])
+    return words("assessment", texts, tones=tones, rank=1)
 
 
 def _forced(option: Option) -> str:
@@ -273,20 +224,26 @@ def _forced(option: Option) -> str:
     return ABSENT if is_elected else f"{option.goods.forced} of {option.goods.faults}"
 
 
-def _added(option: Option, name: str, decimals: int) -> str:
-    if option.price is None:
-        return "not measured"
-    if option.price.cost_ms is None:
-        return fixed(option.added_ms, decimals, sign=True)
-    estimate = option.price.cost_ms.estimate(name)
-    return NO_RISE.get(memo.effect_on(option, name)) or with_ends(estimate, decimals)
+def _added(heading: str, costs: Sequence[Cost]) -> Column:
+    values = [cost.added.value if cost.added else None for cost in costs]
+    decimals = latency_decimals(values)
+    return Column(
+        heading,
+        [with_interval(cost.added, decimals, sign=True) + cost.mark for cost in costs],
+        short=[
+            fixed(value, decimals, sign=True) + cost.mark
+            for value, cost in zip(values, costs, strict=True)
+        ],
+        spares_at=2,
+    )
 
 
 def _losses_per_year(advice: Advice) -> list[Column]:
     """Return this column if --require asks for it: injected faults are no sample of real ones."""
     if all(requirement.quantity != LOSS_EVENTS for requirement in advice.conditions.requirements):
         return []
-    return [words("loss events per year", [loss_events(option) for option in advice.options])]
+    heading = f"loss events per year, in {exact(advice.conditions.failures_per_year)} failovers"
+    return [words(heading, [loss_events(option) for option in advice.options])]
 
 
 def _rates(options: Sequence[Option], unit: str) -> list[Column]:
@@ -305,19 +262,13 @@ def _rates(options: Sequence[Option], unit: str) -> list[Column]:
     ]
 
 
-def _rates_caption(options: Sequence[Option], unit: str) -> str:
-    outcomes = {option.sustained.found for option in options if option.sustained}
-    return " ".join(
-        [RATES.format(unit=unit)] * bool(outcomes)
-        + [LOWER_BOUND] * bool(outcomes & {"at-least", "unknown"})
-    )
+def _losing(option: Option) -> str:
+    return failovers_with_loss(option.goods) if option.goods else NOT_TESTED
 
 
 def _lost(option: Option) -> str:
-    if option.goods is None:
-        return NOT_TESTED
     # At k=0 losses depend on the link delays, so the bound of this run holds for no other network.
-    return losses_in_words(option.goods) if option.k else failovers_with_loss(option.goods)
+    return losses_in_words(option.goods) if option.goods and option.k else _losing(option)
 
 
 def _writes_lost(option: Option) -> str:
@@ -325,7 +276,14 @@ def _writes_lost(option: Option) -> str:
         return NOT_TESTED
     if option.writes_lost is None:
         return "unknown" if option.goods.lost else "none"
-    scaled = " (scaled to your rate)" if option.is_scaled else ""
+    rate = option.goods.writes_per_s
+    scaled = (
+        " (scaled to your rate)"
+        if option.is_scaled
+        else f" (at {estimated(rate)} writes/s)"
+        if rate
+        else ""
+    )
     by_fault = option.goods.lost_by_fault
     if len(by_fault) < 2:  # noqa: PLR2004 - one fault type, or a run without counts by type
         median, most = option.writes_lost
@@ -347,130 +305,67 @@ def _downtime(option: Option) -> str:
     )
 
 
-def _reasons(advice: Advice) -> list[Column]:
-    """Return why each other k was not chosen; those with the same reason share a row: "k=4-5"."""
-    options = advice.options
-    rows: dict[tuple[str, str], list[int]] = {}
-    for option in options:
-        also = (
-            [_describe_alternative(option)]
-            if option.answer == MET and option.k != advice.chosen.get(option.engine)
-            else []
-        )
-        for why in option.why + also:
-            rows.setdefault(
-                (f"{option.engine} " if advice.has_several_engines else "", why), []
-            ).append(option.k)
-    return [
-        words(
-            "k", [f"{engine}k={format_quorums(quorums)}" for (engine, _), quorums in rows.items()]
-        ),
-        words("reason", [why for _, why in rows]),
-    ]
-
-
-def _describe_alternative(option: Option) -> str:
-    """Return what this larger k would cost, and what it would add."""
-    text = "also qualifies"
-    if option.added_ms is not None and memo.effect_on(option, "p50") not in NO_RISE:
-        text += f", and adds {ms(option.added_ms)}"
-    if option.goods is not None:
-        engine = recorded_engine(option.engine)
-        lost, spare = (
-            count(number, engine.follower_noun)
-            for number in (option.goods.further_losses, option.goods.followers_may_fail)
-        )
-        text += (
-            f"; writes survive the failure of the {engine.leader_noun} and {lost}, and continue "
-            f"with {spare} down"
-        )
-    return text
+def _reasons(advice: Advice) -> list[str]:
+    """Return why each k does not qualify; those with the same reason share a line: "k=4-5"."""
+    quorums: dict[tuple[str, str], list[int]] = {}
+    for option in advice.options:
+        for why in option.why:
+            engine = f"{option.engine} " * advice.has_several_engines
+            quorums.setdefault((engine, why), []).append(option.k)
+    return [f"{engine}k={format_quorums(ks)}: {why}." for (engine, why), ks in quorums.items()]
 
 
 # --------------------------------------------------------------------------------------------------
-# The chart: the risk that remains with each k, against the latency that it adds.
-
-PERCENT = 100.0
-# Labels overlap if their dots are this close: a fraction of the x axis, and percent on the y axis.
-NEAR = 0.15
-NEAR_PERCENT = 20.0
+# The chart: the latency that each k adds, beside the data loss that remains.
 
 
 def draw_frontier(advice: Advice, footnote: str) -> Figure:
-    engines = list(dict.fromkeys(option.engine for option in advice.options))
-    has_zones = any(option.goods and "zone" in option.goods.outages for option in advice.options)
-    scope = "These failovers include zone failures" if has_zones else "One node failed at a time"
+    options = advice.options
+    costs = [main_cost(option, advice) for option in options]
+    is_forced = any(
+        option.goods and option.goods.forced > option.goods.losing for option in options
+    )
+    legend = ["Hollow bars are doubtful."] * bool(_cautions(costs))
+    legend += ["Pale bars are forced promotions, which risked data loss."] * is_forced
+    width, height = report_charts.MAIN_SIZE_INCHES
     with report_charts.style():
         figure = report_charts.new_figure(
-            "Added latency and remaining risk of each write quorum",
-            "Dots: failovers with data loss, with a line to the 95% upper bound. Triangles: forced "
-            "promotions.",
-            f"{scope}; power failures were not tested.\n{footnote}",
+            "Cost and data loss",
+            " ".join(legend),
+            footnote,
+            (width, max(height, 0.4 * len(options))),
         )
-        grid = figure.add_gridspec(
-            1, len(engines), left=0.08, right=0.97, top=0.8, bottom=0.27, wspace=0.12
+        grid = {"left": 0.17, "right": 0.98, "top": 0.76, "wspace": 0.08}
+        latency, loss = figure.subplots(1, 2, sharey=True, gridspec_kw=grid)
+        bars = latency.barh(
+            [_label(option, advice) + "\nasync" * (not option.k) for option in options],
+            [max(cost.added.value, 0) if cost.added else 0 for cost in costs],
+            height=0.6,
+            color=["white" if cost.mark else BLUE for cost in costs],
+            edgecolor=BLUE,
         )
-        for index, engine in enumerate(engines):
-            axes = figure.add_subplot(grid[index])
-            axes.set_title(engine if len(engines) > 1 else "", size=12, loc="left")
-            options = [option for option in advice.options if option.engine == engine]
-            _draw_panel(axes, options, advice.chosen.get(engine))
-            axes.set_xlabel("added median latency (ms)")
-            if not index:
-                axes.set_ylabel("failovers (%)")
+        latency.bar_label(bars, _added("", costs).short, padding=4, size=13)
+        latency.set(title=f"Latency added to\n{_metric(advice)} (ms)", xmargin=0.5, xticks=[])
+        latency.set_xlim(left=0)
+        loss.set(title="Failovers with\ndata loss", xlim=(0, 1.7), xticks=[])
+        loss.invert_yaxis()
+        for row, option in enumerate(options):
+            _draw_loss(loss, row, option)
+            for axes in (latency, loss):
+                axes.grid(visible=False)
+                axes.spines["bottom"].set_visible(False)
+                if option in advice.chosen_options:
+                    axes.axhspan(row - 0.45, row + 0.45, color=BLUE, alpha=0.1, lw=0, zorder=0)
     return figure
 
 
-def _draw_panel(axes: Axes, options: Sequence[Option], chosen: int | None) -> None:
-    highest = max((option.added_ms or 0.0 for option in options if option.goods), default=0.0)
-    labels: list[tuple[float, float]] = []
-    for option in options:
-        outcome, added_ms = option.goods, option.added_ms
-        if outcome is None or added_ms is None or not outcome.faults:
-            continue
-        share = PERCENT * outcome.losing / outcome.faults
-        upper = PERCENT * (outcome.losing_share_at_most or 0.0)
-        colour = (
-            BLUE if option.k == chosen else VERMILLION if outcome.losing or outcome.forced else GREY
-        )
-        axes.plot(
-            [added_ms, added_ms],
-            [share, upper],
-            color=colour,
-            lw=3,
-            alpha=0.45,
-            solid_capstyle="butt",
-        )
-        axes.plot([added_ms], [share], "o", color=colour, ms=9, clip_on=False)
-        label = f"k={option.k}"
-        if outcome.forced:
-            forced = PERCENT * outcome.forced / outcome.faults
-            axes.plot([added_ms, added_ms], [share, forced], color=colour, lw=1, ls=":")
-            axes.plot(
-                [added_ms], [forced], "^", color=colour, ms=10, mfc="white", mew=2, clip_on=False
-            )
-            upper, label = max(upper, forced), f"{label}: {forced:.0f}% forced"
-        # Labels that would overlap are stacked.
-        near = [
-            label_at
-            for label_at in labels
-            if abs(label_at[0] - added_ms) < NEAR * highest
-            and abs(label_at[1] - upper) < NEAR_PERCENT
-        ]
-        labels.append((added_ms, upper))
-        axes.annotate(
-            label,
-            (added_ms, upper),
-            xytext=(0, 9 + 14 * len(near)),
-            textcoords="offset points",
-            ha="left" if outcome.forced and added_ms < NEAR * highest else "center",
-            color=INK,
-            size=12,
-            weight="bold" if option.k == chosen else "normal",
-        )
-    axes.set_ylim(0, 112)
-    span = highest or 1.0
-    axes.set_xlim(-0.06 * span, 1.06 * span)
+def _draw_loss(axes: Axes, row: int, option: Option) -> None:
+    losing = forced = 0.0
+    if (outcome := option.goods) and outcome.faults:
+        losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
+    axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
+    bar = axes.barh(row, losing, height=0.6, color=VERMILLION)
+    axes.bar_label(bar, [_losing(option)], padding=4, size=13)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -482,20 +377,17 @@ ANSWERS: Final[Mapping[str, str]] = {MET: "yes", MISSED: "no", UNKNOWN: "not kno
 LEAST_SHOWN: Final = 0.005
 
 
-def headline(advice: Advice) -> str:
-    if not advice.chosen:
-        if advice.is_open:
-            return f"It is not known yet whether any k {needs(advice)}. The report says why."
-        return f"No k {needs(advice)}."
-    if advice.has_several_engines:
-        return f"Use {', '.join(f'k={k} on {engine}' for engine, k in advice.chosen.items())}."
-    return f"Use k={advice.chosen_options[0].k}."
-
-
 def sentence(advice: Advice) -> str:
-    """Return which k to use, why, and what it costs."""
-    reasons = (memo.reasons(option, advice) for option in advice.chosen_options)
-    return " ".join([headline(advice), *reasons])
+    if not advice.chosen:
+        subject = "It is not known yet whether any" if advice.is_open else "No"
+        return f"{subject} k {needs(advice)}."
+    choices = series(
+        memo.replication(memo.policy_of(option, advice))
+        + f" on {option.engine}" * advice.has_several_engines
+        for option in advice.chosen_options
+    )
+    has_requirements = bool(advice.conditions.requirements or advice.rate_needed)
+    return f"Use {choices}." + f" It {needs(advice)}." * has_requirements
 
 
 def needs(advice: Advice) -> str:

@@ -6,7 +6,6 @@ docs/reference/run-files.md explains each field of ``advice.json``.
 from __future__ import annotations
 
 import math
-import shlex
 import statistics
 from dataclasses import astuple, dataclass
 from typing import TYPE_CHECKING, Final
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
+from orchestration import shell
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import CONFIDENCE, least_share
@@ -166,6 +166,9 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     repeat_commands: dict[str, dict[str, list[str]]] = {}
     workloads: dict[str, OwnWorkload] = {}
 
+    def options_of(self, engine: str) -> list[Option]:
+        return [option for option in self.options if option.engine == engine]
+
     @property
     def rate_unit(self) -> str:
         """The unit of the maximum throughput."""
@@ -273,7 +276,7 @@ def advise(
         zones=zones,
         settings={name_of(run): [*run.manifest.cluster.assignments] for run in sweeps},
         fault_settings={summary.engine: summary.settings for summary in losses},
-        commands=list(dict.fromkeys(shlex.join(command) for command in commands if command)),
+        commands=list(dict.fromkeys(shell.join(command) for command in commands if command)),
         follower_names={
             name_of(run): names for run in sweeps if (names := run.manifest.follower_names)
         },
@@ -352,14 +355,10 @@ def _repeat_commands(
 
 def _with_ack(command: Sequence[str], ack: str) -> str:
     if any(word.partition("=")[0] == "--attach" for word in command):
-        return shlex.join(command)  # the deployment's own settings decide
-    dropped = {"--ack", *["--k"] * (ack == "majority")}  # a majority is only one k
-    remaining = [
-        word
-        for before, word in zip(["", *command], command, strict=False)
-        if before not in dropped and word.partition("=")[0] not in {*dropped, "--durable"}
-    ]
-    return shlex.join([*remaining, "--ack", ack])
+        return shell.join(command)  # the deployment's own settings decide
+    dropped = dict.fromkeys(["--k"] * (ack == "majority"))  # a majority is only one k
+    remaining = [word for word in command if word != "--durable"]
+    return shell.join(shell.with_options(remaining, {**dropped, "--ack": ack}))
 
 
 def name_of(run: Run) -> str:
@@ -566,10 +565,9 @@ def _check_data_loss(option: Option, zones: Mapping[str, str]) -> tuple[str, str
     if outcome is None or not outcome.faults:
         return UNKNOWN, NOT_TESTED
     if 0 < k < leaving_zone(option.engine, zones, option.price.ack if option.price else ""):
-        forced = f"; {outcome.forced} of {outcome.faults} promotions had to be forced"
         return MISSED, (
             f"all copies of a write can be in zone {literal(zones['leader'])}, so a failure of "
-            f"that zone can lose it{forced * bool(outcome.forced)}"
+            "that zone can lose it"
         )
     if outcome.losing or outcome.lost:
         return MISSED, "acknowledged writes were lost"

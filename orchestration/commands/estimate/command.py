@@ -20,7 +20,8 @@ from orchestration.engines.context import ClusterContext
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import new_histogram
-from orchestration.report.document import Column, Document, Table
+from orchestration.report.document import Caution, Column, Document, Result, Table, words
+from orchestration.report.markup import literal
 from orchestration.report.media import print_document
 from orchestration.runner.clusters import password_of
 from orchestration.runs.folder import to_json
@@ -28,7 +29,6 @@ from orchestration.system.terminal import make_console, print_json, print_note
 from orchestration.text import count, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
     from pathlib import Path
 
     from rich.console import Console
@@ -54,14 +54,14 @@ class Invocation:
     is_json: bool = False
 
     def with_duration(self, duration_s: float) -> str:
-        words = ["quorumeter", "estimate", self.url, "--duration", f"{math.ceil(duration_s)}s"]
+        arguments = ["quorumeter", "estimate", self.url, "--duration", f"{math.ceil(duration_s)}s"]
         if self.ack:
-            words += ["--ack", self.ack]
+            arguments += ["--ack", self.ack]
         if self.password_file:
-            words += ["--password-file", str(self.password_file)]
+            arguments += ["--password-file", str(self.password_file)]
         if self.is_json:
-            words.append("--json")
-        return shell.join(words)
+            arguments.append("--json")
+        return shell.join(arguments)
 
 
 def run(
@@ -100,10 +100,7 @@ def _longer_run(invocation: Invocation, flushes: int, measured_s: float, percent
     """Return how to observe enough WAL flushes for a percentile, at the rate that was seen."""
     needed = SAMPLES_NEEDED[percentile]
     duration_s = DURATION_MARGIN * measured_s * needed / flushes + GRACE_S
-    shortage = (
-        f"The primary flushed WAL {count(flushes, 'time')} in {measured_s:.0f} s, but estimating "
-        f"the {percentile} requires {needed:,} flushes."
-    )
+    shortage = f"The {percentile} requires {needed:,} WAL flushes, but there were {flushes:,}."
     if duration_s > WATCHED.high:
         return f"{shortage} Run the command again when the application writes more."
     return f"{shortage} To collect enough, run: {invocation.with_duration(duration_s)}"
@@ -163,52 +160,40 @@ def _watch(
 
 
 def document(estimate: Prices, state: ReplicationState) -> Document:
-    quorums, standbys, current_k = estimate.quorums, estimate.standbys, state.quorum_in_force
-    decimals = latency_decimals(quorum.wait_ms["p50"] for quorum in quorums)
-    quorum_columns = [
-        Column("k", [f"{quorum.k}{' (current)' * (quorum.k == current_k)}" for quorum in quorums]),
-        *_waits(quorums, decimals),
-        Column(
-            "usually waits for", [f"{quorum.last} ({quorum.last_share:.0%})" for quorum in quorums]
-        ),
-        Column(
-            "max commits/s per row",
-            [f"{quorum.commits_per_s_per_client:,.0f}" for quorum in quorums],
-        ),
+    rows: list[tuple[str, Wait, str]] = [
+        (
+            f"k={quorum.k}{' (current)' * (quorum.k == state.quorum_in_force)}",
+            quorum,
+            f"{literal(quorum.last)} ({quorum.last_share:.0%})",
+        )
+        for quorum in estimate.quorums
     ]
-    standby_columns = [
-        Column("standby", [standby.name for standby in standbys]),
-        *_waits(standbys, decimals),
-        Column("mean lag (commits)", [fixed(standby.waiting_mean, 1) for standby in standbys]),
-        Column("max lag (commits)", [f"{standby.waiting_most:,}" for standby in standbys]),
-    ]
-    quorum_caption = (
-        "The table shows how long a commit would wait for standbys with "
-        f"{state.settings_for(estimate.ack)}. It is based on "
-        f"{count(estimate.commits, 'commit')} ({estimate.commits / estimate.measured_s:,.0f} per "
-        "second). A commit holds its row locks while it waits, which limits the commit rate "
-        "for any single row or client."
-    )
-    standby_caption = (
-        "The table shows how long a commit would wait for each standby. With k=0, promoting a "
-        "standby loses the commits by which it lags."
-    )
-    return Document(
-        name="estimate",
-        sentence=estimate.sentence,
-        notes=[*state.notes(), *estimate.warnings],
-        blocks=[
-            Table(columns=quorum_columns, caption=lambda _: quorum_caption),
-            Table(columns=standby_columns, caption=lambda _: standby_caption),
-        ],
-    )
-
-
-def _waits(rows: Sequence[Wait], decimals: int) -> list[Column]:
-    return [
+    rows += [(f"only {literal(standby.name)}", standby, "") for standby in estimate.standbys]
+    decimals = latency_decimals(wait.wait_ms["p50"] for _, wait, _ in rows)
+    latencies = (
         Column(
-            f"{name} (ms)",
-            ["blocks" if row.hangs else fixed(row.wait_ms[name], decimals) for row in rows],
+            f"added\n{name} (ms)",
+            [
+                "blocks" if wait.hangs else fixed(wait.wait_ms[name], decimals)
+                for _, wait, _ in rows
+            ],
         )
         for name in ("p50", "p99")
-    ]
+    )
+    behind = count(estimate.quorums[0].waiting_most, "commit")
+    return Document(
+        name="estimate",
+        sentence=literal(estimate.sentence),
+        results=[
+            Result("Assumes", f"{state.settings_for(estimate.ack)}."),
+            Result("Lag", f"Up to {behind}. An asynchronous failover can lose far more."),
+        ],
+        table=Table(
+            columns=[
+                words("waiting for", [name for name, _, _ in rows]),
+                *latencies,
+                words("usually last", [last for _, _, last in rows], rank=1),
+            ]
+        ),
+        warnings=[Caution(text) for text in (*state.notes(), *estimate.warnings)],
+    )

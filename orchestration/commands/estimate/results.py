@@ -18,7 +18,7 @@ import numpy as np
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, describe_ms
 from orchestration.load.contract.results import new_histogram
-from orchestration.text import count, fixed, latency_decimals, series
+from orchestration.text import count, ms
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -220,7 +220,7 @@ def prices(observed: Waits, names: Sequence[str], ack: str, activity: Activity) 
             "= off, and no value of k protects such commits."
         )
     return Prices(
-        sentence=_sentence(quorums, observed.measured_s),
+        sentence=_sentence(quorums),
         ack=ack,
         measured_s=observed.measured_s,
         commits=commits,
@@ -244,24 +244,14 @@ def _contention(
     quorum = next(at_risk, None)
     if quorum is None:
         return []
-    limit = (
-        f"With k={quorum.k}, a single row can take at most "
-        f"{quorum.commits_per_s_per_client:,.0f} commits per second. The application currently "
-        f"makes {commits_per_s:,.0f} commits per second in total."
+    warning = (
+        f"With k={quorum.k}, one row can take at most {quorum.commits_per_s_per_client:,.0f} of "
+        f"the current {commits_per_s:,.0f} commits/s. If many update the same row, they will "
+        "wait far longer."
     )
     if lock_wait_share:
-        return [
-            (
-                "Row contention: sessions were waiting for row locks in "
-                f"{lock_wait_share:.1%} of the samples. {limit} If many of these commits "
-                "update the same row, they will queue, and latency will rise far more than "
-                "shown here."
-            )
-        ]
-    seen = "No lock wait was seen" if lock_wait_share == 0 else "Lock waits could not be sampled"
-    return [
-        (f"{limit} {seen}, so it is not known whether many of these commits update the same row.")
-    ]
+        warning += f" Sessions already wait for row locks {lock_wait_share:.1%} of the time."
+    return [warning]
 
 
 def _wait_fields(
@@ -283,18 +273,12 @@ def _wait_fields(
     }
 
 
-def _sentence(quorums: Sequence[Price], measured_s: float) -> str:
-    medians = {quorum.k: p50 for quorum in quorums if (p50 := quorum.wait_ms["p50"])}
-    decimals = latency_decimals(medians.values())
-    costs = [f"{fixed(p50, decimals)} ms with k={k}" for k, p50 in medians.items()]
-    sentences = [f"At the median, a commit would wait {series(costs)}."] * bool(costs)
-    if hanging := [quorum for quorum in quorums if quorum.hangs]:
-        first = hanging[0]
+def _sentence(quorums: Sequence[Price]) -> str:
+    sentences = []
+    if p50_ms := quorums[0].wait_ms["p50"]:
+        sentences.append(
+            f"Waiting for the fastest standby (k=1) costs about {ms(p50_ms)} per commit."
+        )
+    if first := next((quorum for quorum in quorums if quorum.hangs), None):
         sentences.append(f"With k={first.k} or more, commits would block waiting for {first.last}.")
-    behind = count(quorums[0].waiting_most, "commit")
-    sentences.append(
-        f"During these {measured_s:.0f} s, the most advanced standby lagged by up to about "
-        f"{behind}. This is not a bound on data loss at k=0, which can be far larger after a "
-        "network partition."
-    )
     return " ".join(sentences)

@@ -137,10 +137,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         return sentences
 
     def notes(self) -> list[str]:
-        note = (
-            "The current setting lists standbys by priority. Commits wait for each standby whose "
-            "state is sync, so use the table of standbys, not the table of k."
-        )
+        note = "Commits currently wait for each standby whose state is sync, not for the fastest."
         return [note] if self.waits and self.is_by_priority else []
 
     def obstacle(self, leader_url: str) -> str:
@@ -158,7 +155,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         return ""
 
     def settings_for(self, ack: str) -> str:
-        return f"ANY k and synchronous_commit = {SYNCHRONOUS_COMMIT[ack]}"
+        return f"synchronous_commit = {SYNCHRONOUS_COMMIT[ack]}"
 
 
 def _synchronous(receivers: list[StandbyState]) -> tuple[str, ...]:

@@ -37,7 +37,8 @@ def test_layout_is_reported_without_a_warning(command, capsys):
 
 def test_leader_alone_in_its_zone_needs_only_k_1(capsys):
     printed = output_of(capsys, "predict", *ALONE)
-    assert "leader's zone, a, requires at least k=1." in " ".join(printed.out.split())
+    assert "(k=1)" in printed.out
+    assert "and its zone" in " ".join(printed.out.split())
     assert "assumed" not in printed.err
     assert "Pass --leader-zone" in output_of(capsys, "predict", *ALONE[:2]).err
 

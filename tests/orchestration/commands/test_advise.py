@@ -17,7 +17,6 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from matplotlib.text import Text
 from msgspec import structs
 from rich.console import Console
 
@@ -25,6 +24,7 @@ from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise import report as advise_report
 from orchestration.commands.advise.command import run
+from orchestration.commands.advise.memo import UNKNOWN_COST
 from orchestration.commands.advise.report import document
 from orchestration.commands.advise.results import Conditions, advise, parse
 from orchestration.commands.chaos import report as chaos_report
@@ -92,10 +92,13 @@ def test_without_requirements_the_smallest_k_without_data_loss_is_chosen():
     """The advice shows its added latency, its durability, and the upper bound on data loss."""
     advised = advice()
     assert advised.chosen == {"kv": 1}
-    sentence = advise_report.sentence(advised)
-    assert sentence.startswith("Use k=1. This is the smallest measured write quorum that prevents")
-    assert "It adds 13.4 ms to median latency compared with k=0." in sentence
-    assert "0 of 60 failovers lost data (95% upper bound: 4.9% per failover)" in sentence
+    page = document(advised, "")
+    assert "(k=1)" in page.sentence
+    results = memo_of(advised).results
+    assert [*results] == ["Cost", "Benefit", "Downtime", "New risk"]
+    assert "+13.4 ms" in results["Cost"]
+    assert re.findall(r"\d+ of \d+", results["Benefit"]) == ["0 of 60", "60 of 60"]
+    assert "4.9%" in page.table.rows[1][2]
 
 
 def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
@@ -105,36 +108,36 @@ def test_smallest_k_is_in_the_chart_without_a_latency_of_its_own():
         rows = [row | (busy if row["k"] == 0 else {}) for row in sweep(range(4))]
         run = read_run(write_run(Path(folder), rows))
     page = document(advise([run], [losses(60)], Conditions(**KNOWN)), "")
-    texts = [text.get_text() for text in page.charts[0].draw().findobj(Text)]
-    assert {"k=0", "k=1", "k=2", "k=3"} <= {*texts}
-    prices = {column.heading: column.texts for column in page.tables[0].columns}["added p50 (ms)"]
-    assert prices[0].strip("+0.") == ""
+    texts = [text.get_text() for text in page.chart.draw().axes[0].get_yticklabels()]
+    assert {"k=0\nasync", "k=1", "k=2", "k=3"} <= {*texts}
+    assert page.table.rows[0][1] == "0.0"
+
+
+def test_distorted_cost_is_marked_and_hollow_and_supports_nothing(tmp_path):
+    busy = {"stamp": "machine-bound", "reason": "no free core"}
+    rows = [row | (busy if row["k"] == 1 else {}) for row in sweep(range(3))]
+    runs = [read_run(write_run(tmp_path, rows))], [losses(60)]
+    page = document(advise(*runs, Conditions(**KNOWN)), "")
+    assert re.fullmatch(r"\+[\d.]+\*", page.table.rows[1][1])
+    assert page.table.rows[3][1] == ABSENT
+    assert [warning.mark for warning in page.warnings] == ["*"]
+    bars = page.chart.draw().axes[0].containers[0]
+    assert [bar.get_facecolor() == (1, 1, 1, 1) for bar in bars] == [False, True, False, False]
+    assert " ms" not in page.results[0].value
+    assert page.judgements[-1].tone == "doubtful"
+    requirements = parse("p50<10s", "--require")
+    required = advise(*runs, Conditions(**KNOWN | {"requirements": requirements}))
+    assert required.options[1].answer == "unknown"
 
 
 def test_few_faults_are_no_yes():
     """What did not happen in three faults may happen in the fourth."""
     for faults, tone in ((10, "doubtful"), (60, "good")):
         (judgement,) = document(advice(faults=faults), "").judgements
-        assert (judgement.text, judgement.tone) == (f"0 of {faults}", tone)
+        assert judgement.tone == tone
     few = advice(faults=3)
     assert not few.chosen
     assert any("--resume FOLDER --kills 6" in why for option in few.options for why in option.why)
-
-
-def test_smallest_k_adds_no_latency_and_an_unknown_latency_is_reported():
-    """A dash would leave open which of the two it is."""
-    advised = advise([measured()], [losses(60)], Conditions(**KNOWN))
-    prices = {column.heading: column.texts for column in columns(advised)}["added p50 (ms)"]
-    assert prices[0].strip("0.") == ""
-    unpriced = [
-        structs.replace(option, price=None, added_ms=None) if option.k == 2 else option
-        for option in advised.options
-    ]
-    prices = {
-        column.heading: column.texts
-        for column in columns(structs.replace(advised, options=unpriced))
-    }["added p50 (ms)"]
-    assert prices[2] == "not measured"
 
 
 def test_smallest_k_that_meets_the_requirements_is_chosen():
@@ -200,15 +203,16 @@ def test_invalid_requirement_is_refused_with_an_example(text):
         parse(text, "--require")
 
 
-def test_memo_has_its_sections_in_order_and_no_table_has_more_than_five_columns():
-    memo = memo_of(advice())
-    assert [*memo.sections] == [
-        *("Recommendation", "Configuration", "Verification", "Added latency", "Data loss (RPO)"),
-        *("Downtime (RTO)", "Failover", "Rollback", "Not tested", "How to repeat", "Evidence"),
-    ]
-    assert "power failures" in memo["Not tested"]
-    page = document(with_rates("loss_events/yr<0.1"), "")
-    assert max(len(table.columns) for table in page.tables) == 5
+@pytest.mark.parametrize("engine", ["kv", "postgres", "patroni", "mysql", "valkey"])
+def test_answer_is_short_and_the_setting_is_not_folded(engine):
+    advised = advice_for(engine)
+    page = replace(document(advised, ""), table=None)
+    output = io.StringIO()
+    print_document(Console(file=output), page)
+    assert len(output.getvalue().split()) <= 80 - 7  # the paths of the report and the memo follow
+    assert len(render_markdown(page, has_charts=False).split()) <= 600
+    assert page.blocks[0].heading == "Configuration"
+    assert {"Failover", "Rollback", "Not tested"} <= memo_of(advised).sections.keys()
 
 
 def test_losses_that_no_fault_explains_are_no_small_risk():
@@ -273,13 +277,6 @@ def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
     assert any("not tested" in text for table in shown for row in table.rows for text in row)
 
 
-def test_larger_k_that_would_do_too_says_what_speaks_for_it():
-    """The smallest is no order: another node may be lost with a larger one."""
-    page = document(advice(), "")
-    texts = [text for table in page.tables for row in table.rows for text in row]
-    assert any(text.startswith("also qualifies, and adds") for text in texts)
-
-
 STORES = {
     0: limited(9_000, 500),  # the generator ends the climb
     1: queue(1_000),
@@ -306,13 +303,12 @@ def with_rates(require="", **fields):
 
 def test_highest_rates_keep_what_is_not_sure_of_them():
     """A lower bound is marked, none is a result, and what is not known has its reason."""
-    page = document(with_rates(), "")
     shown = {column.heading: column.texts for column in columns(with_rates())}
     rates = shown["max writes/s (p99 < 50ms)"]
     assert re.fullmatch(r"≥ 4\d\d", rates[0])
     assert re.fullmatch(r"8\d\d", rates[1])
     assert rates[2:] == ["none", ABSENT]
-    assert page.notes == ["The maximum throughput of kv at k=3 is not known: the load ended."]
+    assert with_rates().options[3].sustained.why == "the load ended"
     assert not any("writes/s" in column.heading for column in columns(advice()))
 
 
@@ -355,7 +351,7 @@ def test_k_that_does_not_sustain_the_users_rate_is_out():
     assert with_rates(writes_per_s=next_rate).options[1].answer == "missed", "it was missed itself"
     none = with_rates("p99<0.001ms", writes_per_s=2_000.0)
     assert advise_report.sentence(none) == "No k meets p99<0.001ms and sustains 2,000 writes/s."
-    assert document(none, "").judgements[0].text == "no"
+    assert document(none, "").judgements[0].tone == "bad"
 
 
 def test_k_whose_rate_was_not_searched_is_not_sure_to_sustain_the_users(tmp_path):
@@ -421,12 +417,13 @@ def test_k_with_unknown_latency_is_an_incomplete_answer(tmp_path, capsys):
     write_run(tmp_path / "writes" / "1", rows)
     write_losses(tmp_path / "chaos" / "1", 60)
     assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True) == 2
-    stderr = capsys.readouterr().err
-    assert "Use k=1." in stderr
-    assert "Its added latency is not known" in stderr
+    assert UNKNOWN_COST in " ".join(capsys.readouterr().err.split())
+    assert "## Failover\n" in (tmp_path / "advice" / "summary.md").read_text("utf-8")
+    assert run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=False) == 2
+    assert " ".join("".join(capsys.readouterr()).split()).count(UNKNOWN_COST) == 1
     demand = KNOWN | {"requirements": parse("further_losses>=0", "--require")}
     assert run([], tmp_path, Conditions(**demand), is_quiet=True, is_json=False) == 0
-    assert "Its added latency is not known" in " ".join(capsys.readouterr().out.split())
+    assert UNKNOWN_COST in " ".join(capsys.readouterr().out.split())
 
 
 SPECIAL: tuple[dict[str, Any], ...] = (
@@ -502,16 +499,14 @@ def test_data_loss_is_reported_for_each_fault_type():
         column.heading: column.texts[0]
         for column in columns(advise([], [summary], Conditions(**KNOWN)))
     }
-    assert (
-        shown["writes lost"] == "crash: median 9, max 9; network partition: median 3,000, max 3,000"
-    )
+    assert re.findall(r"\d+(?:,\d+)?", shown["writes lost"]) == ["9", "9", "3,000", "3,000", "200"]
     assert "network partition: split brain" in shown["write downtime"]
-    assert "loss events per year" not in shown
+    assert not any("per year" in heading for heading in shown)
 
 
 def test_a_violation_of_k_0_alone_is_no_bad_news():
     (judgement,) = chaos_report.document(run_with_losses(10), losses(10)).judgements
-    assert judgement.text == "data loss at k=0 (expected), none observed at k=1-3"
+    assert judgement.tone != "bad"
     assert losses(10).verdict == "violated"
 
 
@@ -533,10 +528,9 @@ def test_each_server_waits_for_the_standbys_outside_its_own_zone():
 def test_setting_with_names_has_the_latency_of_the_follower_that_it_waits_for():
     """Not that of k=1, at which the leader's neighbour answers."""
     advised = advice_for("postgres", followers=3, zones="abc")
-    assert "those of k=2" in memo_of(advised)["Added latency"]
-    assert f"It adds about {advised.options[2].added_ms:.1f} ms" in advise_report.sentence(advised)
+    assert f"+{advised.options[2].added_ms:.1f} ms" in memo_of(advised).results["Cost"]
     unmeasured = structs.replace(advised, options=advised.options[:2])
-    assert "latency is not known" in memo_of(unmeasured)["Added latency"]
+    assert memo_of(unmeasured).results["Cost"] == UNKNOWN_COST
 
 
 @pytest.mark.parametrize(
@@ -550,7 +544,9 @@ def test_setting_with_names_has_the_latency_of_the_follower_that_it_waits_for():
     ],
 )
 def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, default, line):
-    memo = memo_for(engine, ack="memory")
+    advised = advice_for(engine, ack="memory")
+    assert any("--ack" in warning.cause for warning in document(advised, "").warnings)
+    memo = memo_of(advised)
     assert line in memo["Configuration"]
     (commands,) = memo.code("Measured with weaker durability")
     assert commands.splitlines() == [
@@ -565,36 +561,32 @@ def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, def
 def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
     advised = advice_for("postgres")
     limit = f"about {1_000 / advised.options[1].price.cost_ms.mean:.0f} commits per second"
-    assert limit in memo_of(advised)["Added latency"]
-    assert "row" not in memo_for("valkey")["Added latency"]
+    assert limit in memo_of(advised)["Row locks"]
+    assert "Row locks" not in memo_for("valkey").sections
 
 
 def test_memo_says_which_settings_the_failovers_did_not_have():
     advised = advice_for("postgres", settings=["synchronous_standbys=FIRST"])
     assert "= 'FIRST 1 (" in memo_of(advised)["Configuration"]
-    assert "`wal_sender_timeout`" in memo_of(advised)["Downtime (RTO)"]
+    assert "`wal_sender_timeout`" in memo_of(advised).results["New risk"]
     assert "FIRST" not in memo_of(advised)["Not tested"]
     advised.fault_settings.clear()
     assert "failovers with `synchronous_standbys=FIRST`" in memo_of(advised)["Not tested"]
 
 
-def test_memo_quotes_no_p99_that_chance_explains(tmp_path):
+def test_memo_marks_a_p99_that_chance_explains(tmp_path):
     trials = sweep(range(2))
     trials[-1]["response_ms"]["p99"] = trials[-1]["service_ms"]["p99"] = 900.0
     advised = advise([read_run(write_run(tmp_path, trials))], [losses(10)], Conditions(**KNOWN))
-    assert (
-        next(column for column in columns(advised) if "p99" in column.heading).texts[1]
-        == "too noisy"
-    )
-    assert "--kills 60`" in memo_of(advised)["Data loss (RPO)"]
-    assert "p99 latency rises" not in memo_of(advised)["Added latency"]
+    assert advise_report.tables(advised)[2].rows[1][1].endswith("?")
+    assert "--kills 60`" in memo_of(advised)["Not tested"]
 
 
 def test_engine_that_takes_no_names_gets_a_larger_k_where_it_needs_one():
     """The first k that leaves the leader's zone is chosen, although k=1 has lost nothing here."""
     advised = advice_for("kv", followers=3, zones="abc")
     assert memo_of(advised).code("Configuration")[0] == "WRITE_QUORUM=2"
-    assert "every acknowledged write outside the leader's zone" in advise_report.sentence(advised)
+    assert "outside zone a" in memo_of(advised).results["Benefit"]
     assert advised.options[1].why == [
         "all copies of a write can be in zone a, so a failure of that zone can lose it"
     ]
@@ -605,7 +597,7 @@ def test_memo_says_under_which_leaders_the_zone_guarantee_ends():
     assert (
         "no longer holds after a failover to `follower2`, `follower3` or" in memo["Data loss (RPO)"]
     )
-    assert "If zone b fails, too few nodes remain for k=2" in memo["Downtime (RTO)"]
+    assert "If zone b fails, too few nodes remain for k=2" in memo.results["New risk"]
 
 
 @pytest.mark.parametrize(
@@ -651,7 +643,7 @@ def test_memo_claims_no_more_than_was_seen_or_follows():
     """Without zones it says when they matter; k=1 keeps nothing if a follower is lost as well."""
     text = memo_of(advice())["Data loss (RPO)"]
     assert "survives the failure of the leader. The runs named no zones." in text
-    assert "any failover can lose" in memo_of(advice("p50<5ms"))["Data loss (RPO)"]
+    assert "can lose" in memo_of(advice("p50<5ms")).results["Data loss"]
     assert "together with 1 follower" in memo_of(advice("further_losses>=1"))["Data loss (RPO)"]
 
 
@@ -687,12 +679,10 @@ def test_without_a_decision_there_is_no_setting():
         assert "`quorumeter chaos" in render_markdown(document(advised, ""), has_charts=False)
 
 
-def test_terminal_has_both_latencies_with_intervals_and_the_configuration():
-    """Also where it is narrow."""
+def test_narrow_terminal_has_each_row_on_one_line():
     output = io.StringIO()
-    print_document(Console(file=output, width=60), document(advice(), ""))
-    assert len(re.findall(r"\(\d+\.\d\b", output.getvalue())) >= 6
-    assert "\nWRITE_QUORUM=1\n" in output.getvalue()
+    print_document(Console(file=output, width=50), document(advice(), ""))
+    assert re.search(r"k=1 +\+13\.4 .* 0 of 60", output.getvalue())
 
 
 def with_rounds(rounds, k, require=""):
@@ -706,30 +696,25 @@ def with_rounds(rounds, k, require=""):
 def test_page_shows_zone_failures_and_forced_promotions():
     rounds = [lost_leader(n, k=2, fault="zone", is_refused=n < 15) for n in range(60)]
     advised = with_rounds(rounds, 2)
-    shown = [text.get_text() for text in advise_report.draw_frontier(advised, "").findobj(Text)]
-    assert any("include zone failures" in text for text in shown)
-    assert "k=2: 25% forced" in shown
-    assert {column.heading: column.texts for column in columns(advised)}["forced promotions"][
-        2
-    ] == "15 of 60"
-    memo = memo_of(advised)
-    assert "60 followed a zone failure, and 0 of those lost data" in memo["Data loss (RPO)"]
-    assert "zone failures" not in memo["Not tested"]
+    page = document(advised, "")
+    assert 0.25 in [bars[0].get_width() for bars in page.chart.draw().axes[1].containers]
+    assert page.table.rows[2][3] == "15 of 60"
+    assert "zone failures" not in memo_of(advised)["Not tested"]
 
 
 def test_blocked_writes_are_not_reported_as_a_downtime():
     rounds = [lost_leader(number, fault="zone", is_blocked=True) for number in range(60)]
-    downtime = memo_of(with_rounds(rounds, 1))["Downtime (RTO)"]
-    assert downtime.strip().startswith("After a zone failure, writes did not resume until")
+    downtime = memo_of(with_rounds(rounds, 1)).results["Downtime"]
+    assert "blocked" in downtime
+    assert not re.search(r"\d", downtime)
     required = with_rounds(rounds, 1, "outage<60s")
     assert required.options[1].why == ["outage<60s: writes did not resume without an operator"]
 
 
-def test_added_p99_is_not_reported_without_a_valid_p99_of_the_baseline():
+def test_added_p99_is_marked_without_a_valid_p99_of_the_baseline():
     example = read_run(Path(__file__).parents[3] / "reports" / "example")
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
-    assert "no valid p99 at k=0" in memo_of(advised)["Added latency"]
-    assert not any("p99" in column.heading for column in columns(advised))
+    assert advise_report.tables(advised)[2].rows[1][1].endswith("*")
 
 
 ZONED = parse_links("a=1:2,b=3:4", "--delay")

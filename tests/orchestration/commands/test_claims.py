@@ -17,7 +17,6 @@ from orchestration.commands.sweep.protection import protection
 from orchestration.commands.web.view import Card, View
 from orchestration.commands.web.wording import status_of
 from orchestration.engines.registry import find
-from orchestration.engines.runbook import runbook_of
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import NodeState
 from orchestration.runs.records import Manifest, Run, TrialRow
@@ -77,15 +76,17 @@ def test_predict(cases, monkeypatch):
         layout, k = Layout(case.layout.zones, case.layout.leader_zone), case.k
         spec = ClusterSpec(engine="kv", followers=len(case.links), links=case.links)
         assumed = predict.Assumptions(cluster=spec, writes_per_s=100, outages=1, outage_s=60)
-        page = predict.document([predict.predict(assumed, k)], assumed)
-        cells = {column.heading: column.texts[0] for t in page.tables for column in t.columns}
+        prediction = predict.predict(assumed, k)
+        page = predict.document([prediction], assumed)
+        cells = {column.heading.split(":")[0]: column.texts[0] for column in page.table.columns}
         survived = enumeration.failures_without_loss(layout, k)
-        assert (cells["leader and 1 follower fail"] == "none") == (survived >= 2)
+        assert prediction.guarantees.failures_without_loss == survived
+        assert (cells["leader fails"] == "none") == (survived >= 1)
         is_kept = cells[f"zone {layout.leader_zone} fails"] == "none"
-        assert is_kept == keeps_leader_zone(layout, k)
-        assert zones_in(".+", cells["blocked by failure of zone"]) == blocking_zones(layout, k)
-        if least := number_in(r"requires at least k=(\d)", page.sentence):
-            assert keeps_leader_zone(layout, least)
+        assert is_kept == ("its zone" in page.sentence) == keeps_leader_zone(layout, k)
+        warnings = " ".join(map(str, page.warnings))
+        assert ("can lose" in warnings) != is_kept
+        assert zones_in(r"If zone (.*?) fails", warnings) == blocking_zones(layout, k)
 
 
 def test_sweep_headline(cases):
@@ -120,7 +121,7 @@ def test_memo(cases):
             case.engine.needs_majority,
         )
         text = " ".join(
-            [*memo._guarantees(policy), *memo._availability(policy, runbook_of(policy))]
+            [*memo._guarantees(policy), memo._availability(policy), *memo._blocking_zones(policy)]
         )
         survived = 1 + number_in(r"together with (\d)", text)
         assert survived == enumeration.failures_without_loss(layout, k)

@@ -353,10 +353,15 @@ def test_advice_names_the_workload_of_its_cost(tmp_path):
     run = read_run(write_run(tmp_path / "sweep", sweep(), SQL))
     conditions = Conditions(failures_per_year=2.0, writes_per_s=100.0, requirements=())
     advice = advise([run], [losses(60)], conditions, [searched(tmp_path / "search", "pay")])
-    text = media.text(advise_report.document(advice, ""))
+    page = advise_report.document(advice, advise_command._footnote([run]))
+    text = advise_report.memo_text(page)
     assert advice.chosen == {"kv": 1}
-    assert "The cost was measured with the locustfile checkout.py." in text
-    assert "k=1 cuts throughput from 609 to 350 transactions/s" in text
+    assert text.count("locustfile checkout.py") == 1
+    price = advice.options[1].price
+    added_ms, name = max((result.cost_ms.mean, name) for name, result in price.operations.items())
+    assert page.results[0].value.startswith(f"`{name}` +{added_ms:.1f} ms")
+    assert f"{price.throughput.percent:.0f}%" in page.results[0].value
+    assert page.table.rows[1][1].startswith(f"+{added_ms:.1f}")
     assert "max transactions/s" in text
     assert "max writes/s" not in text
 

@@ -162,17 +162,10 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
     estimated_waits = prices(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
     assert [quorum.hangs for quorum in estimated_waits.quorums] == [False, True]
     assert estimated_waits.quorums[1].wait_ms["p50"] is None
-    assert estimated_waits.sentence.startswith(
-        "At the median, a commit would wait 2.0 ms with k=1. With k=2 or more, commits would block "
-        "waiting for gone. During these 9 s, the most advanced standby lagged by up to about 1 "
-        "commit."
-    )
+    assert re.search(r"k=1.* 2\.0 ms.*k=2.* gone", estimated_waits.sentence)
     state = State(synchronous_standby_names="", synchronous_commit="on", standbys=[])
-    columns = {
-        column.heading: column.texts
-        for column in document(estimated_waits, state).tables[0].columns
-    }
-    assert columns["p50 (ms)"] == ["2.0", "blocks"]
+    page = document(estimated_waits, state)
+    assert page.table.columns[1].texts == ["2.0", "blocks"] * 2  # each k, then each standby
     nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
 
@@ -181,9 +174,9 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
     ("commits_per_s", "lock_waits", "warning"),
     [
         (60, [1, 0], None),
-        (150, [1, 0], "Row contention: sessions were waiting for row locks in 50.0%"),
-        (150, [0, 0], "No lock wait was seen, so it is not known"),
-        (150, [], "Lock waits could not be sampled, so it is not known"),
+        (150, [1, 0], "50.0%"),
+        (150, [0, 0], "167"),
+        (150, [], "167"),
     ],
 )
 def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
@@ -335,6 +328,15 @@ def test_server_gets_selects_alone(cluster, estimate):
     assert len(statements) > 3
     assert {*statements} == {"SELECT"}
     assert len(re.findall(r"^watcher\|", log, re.MULTILINE)) == len(statements)
+
+
+@pytest.mark.usefixtures("writer")
+def test_answer_is_short(cluster, monkeypatch, capfd):
+    monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+    assert run(["estimate", cluster.leader_url, "--duration", "4s"]) == 0
+    _state, answer = capfd.readouterr().out.split("\n\n", 1)
+    prose = [line for line in answer.splitlines() if not line.startswith(" ")]
+    assert 0 < len(" ".join(prose).split()) <= 80
 
 
 def test_estimate_requires_commits(estimate):
@@ -553,7 +555,7 @@ def test_contended_row_is_a_warning(cluster, estimate):
     with committing(cluster, upsert, clients=8):
         code, estimated_waits, _ = estimate()
     assert code == 0
-    assert estimated_waits["warnings"][0].startswith("Row contention")
+    assert f"{estimated_waits['lock_wait_share']:.1%}" in estimated_waits["warnings"][0]
     assert estimated_waits["quorums"][0]["commits_per_s_per_client"] <= 1_000 / DELAY_MS
 
 

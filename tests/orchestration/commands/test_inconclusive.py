@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from orchestration.analysis.stats import effect_of
 from orchestration.commands import engines
 from orchestration.commands.advise import memo
+from orchestration.commands.advise.cost import main_cost
 from orchestration.commands.advise.results import Conditions, advise
 from orchestration.commands.compare.results import compare
 from orchestration.commands.saturate.results import effect_on_rate
@@ -105,8 +106,8 @@ def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
     (tmp_path / "run" / "summary.json").write_bytes(report.files(run, summary)["summary.json"])
     assert find_runs(tmp_path)[0].status == ("inconclusive" if is_noisy else "valid")
     advice = advise([run], [losses(10)], Conditions(**KNOWN))
-    assert memo.effect_on(advice.options[1], "p50") == effect
-    assert (" ms" in memo.reasons(advice.options[1], advice)) is (effect in {"higher", "untested"})
+    assert bool(main_cost(advice.options[1], advice).mark) is is_noisy
+    assert (" ms" in memo.results(advice.options[1], advice)[0].value) is not is_noisy
     assert ("noisy" in engines.sentence(engines.compare_engines([run]))) is is_noisy
     assert compare(run, run).cells[1].figures["p50"].is_noisy is is_noisy
 

@@ -54,28 +54,29 @@ def printed(capsys, *options):
 
 def test_expected_loss_of_zero_is_not_presented_as_a_guarantee(capsys):
     """With constant, equal delays the model loses nothing at k=1, but one follower can lag."""
-    text = printed(capsys, "--delay", "5", "--followers", "2")
-    assert "of the leader and one follower with k=2." in text
-    assert " 1 none < 0.01 2 none none " in text
+    text = printed(capsys, "--delay", "a=5,b=5")
+    assert "(k=2)" in text
+    assert " 1 5.0 5.0 none < 0.01 " in text
+    assert " 2 5.0 5.0 none none " in text
 
 
-@pytest.mark.parametrize(("rate", "row"), [("0.1", " 0 < 0.01 "), ("100000", " 0 230 ")])
+@pytest.mark.parametrize(("rate", "row"), [("0.1", " 0.0 < 0.01 "), ("100000", " 0.0 230 ")])
 def test_small_and_large_losses_are_readable(capsys, rate, row):
     assert row in printed(capsys, "--delay", "2.3", "--followers", "2", "--writes-per-s", rate)
 
 
 def test_failure_of_the_second_data_center_is_reported(capsys):
     text = printed(capsys, "--delay", "dc1=0.3,dc2=5,dc2=5")
-    assert "With k=2, writes stop if zone dc1 or dc2 fails" in text
+    assert "dc1 or dc2" in text
 
 
-def test_equal_followers_are_not_distinguished(capsys):
-    text = printed(capsys, "--delay", "1:2", "--followers", "3")
-    assert "any follower" in text
-    assert "follower 2" not in text
+def test_answer_is_short(capsys):
+    assert run(["predict", "--delay", "a=0.5,b=2,c=80"]) == 0
+    prose = [line for line in capsys.readouterr().out.splitlines() if not line.startswith(" ")]
+    assert 0 < len(" ".join(prose).split()) <= 80
 
 
-def test_priority_order_waits_for_the_first_standbys_however_slow(capsys):
+def test_priority_order_waits_for_the_first_standbys_however_slow():
     options = ("--engine", "postgres", "--delay", "40,2,6")
     first = ("--set", "synchronous_standbys=FIRST")
     fastest, in_order = predicted(*options), predicted(*options, *first)
@@ -85,14 +86,11 @@ def test_priority_order_waits_for_the_first_standbys_however_slow(capsys):
     # By the time the slow standby has acknowledged a write, the others have it too.
     assert fastest[1]["lost"]["leader and one more"] == pytest.approx(4)
     assert in_order[1]["lost"]["leader and one more"] == 0
-    text = printed(capsys, *options, *first)
-    assert "the first k standbys in priority order" in text
-    assert " 1 none < 0.01 " in text, "that is an average, not a guarantee"
 
 
 def test_the_engine_supplies_the_nouns_and_the_delay_model(capsys):
     text = printed(capsys, "--engine", "postgres", "--delay", "a=1:2,b=3:4")
-    assert "--delay-model fifo" in text
+    assert predicted("--engine", "postgres") == predicted("--delay-model", "fifo") != predicted()
     assert not {"leader", "leader's", "follower", "followers"} & set(text.split())
 
 
@@ -101,7 +99,8 @@ def test_only_quorums_that_the_engine_supports_are_offered(capsys):
     assert [row["k"] for row in predicted(*options)] == [0, 1]
     text = printed(capsys, *options)
     assert "k=2" not in text
-    assert "zone a can lose acknowledged writes, because a write waits for at most 1 " in text
+    assert "zone a can lose" in text
+    assert "rpl_semi_sync_master_timeout" in text
     assert [row["k"] for row in predicted("--engine", "etcd", "--size", "3")] == [1]
     assert [row["k"] for row in predicted("--engine", "mongodb", "--ack", "majority")] == [3]
 

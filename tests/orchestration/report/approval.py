@@ -19,11 +19,12 @@ from unittest.mock import patch
 from rich.console import Console
 
 from orchestration.commands.advise.report import document as document_of_advice
+from orchestration.commands.advise.report import memo_text
 from orchestration.commands.compare.command import write_comparison
 from orchestration.commands.compare.report import document as document_of_comparison
 from orchestration.commands.compare.results import FIGURES, NoiseFloor, compare
 from orchestration.report import charts
-from orchestration.report.media import print_document, render_markdown
+from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.drill.scripted import Incident, Simulation
@@ -201,7 +202,7 @@ def _unfinished_drill(folder: Path) -> dict[str, str]:
 def _advise(_: Path) -> dict[str, str]:
     """The memo on PostgreSQL with a standby in the primary's own zone."""
     page = document_of_advice(advice_for("postgres", followers=3, zones="abc"), "")
-    return {"summary.md": render_markdown(page, has_charts=False), **_printed(page)}
+    return {"summary.md": memo_text(page), **_printed(page)}
 
 
 def _compare(folder: Path) -> dict[str, str]:

@@ -9,10 +9,9 @@ from typing import NamedTuple
 import msgspec
 
 from orchestration.analysis.links import Link
-from orchestration.commands.advise.report import document
+from orchestration.commands.advise.report import document, memo_text
 from orchestration.commands.advise.results import Conditions, advise, parse
 from orchestration.commands.chaos.results import summarise
-from orchestration.report.media import render_markdown
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
@@ -29,8 +28,9 @@ class Paste(NamedTuple):
 
 class Memo:
     def __init__(self, markdown):
-        _, *parts = re.split(r"^## (.+)\n", markdown, flags=re.MULTILINE)
+        answer, *parts = re.split(r"^## (.+)\n", markdown, flags=re.MULTILINE)
         self.sections = dict(zip(parts[::2], parts[1::2], strict=True))
+        self.results = dict(re.findall(r"^- \*\*(.+?):\*\* (.*)", answer, flags=re.MULTILINE))
 
     def __getitem__(self, heading):
         return self.sections[heading]
@@ -84,7 +84,7 @@ def advice_for(
 
 
 def memo_of(advice):
-    return Memo(render_markdown(document(advice, ""), has_charts=False))
+    return Memo(memo_text(document(advice, "")))
 
 
 def memo_for(engine, **policy):

@@ -40,7 +40,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock):
         keys = client.shop.keys
         servers.crash(secondary)
         keys.insert_one({"_id": "one down"})
-        assert f"an error after at most {WAIT_TIMEOUT_MS // 1_000} s" in memo["Downtime (RTO)"]
+        assert f"an error after at most {WAIT_TIMEOUT_MS // 1_000} s" in memo.results["New risk"]
         servers.crash(other_secondary)
         with pytest.raises((WriteConcernError, NotPrimaryError)):
             keys.insert_one({"_id": "two down"})

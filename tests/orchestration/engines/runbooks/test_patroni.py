@@ -49,7 +49,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, require_server, 
     servers.crash(3 - new)
     servers.write(new, "alone")
 
-    assert "If no standby is reachable, commits block." in strict["Downtime (RTO)"]
+    assert "If no standby is reachable, commits block." in strict.results["New risk"]
     apply(strict.code("Configuration"))
     wait_until(lambda: servers.sql(new, SETTINGS) != original, "strict mode is on", CYCLES_S)
     with blocked(servers.write, new, "strict"):

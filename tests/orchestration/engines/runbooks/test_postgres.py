@@ -41,7 +41,7 @@ def test_memo_after_an_attached_sweep_works_from_configuration_to_rollback(start
     wait_until(lambda: synchronous(servers, 0, memo) == {"db-2", "db-3"}, "both standbys count")
 
     assert "continue with up to 1 of the 2 standbys down" in memo["Downtime (RTO)"]
-    assert "commits block until a standby returns" in memo["Downtime (RTO)"]
+    assert "commits block until a standby returns" in memo.results["New risk"]
     servers.crash(1)
     servers.write(0, "one down")
     servers.crash(2)
@@ -89,7 +89,7 @@ def test_memo_with_zones_keeps_every_commit_when_the_primarys_zone_fails(start_s
             servers.reboot(indexes[name])
     wait_until(lambda: synchronous(servers, 0, memo) == {"db-3"}, "the other zone counts")
 
-    assert "If zone a or b fails, too few nodes remain" in memo["Downtime (RTO)"]
+    assert "If zone a or b fails, too few nodes remain" in memo.results["New risk"]
     servers.crash(2)
     with blocked(servers.write, 0, "acknowledged"):
         servers.boot(2)

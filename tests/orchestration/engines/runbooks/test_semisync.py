@@ -57,7 +57,9 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, follower
     servers.crash(1)
     servers.write(0, "one down")
     assert (status(servers, 0, memo)[0], servers.unconfirmed()) == ("ON", 0)
-    assert "commits block for 10 s. Then replication becomes asynchronous" in memo["Downtime (RTO)"]
+    assert (
+        "commits block for 10 s. Then replication becomes asynchronous" in memo.results["New risk"]
+    )
     servers.shut_down(2)
     began_s = time.monotonic()
     servers.write(0, "two down")

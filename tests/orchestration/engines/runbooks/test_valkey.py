@@ -54,7 +54,7 @@ def test_memo_works_from_configuration_to_rollback(start_stock, engine, ack):
 
     servers.crash(1)
     wait_until(lambda: write(0, "one-down") == 1, "no replica acknowledges")
-    assert "times out after 5 s and reports too few acknowledgments" in memo["Downtime (RTO)"]
+    assert "times out after 5 s and reports too few acknowledgments" in memo.results["New risk"]
     servers.crash(2)
     assert (write(0, "two-down"), send(servers, 0, "GET two-down")) == (0, b"x")
     servers.boot(2)
