@@ -10,13 +10,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from msgspec.structs import asdict
-from rich import box
-from rich.table import Table
 
-from orchestration.analysis.stats import RUNS_NEEDED, Calibrated, percent_of
+from orchestration.analysis.stats import RUNS_NEEDED, STATISTICS, Calibrated, percent_of
 from orchestration.commands.compare.results import (
     CALIBRATION_FOLDER,
-    FIGURES,
     FILE_NAME,
     NoiseFloor,
     metric_name,
@@ -32,6 +29,8 @@ from orchestration.config.request import DEFAULT_OUT, SweepRequest
 from orchestration.config.scenario import expected_duration_s
 from orchestration.errors import ExitCode
 from orchestration.findings.threshold_results import foreseen
+from orchestration.report.document import Caution, Column, Document, Table
+from orchestration.report.media import print_document
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import write_index
 from orchestration.runner.output import print_plan
@@ -42,7 +41,7 @@ from orchestration.runs.records import Run, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
-from orchestration.text import ABSENT, count, exact, fixed, series
+from orchestration.text import ABSENT, count, exact, fixed
 
 DEFAULT_RUNS = 10
 
@@ -132,41 +131,42 @@ def calibrate(calibration: Calibration, *, is_quiet: bool, is_json: bool) -> int
         with guard.held():
             write_index(calibration.out)
             floor = noise_floor_of(runs, calibration.seed) if len(runs) >= RUNS_NEEDED else None
-            for line in explain_missing_floors(runs):
-                print_note(line)
+            warnings = _warnings(runs, code)
+            if floor is None or not floor.deviation or is_json:
+                for warning in warnings:
+                    print_note(str(warning))
             if floor is None or not floor.deviation:
                 print_problem(
                     f"No noise floor was written. It requires at least {RUNS_NEEDED} complete "
-                    "sweeps, and a k with valid results in all of them. "
-                    f"{count(len(runs), 'sweep')} completed. Run `quorumeter calibrate` again, "
-                    "with a lower --rate if the results were not valid."
+                    "sweeps, and a k with valid results in all of them."
                 )
                 return code or ExitCode.UNKNOWN
             path = calibration.out / FILE_NAME
             replace_file(path, _to_json(floor))
-            _print(floor, is_json=is_json)
+            if is_json:
+                print_json(_to_json(floor).decode())
+            else:
+                print_document(make_console(), _document(floor, warnings))
             if not is_quiet:
                 print_note(f"Noise floor: {path}")
-            if code != ExitCode.OK:
-                print_problem(
-                    f"The noise floor in {path} is based on {count(len(runs), 'complete sweep')}. "
-                    "At least one sweep was stopped or reported a problem (see above)."
-                )
     return code
 
 
-def explain_missing_floors(runs: Sequence[Run]) -> list[str]:
-    """Return a sentence for each k without valid results in one of the runs."""
-    reasons: dict[int, list[str]] = {}
-    for run in runs:
-        for key, trials in trials_by_configuration(run).items():
-            metrics = [values_of(trials, name) for name in FIGURES]
-            if not any(metric.values for metric in metrics):
-                reason = f"{run.manifest.run} {metrics[0].reason}"
-                reasons.setdefault(key.k, []).append(reason)
+def _warnings(runs: Sequence[Run], code: int) -> list[Caution]:
+    """Explain each k without valid results in one of the runs, and the exit code."""
+    reasons = {
+        key.k: f"{run.manifest.run} {values_of(trials, 'mean').reason}"
+        for run in runs
+        for key, trials in trials_by_configuration(run).items()
+        if not values_of(trials, "mean").values
+    }
+    missing = (
+        Caution(f"Latency at k={k} has no noise floor, because {reason}.", "Try a lower `--rate`.")
+        for k, reason in sorted(reasons.items())
+    )
     return [
-        f"There is no noise floor for k={k}, because {series(why)}."
-        for k, why in sorted(reasons.items())
+        *missing,
+        *[Caution("A sweep was stopped or reported a problem (see above).")] * bool(code),
     ]
 
 
@@ -184,22 +184,25 @@ def _to_json(floor: NoiseFloor) -> bytes:
     return to_json({**asdict(floor), "conditions": conditions, "percent": percent})
 
 
-def _print(floor: NoiseFloor, *, is_json: bool) -> None:
-    stdout = make_console()
-    if is_json:
-        print_json(_to_json(floor).decode())
-        return
-    table = Table("k", *map(metric_name, FIGURES), box=box.SIMPLE_HEAD)
-    (ack, *_), trials = floor.conditions["acks"], floor.conditions["trials"]
-    for k, deviation in floor.deviation.items():
-        scatter = [floor.of(k, ack, name) if name in deviation else None for name in FIGURES]
-        shown = [
-            f"{fixed(noise.floor_percent((trials, trials)), 1)}%" if noise else ABSENT
-            for noise in scatter
-        ]
-        table.add_row(str(k), *shown)
-    stdout.print(table)
-    stdout.print(
-        "Identical runs on this machine differ by up to these percentages (measured in "
-        f"{count(len(floor.runs), 'sweep')}). `quorumeter compare` treats smaller changes as noise."
+def _document(floor: NoiseFloor, warnings: Sequence[Caution]) -> Document:
+    runs, trials = len(floor.runs), floor.conditions["trials"]
+    floors = {
+        (k, name): f"{fixed(Calibrated(size, runs, trials).floor_percent((trials, trials)), 1)}%"
+        for k, sizes in floor.deviation.items()
+        for name, size in sizes.items()
+    }
+    columns = [
+        Column(
+            metric_name(name),
+            [floors.get((k, name), ABSENT) for k in floor.deviation],
+            rank=0 if name in STATISTICS else 1,
+        )
+        for name in dict.fromkeys(name for _, name in floors)
+    ]
+    return Document(
+        name=CALIBRATION_FOLDER,
+        sentence="Identical runs on this machine can differ by these percentages (measured in "
+        f"{count(runs, 'sweep')}). `quorumeter compare` treats smaller changes as noise.",
+        table=Table(columns=[Column("k", [*map(str, floor.deviation)]), *columns]),
+        warnings=warnings,
     )

@@ -9,7 +9,7 @@ needs 0.3 ms of CPU time per request adds that to each. docs/reference/run-files
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from itertools import chain, pairwise
+from itertools import chain, groupby, pairwise
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -24,12 +24,20 @@ from orchestration.engines.spec import NO_DELAY_MS
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, configurations_of, latency_effect
-from orchestration.findings.notes import merge_notes
 from orchestration.findings.threshold_results import foreseen
 from orchestration.findings.wording import ack_meaning, load, with_interval
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, INK, PALE
-from orchestration.report.document import Chart, Column, Document, Table, Terms, words
+from orchestration.report.document import (
+    Caution,
+    Chart,
+    Column,
+    Document,
+    Prose,
+    Table,
+    Terms,
+    words,
+)
+from orchestration.report.marks import cautions, marked
 from orchestration.report.markup import literal
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import INDEX
@@ -40,16 +48,14 @@ from orchestration.runner.progress import announcement
 from orchestration.runs.records import read_run
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.terminal import print_note, print_problem
-from orchestration.text import count, fixed, latency_decimals, series
+from orchestration.text import ABSENT, count, fixed, latency_decimals, ms, series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
     from pathlib import Path
 
-    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from orchestration.analysis.stats import Effect
     from orchestration.config.request import SweepRequest
     from orchestration.runs.records import Run
 
@@ -273,8 +279,6 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 # --------------------------------------------------------------------------------------------------
 # A comparison of engines in sentences.
 
-# With more engines than this, the first sentence gives only the range.
-NAMED_IN_HEADING = 2
 WITHOUT_DIFFERENCE = {
     "none": "k has no measurable effect on median latency",
     "noisy": "the trials are too noisy to tell what k adds",
@@ -284,38 +288,38 @@ NOT_SIGNIFICANT = "\N{ALMOST EQUAL TO}"
 
 
 def sentence(comparison: EngineComparison) -> str:
-    """Return the latency that each engine adds from its smallest k to the next."""
-    first_steps: dict[str, tuple[float, Effect]] = {}
-    steps = set()
-    for result in comparison.measured:
-        if result.cell.cost_ms is not None and result.engine not in first_steps:
-            first_steps[result.engine] = (
-                result.cell.cost_ms.p50 or 0.0,
-                latency_effect(result.cell, "p50"),
-            )
-            steps.add((result.cell.cost_ms.against, result.cell.k))
-    significant = [
-        (added, engine)
-        for engine, (added, effect) in first_steps.items()
-        if effect not in WITHOUT_DIFFERENCE
-    ]
+    """Return the least and the most that an engine adds from its smallest k to the next."""
+    steps = _first_steps(comparison.measured)
+    effects = {name: latency_effect(cell, "p50") for name, cell in steps.items()}
     rest = [
         f"On {series(engines)}, {clause}."
         for kind, clause in WITHOUT_DIFFERENCE.items()
-        if (engines := [engine for engine, (_, effect) in first_steps.items() if effect == kind])
+        if (engines := [engine for engine, effect in effects.items() if effect == kind])
     ]
-    if not significant:
-        return " ".join(rest) or "No added latency is known for these engines."
-    decimals = _decimals(comparison.measured)
-    significant.sort()
-    amounts = series(f"{fixed(added, decimals)} ms on {name}" for added, name in significant)
-    if len(significant) > NAMED_IN_HEADING:
-        ends = dict.fromkeys(fixed(significant[end][0], decimals) for end in (0, -1))
-        amounts = f"{' to '.join(ends)} ms. The increase is {amounts}"
-    step = "Raising k from its smallest measured value to the next"
-    if len(steps) == 1:
-        step = "Raising k from {} to {}".format(*steps.pop())
-    return " ".join([f"{step} increases median latency by {amounts}.", *rest])
+    added = sorted(
+        (cell.cost_ms.p50 or 0.0, name, (cell.cost_ms.against, cell.k))
+        for name, cell in steps.items()
+        if cell.cost_ms and effects[name] not in WITHOUT_DIFFERENCE
+    )
+    if not added:
+        return " ".join(rest)
+    ends = dict.fromkeys(f"{ms(cost)} on {name}" for cost, name, _ in (added[0], added[-1]))
+    step, *others = {step for _, _, step in added}
+    subject = f"Raising k from {step[0]} to {step[1]}"
+    if others:
+        subject = "Raising k by one step"
+    elif step == (0, 1):
+        subject = "Waiting for one replica (k=1)"
+    amounts = "between " * (len(ends) > 1) + series(ends)
+    return " ".join([f"{subject} increases median latency by {amounts}.", *rest])
+
+
+def _first_steps(measured: Sequence[Measured]) -> dict[str, Configuration]:
+    """Return each engine's second smallest k, or its only one."""
+    return {
+        name: [result.cell for result in results][:2][-1]
+        for name, results in groupby(measured, key=lambda result: result.engine)
+    }
 
 
 def _decimals(measured: Sequence[Measured]) -> int:
@@ -339,78 +343,87 @@ def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals
 # The page of a comparison of engines.
 
 CHART = "engines"
+CHART_TITLE = "Median latency by write quorum and engine"
+KS_ON_PHONE = 4
 CAPTION = (
-    "Latencies are in ms. The value after ± is the margin of the 95% confidence interval. The "
-    "added p50 is relative to the smallest k of the same engine. Client CPU is the CPU time that "
-    "the load generator spent per request. It is part of every latency and depends on the "
-    "engine's client library. The engine kv is the built-in store."
+    "Latencies are in ms, with the margin of the 95% confidence interval. Each includes the CPU "
+    "time of the engine's client library."
 )
 RANKING_CAPTION = (
-    f"Engines are sorted from fastest to slowest. The sign {NOT_SIGNIFICANT} means that noise or "
-    "the client libraries could explain the difference."
+    f"{NOT_SIGNIFICANT} means that noise or the client libraries could explain the difference."
 )
 
 
 def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
+    warnings = cautions(
+        (result.engine, result.cell.shown_ms.get(name))
+        for result in measured
+        for name in ("p50", "p99")
+    )
+    if len(comparison.loads) > 1:
+        loads = series(comparison.loads)
+        warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))
     return Document(
         name="engines",
         index_url=f"../{INDEX}",
         sentence=sentence(comparison),
-        warnings=[
-            f"These runs are not comparable, because their loads differ: {series(loads)}."
-            for loads in [comparison.loads]
-            if len(loads) > 1
-        ],
+        chart=Chart(
+            name=CHART,
+            shows=CHART_TITLE,
+            draw=lambda: draw_engines(comparison, footnote),
+        ),
+        table=Table(
+            columns=_medians(measured),
+            caption="A write waits for k replicas. The engine kv is the built-in store.",
+            look="main",
+        ),
+        warnings=warnings,
         blocks=[
-            Chart(
-                name=CHART,
-                shows="Median latency by write quorum, in one panel per engine",
-                brief="median latency by write quorum and engine",
-                draw=lambda: draw_engines(comparison, footnote),
-                is_empty=not measured,
-            ),
-            Table(
-                columns=_columns(comparison),
-                caption=lambda _: CAPTION,
-                look="main",
-                is_grouped=True,
-            ),
+            Table(heading="All results", columns=_columns(comparison), caption=CAPTION),
             Table(
                 heading="Engines ranked by latency",
                 columns=_rankings(comparison),
-                caption=lambda _: RANKING_CAPTION,
+                caption=RANKING_CAPTION,
                 look="words",
             ),
             Table(
-                heading="What an acknowledgment means",
-                columns=_meanings(comparison),
-                look="words",
+                heading="What an acknowledgment means", columns=_meanings(comparison), look="words"
             ),
-            Table(
+        ],
+        details=[
+            Prose(
                 heading="Missing or doubtful results",
-                columns=_missing(measured),
-                look="words",
+                paragraphs=[
+                    f"{result.engine}, k={result.cell.k}: {note}"
+                    for result in measured
+                    for note in result.cell.notes
+                ],
             ),
             Terms(heading="Documented guarantees", terms=guarantees),
+            Terms(heading="Conditions", terms={"First run": literal(footnote.replace("\n", " "))}),
         ],
         footnote=footnote,
     )
 
 
-def _missing(measured: Sequence[Measured]) -> list[Column]:
-    """Return each note once, with the configurations that it applies to."""
-    notes = merge_notes((note, result) for result in measured for note in result.cell.remarks)
-    configurations = []
-    for affected in notes.values():
-        by_engine: dict[str, list[str]] = {}
-        for result in affected:
-            by_engine.setdefault(result.engine, []).append(str(result.cell.k))
-        configurations.append(
-            "; ".join(f"{name} k={', '.join(ks)}" for name, ks in by_engine.items())
+def _medians(measured: Sequence[Measured]) -> list[Column]:
+    """Return a row for each engine, with a column for each k."""
+    names, decimals = [*_first_steps(measured)], _decimals(measured)
+    texts = {
+        (result.engine, result.cell.k): marked(result.cell.shown_ms.get("p50"), decimals)
+        for result in measured
+    }
+    columns = (
+        Column(
+            f"k={k}",
+            [texts.get((name, k), ABSENT) for name in names],
+            rank=int(index >= KS_ON_PHONE),
         )
-    return [words("configuration", configurations), words("reason", [*notes])]
+        for index, k in enumerate(sorted({k for _, k in texts}))
+    )
+    return [words("median latency (ms)", names, is_key=True), *columns]
 
 
 def _columns(comparison: EngineComparison) -> list[Column]:
@@ -424,7 +437,7 @@ def _columns(comparison: EngineComparison) -> list[Column]:
         Column("k", [f"{result.cell.k} of {result.followers}" for result in measured]),
         Column("added p50", [with_interval(value, decimals, sign=True) for value in added]),
         *(
-            Column(name, [with_interval(c.response_ms.estimate(name), decimals) for c in cells])
+            Column(name, [marked(c.shown_ms.get(name), decimals, margin=True) for c in cells])
             for name in ("p50", "p99")
         ),
         Column("client CPU", [fixed(result.client_ms, 2) for result in measured], rank=1),
@@ -457,70 +470,30 @@ def _meanings(comparison: EngineComparison) -> list[Column]:
     ]
 
 
-# --------------------------------------------------------------------------------------------------
-# Small multiples: the median latency by k, in one panel per engine, on one scale.
-
-PANELS_IN_ROW = 4
-BAR_WIDTH = 0.62
-# More ticks than this have no room for "k=" in a narrow panel.
-FEW_KS = 4
-
-
 def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
+    """Return a group of bars for each engine, with a bar for each k."""
+    names, ks = [*_first_steps(comparison.measured)], [*comparison.orders]
+    colours = {k: report_charts.quorum_colour(k, ks[-1]) for k in ks}
+    height = 0.8 / len(ks)
     with report_charts.style():
         figure = report_charts.new_figure(
-            "Median latency by write quorum and engine",
-            "The blue part of a bar is the latency added over the engine's smallest k. Vertical "
-            "lines are 95% confidence intervals.",
-            footnote,
+            CHART_TITLE, "Hollow bars are doubtful.", footnote, report_charts.MAIN_SIZE_INCHES
         )
-        groups: dict[str, list[Measured]] = {}
+        axes = figure.add_axes((0.2, 0.1, 0.76, 0.75))
         for result in comparison.measured:
-            groups.setdefault(result.engine, []).append(result)
-        in_row = min(PANELS_IN_ROW, len(groups))
-        rows = -(-len(groups) // in_row)
-        grid = figure.add_gridspec(
-            rows, in_row, left=0.07, right=0.98, top=0.81, bottom=0.2, hspace=0.5, wspace=0.12
-        )
-        ks = sorted({result.cell.k for result in comparison.measured})
-        tops = [result.cell.response_ms.p50 or 0.0 for result in comparison.measured]
-        for index, (name, measured) in enumerate(groups.items()):
-            axes = figure.add_subplot(grid[index // in_row, index % in_row])
-            axes.set_title(name, size=12, loc="left")
-            axes.set_ylim(0, 1.2 * max(tops, default=1.0) or 1.0)
-            _draw_panel(axes, measured, ks, _decimals(comparison.measured))
-            if index % in_row:
-                axes.tick_params(left=False, labelleft=False)
-                axes.spines["left"].set_visible(False)
-            else:
-                axes.set_ylabel("latency (ms)")
+            cell = result.cell
+            axes.barh(
+                names.index(result.engine) + height * (ks.index(cell.k) - (len(ks) - 1) / 2),
+                cell.shown_ms["p50"].value if "p50" in cell.shown_ms else 0.0,
+                0.8 * height,
+                color=colours[cell.k],
+                edgecolor=colours[cell.k],
+                fill=cell.response_ms.p50 is not None,
+            )
+        keys = [axes.plot([], "s", color=colours[k], label=f"k={k}")[0] for k in ks]
+        axes.legend(handles=keys, loc=(0, 1), ncols=4, frameon=False, handletextpad=0)
+        axes.set_yticks(range(len(names)), names)
+        axes.set(xlabel="median latency (ms)", ylim=(len(names) - 0.5, -0.5))
+        axes.grid(visible=False, axis="y")
+        axes.grid(axis="x")
     return figure
-
-
-def _draw_panel(axes: Axes, measured: Sequence[Measured], ks: Sequence[int], decimals: int) -> None:
-    base = measured[0].cell.response_ms.p50
-    for cell in (result.cell for result in measured):
-        median_ms = cell.response_ms.p50
-        if median_ms is None:
-            # There is only room for the reason in the table.
-            report_charts.mark_missing(axes, cell.k, "no valid result", size=9)
-            continue
-        least = median_ms if base is None else min(median_ms, base)
-        axes.bar([cell.k], [least], BAR_WIDTH, color=PALE)
-        axes.bar([cell.k], [median_ms - least], BAR_WIDTH, bottom=[least], color=BLUE)
-        interval = cell.response_ms.ci95.get("p50")
-        if interval:
-            axes.plot([cell.k] * 2, interval, color=INK, lw=1.5, solid_capstyle="butt")
-        top = interval[1] if interval and interval[1] < axes.get_ylim()[1] else median_ms
-        axes.annotate(
-            fixed(median_ms, decimals),
-            (cell.k, top),
-            xytext=(0, 3),
-            textcoords="offset points",
-            ha="center",
-            size=9,
-            # Hides lines behind the number.
-            bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
-        )
-    axes.set_xlim(ks[0] - 0.6, ks[-1] + 0.6)
-    axes.set_xticks(ks, [f"k={k}" if len(ks) <= FEW_KS else str(k) for k in ks], size=10)

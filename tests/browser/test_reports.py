@@ -5,9 +5,12 @@ from playwright.sync_api import expect
 
 from orchestration.cli.main import run
 from orchestration.commands.engines import compare as compare_engines
+from orchestration.engines.registry import ENGINES
 from tests.cluster.tool import ROOT
-from tests.orchestration.report import simulated
+from tests.orchestration.report import approval, simulated
 from tests.orchestration.report.test_over_time import write_timeline
+
+UNFOLD = "folds => folds.forEach(fold => fold.open = true)"
 
 
 @pytest.fixture(scope="module")
@@ -24,6 +27,7 @@ def root(tmp_path_factory):
 
 def test_chart_over_time_follows_switches_pointer_and_keys(root, new_page, assert_usable):
     page = new_page((root / "new" / "report.html").as_uri(), offline=True)
+    page.locator("details").evaluate_all(UNFOLD)
     chart, legend = page.locator(".plot svg"), expect(page.locator(".legend"))
     chart.press("ArrowLeft")
     legend.to_have_text("━ k=0: 3━ k=3: 33seconds: 7")
@@ -50,7 +54,7 @@ def test_two_ticked_runs_are_compared(root, new_page, assert_usable, monkeypatch
     command = page.locator("pre").inner_text().split()
     assert command[:4] == ["quorumeter", "compare", "old", "new"]
     page.get_by_role("link", name="old").click()
-    expect(page.locator("h1")).to_contain_text("k=3 adds")
+    expect(page.locator("h1")).to_contain_text("k=3")
     monkeypatch.chdir(root)
     assert run(command[1:]) == 0
     page.goto((root / "comparison" / "comparison.html").as_uri())
@@ -58,19 +62,43 @@ def test_two_ticked_runs_are_compared(root, new_page, assert_usable, monkeypatch
     assert_usable(page)
 
 
-@pytest.mark.parametrize("kind", ["advice", "chaos", "saturate"])
-def test_other_reports_are_usable(kind, new_page, assert_usable):
-    page = new_page((ROOT / "reports" / "example" / kind / "report.html").as_uri())
+def write_report(kind, folder):
+    """Write an ordinary report of this kind, and return its page."""
+    example = ROOT / "reports" / "example"
+    if kind == "engines":
+        runs = [
+            simulated.write_run(folder / name, simulated.sweep([0, 1, 2]), engine=name)
+            for name in ENGINES
+        ]
+        assert compare_engines(runs, folder, is_quiet=True, is_json=True) == 0
+    elif kind == "advice":
+        assert run(["advise", str(example), str(example / "chaos"), "--out", str(folder)]) == 0
+    else:
+        approval.RUNS[kind](folder / kind)
+    return next((folder / kind).glob("*.html"))
+
+
+@pytest.mark.parametrize(
+    "kind", ["clean", "custom", "saturate", "chaos", "drill", "advice", "compare", "engines"]
+)
+def test_first_screen_has_the_answer(kind, tmp_path, new_page, assert_usable):
+    page = new_page(write_report(kind, tmp_path).as_uri())
+    chart, table = ".answer figure svg", ".answer table"
+    for width, height, parts in ((390, 844, ["h1", chart]), (1280, 800, ["h1", chart, table])):
+        page.set_viewport_size({"width": width, "height": height})
+        for part in parts:
+            box = page.locator(part).bounding_box()
+            assert box["y"] + box["height"] <= height, (width, part)
+        overflow = "({parentNode: frame}) => frame.scrollWidth - frame.clientWidth"
+        assert page.locator(table).evaluate(overflow) == 0, width
+    page.locator("details").evaluate_all(UNFOLD)
     assert_usable(page)
-    # Only a phone says that a table scrolls.
-    assert page.locator(".wide").first.evaluate("table => table.scrollWidth <= table.clientWidth")
 
 
-def test_chart_legend_and_footnote_are_readable_on_a_phone(root, new_page):
+def test_chart_caption_is_readable_on_a_phone(root, new_page):
     page = new_page((root / "new" / "report.html").as_uri(), viewport={"width": 390, "height": 900})
-    for text in ("figcaption", "figure .footnote"):
-        size = page.locator(text).first.evaluate("element => getComputedStyle(element).fontSize")
-        assert float(size.removesuffix("px")) >= 13
+    size = page.locator("figcaption").first.evaluate("text => getComputedStyle(text).fontSize")
+    assert float(size.removesuffix("px")) >= 13
 
 
 @pytest.mark.parametrize("folder", ["writes/now", "latest"])
@@ -81,12 +109,3 @@ def test_report_links_to_the_index(tmp_path, folder, new_page):
     page = new_page((tmp_path / folder / "report.html").as_uri())
     page.get_by_role("link", name="All runs").click()
     expect(page.locator("h1")).to_have_text("1 run, newest first")
-
-
-def test_comparison_of_engines_is_usable(tmp_path, new_page, assert_usable):
-    folders = [
-        simulated.write_run(tmp_path / name, simulated.sweep([0, 1]), engine=name)
-        for name in ("local", "postgres", "mongodb")
-    ]
-    assert compare_engines(folders, tmp_path, is_quiet=True, is_json=True) == 0
-    assert_usable(new_page((tmp_path / "engines" / "report.html").as_uri()))

@@ -50,20 +50,15 @@ def compare(
     comparison = compare_runs(base, new, calibration, margin_percent=margin_percent, notes=notes)
     if out is not None:
         write_comparison(comparison, base, new, out)
-        print_note(f"Markdown: {out / NAME}.md")
-        print_note(f"Report: {out / NAME}.html")
+    status = exit_code(comparison) if fails_on_regression else ExitCode.OK
     if is_json:
         print_json(_to_json(comparison).decode())
+        if status is not ExitCode.OK:
+            print_problem(comparison.sentence)
     else:
         print_document(make_console(), document(comparison, base, new))
-    status = exit_code(comparison) if fails_on_regression else ExitCode.OK
-    if status is ExitCode.BREACHED:
-        print_problem(f"{new_dir} has a regression compared with {base_dir}. {comparison.sentence}")
-    elif status is ExitCode.UNKNOWN:
-        print_problem(
-            f"Cannot rule out a regression, because some results of {base_dir} could not be "
-            f"compared with {new_dir}. See the notes of the comparison for the reasons."
-        )
+    if out is not None:
+        print_note(f"Report: {out / NAME}.html")
     return status
 
 
@@ -93,17 +88,18 @@ def _calibration(
         return None, []
     try:
         floor = _recompute_if_old(read_noise_floor(path), path)
-    except UnreadableRunError as problem:
-        if named is not None:
-            raise UsageError(f"{problem}.") from problem
-        return None, [f"The noise floor was not used. {literal(problem)}."]
-    if all(floor.is_of(run.manifest.machine) for run in (base, new)):
-        return floor, [_describe_floor(floor, path, new)]
-    reason = "it was not measured on the machine of both runs"
-    remedy = "Run `quorumeter calibrate` on that machine, and pass its result with `--noise`."
+    except UnreadableRunError as error:
+        problem = f"{error}."
+    else:
+        if all(floor.is_of(run.manifest.machine) for run in (base, new)):
+            return floor, [_describe_floor(floor, path, new)]
+        problem = (
+            f"Cannot use {path}: it was not measured on the machine of both runs. Run "
+            "quorumeter calibrate on that machine."
+        )
     if named is not None:
-        raise UsageError(f"Cannot use the noise floor in {path}, because {reason}. {remedy}")
-    return None, [f"The noise floor in {code(path)} was not used, because {reason}. {remedy}"]
+        raise UsageError(problem)
+    return None, [literal(problem)]
 
 
 def _recompute_if_old(floor: NoiseFloor, path: Path) -> NoiseFloor:

@@ -9,14 +9,13 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 from msgspec.structs import asdict, replace
 
 from orchestration.analysis.stats import (
     ASSUMED_PERCENT,
-    NEGLIGIBLE_PERCENT,
     STATISTICS,
     TRIALS_NEEDED,
     Calibrated,
@@ -86,6 +85,11 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
 
     @property
+    def estimate(self) -> float:
+        """The change in percent; 0 if it is unknown."""
+        return self.change_percent[1] if self.change_percent else 0.0
+
+    @property
     def is_noisy(self) -> bool:
         return self.verdict == "within noise" and effect_of(self.change_percent) == "noisy"
 
@@ -103,11 +107,15 @@ class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_
     def key(self) -> ConfigurationKey:
         return ConfigurationKey(self.scenario, self.ack, self.rate, self.users, self.k)
 
-    @property
-    def metrics(self) -> list[MetricChange]:
-        """The metrics of all requests together, and of each name."""
-        groups = (self.figures, *self.requests.values())
-        return [metric for group in groups for metric in group.values()]
+
+class Row(NamedTuple):
+    """A metric of one request name, or of all requests if `request` is empty."""
+
+    key: ConfigurationKey
+    quorum: str
+    request: str
+    name: str
+    metric: MetricChange
 
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,6 +134,15 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     only_in_base: list[ConfigurationKey]
     only_in_new: list[ConfigurationKey]
 
+    @property
+    def rows(self) -> list[Row]:
+        return [
+            Row(configuration.key, label, request, name, metric)
+            for configuration, label in zip(self.cells, labels(self.cells), strict=True)
+            for request, metrics in [("", configuration.figures), *configuration.requests.items()]
+            for name, metric in metrics.items()
+        ]
+
     def figures(self) -> Iterator[tuple[ConfigurationComparison, str, MetricChange]]:
         for configuration in self.cells:
             for name, metric in configuration.figures.items():
@@ -133,7 +150,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def metrics(self) -> list[MetricChange]:
-        return [metric for configuration in self.cells for metric in configuration.metrics]
+        return [row.metric for row in self.rows]
 
     @property
     def has_regression(self) -> bool:
@@ -179,13 +196,12 @@ def compare(
         _compare_configuration(key, base_trials[key], new_trials[key], calibration, margin_percent)
         for key in sorted(base_trials.keys() & new_trials.keys(), key=_sort_key)
     ]
-    finding, details = headline(configurations, margin_percent)
     comparison = Comparison(
         base=base.manifest.run,
         new=new.manifest.run,
         base_label=base.manifest.label,
         new_label=new.manifest.label,
-        sentence=" ".join(filter(None, [f"{finding}.", details, _different_rates(base, new)])),
+        sentence="",
         margin_percent=margin_percent,
         differences=differences(base, new),
         notes=[],
@@ -193,8 +209,11 @@ def compare(
         only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
         only_in_new=sorted(new_trials.keys() - base_trials.keys(), key=_sort_key),
     )
-    notes = [*notes, *_notes_on_machines(base, new), *_notes_on_noise(comparison, calibration)]
-    return replace(comparison, notes=notes)
+    return replace(
+        comparison,
+        sentence=" ".join([*_headline(comparison), _different_rates(base, new)]).strip(),
+        notes=[*notes, *_notes(comparison, base, new)],
+    )
 
 
 def _compare_configuration(
@@ -298,42 +317,17 @@ def _verdict(name: str, outcome: Direction) -> ChangeVerdict:
     return words.get(outcome, outcome)
 
 
-def _notes_on_machines(base: Run, new: Run) -> list[str]:
+def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
     if base.manifest == new.manifest:
-        return ["BASE and NEW are the same run."]
-    if all(run.manifest.machine.get("machine_id") for run in (base, new)):
-        return []
-    note = (
-        "BASE and NEW may have run on different machines. This cannot be checked, because at least "
-        "one machine had no ID in /etc/machine-id."
-    )
-    return [note]
-
-
-def _notes_on_noise(comparison: Comparison, calibration: NoiseFloor | None) -> list[str]:
-    notes = []
-    acks = {configuration.ack for configuration in comparison.cells}
-    if calibration and (lacking := sorted(ack for ack in acks if not calibration.is_for(ack))):
-        notes.append(
-            f"There is no noise floor for {series(lacking)} acknowledgments, because the "
-            f"calibration measured only {series(sorted(calibration.conditions['acks']))}."
-        )
-    if comparison.margin_percent is not None and calibration is None:
-        notes.append(
-            "`--margin` has no effect without a calibration, so no metric is reported as unchanged."
-        )
-    if calibration and any(configuration.requests for configuration in comparison.cells):
-        notes.append(
-            "The calibration and `--margin` do not apply to single request names. Their noise "
-            f"floor assumes that identical runs differ by up to {exact(ASSUMED_PERCENT)}%."
-        )
+        yield "BASE and NEW are the same run."
+    elif not all(run.manifest.machine.get("machine_id") for run in (base, new)):
+        yield "A machine ID is missing, so the machines may differ."
     if any(metric.floor_source == "assumed" for _, _, metric in comparison.figures()):
-        notes.append(
-            f"Identical runs are assumed to differ by up to {exact(ASSUMED_PERCENT)}%, so smaller "
-            "changes cannot be detected. Run `quorumeter calibrate` to measure the actual noise of "
-            "this machine."
+        margin = " and `--margin` has no effect" * (comparison.margin_percent is not None)
+        yield (
+            f"Without a matching calibration, changes below {exact(ASSUMED_PERCENT)}% count as "
+            f"noise{margin}. Run `quorumeter calibrate`."
         )
-    return notes
 
 
 def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
@@ -441,13 +435,9 @@ class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
         deviation = max(
             (by_metric[statistic] for by_metric in by_k if statistic in by_metric), default=None
         )
-        if deviation is None or not self.is_for(ack):
+        if deviation is None or ack not in self.conditions["acks"]:
             return None
         return Calibrated(deviation, len(self.runs), self.conditions["trials"])
-
-    def is_for(self, ack: str) -> bool:
-        """Whether nodes acknowledged this way (memory, fsync) in the calibration."""
-        return ack in self.conditions["acks"]
 
     def is_of(self, machine: Mapping[str, Any]) -> bool:
         """Whether the floor was measured on this hardware, as far as both are known."""
@@ -594,7 +584,6 @@ def _select(values: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
 
 # From here on, percentages have no decimals.
 LARGE_PERCENT = 100.0
-UNCHANGED: tuple[ChangeVerdict, ...] = ("no change", "within noise")
 
 
 def percent(value: float, *, sign: bool = True) -> str:
@@ -607,129 +596,43 @@ def metric_name(name: str) -> str:
     return {RATE: "throughput", TAIL: "p99/p50"}.get(name, name)
 
 
-def headline(
-    configurations: Sequence[ConfigurationComparison], margin_percent: float | None
-) -> tuple[str, str]:
-    """Return the main finding without a period, as for a chart's title, and further sentences."""
-    metrics = [metric for configuration in configurations for metric in configuration.metrics]
-    comparable = [metric for metric in metrics if metric.verdict != "unknown"]
-    if not configurations:
-        return "BASE and NEW have no configuration in common", "Nothing was compared."
-    if not comparable:
-        return "No metric of NEW can be compared with BASE", "Whether anything changed is unknown."
-    compared = (
-        f"{count(len(comparable), 'metric')} {'was' if len(comparable) == 1 else 'were'} compared"
+def largest_change(rows: Iterable[Row]) -> Row | None:
+    """Return the confirmed change that matters most: a regression, of a request, of a latency."""
+    return max(
+        (row for row in rows if row.metric.verdict in WORSE + BETTER),
+        key=lambda row: (
+            row.metric.verdict in WORSE,
+            bool(row.request),
+            row.name in STATISTICS,
+            abs(row.metric.estimate),
+        ),
+        default=None,
     )
-    worse, better = (_count_verdicts(metrics, verdicts) for verdicts in (WORSE, BETTER))
-    if worse or better:
-        finding, details = _largest(configurations, WORSE if worse else BETTER)
-        totals = f"{compared}: {worse or 'none'} got worse, and {better or 'none'} improved."
-        return finding, " ".join(filter(None, [details, totals]))
-    if margin_percent is not None and _count_verdicts(comparable, ("no change",)) == len(
-        comparable
-    ):
-        return f"Nothing changed by more than {exact(margin_percent)}%", f"{compared}."
-    return _without_change(comparable, compared)
 
 
-def _without_change(metrics: Sequence[MetricChange], compared: str) -> tuple[str, str]:
-    if unclear := _count_verdicts(metrics, ("unclear",)):
-        return "No change is confirmed", (
-            f"{compared}. The result is unclear for {unclear} of them, where the difference is "
-            "statistically significant but smaller than the noise floor."
-        )
-    if noisy := sum(metric.is_noisy for metric in metrics):
-        finding = "No change was detected"
-        return "The runs are too noisy to compare" if 2 * noisy > len(metrics) else finding, (
-            f"{compared}. For {noisy} of them, noise could hide a change of more than "
-            f"{exact(NEGLIGIBLE_PERCENT)}%. Run more or longer trials."
-        )
-    return "No change was detected", f"{compared}, and every difference is within the noise."
-
-
-def _largest(
-    configurations: Sequence[ConfigurationComparison], verdicts: Sequence[ChangeVerdict]
-) -> tuple[str, str]:
-    """Describe the largest change with one of these verdicts, in the form of `headline`.
-
-    Latencies come first, then shapes, then throughput. A request's latency comes before all.
-    """
-    if by_request := _largest_request(configurations, verdicts):
-        return by_request, ""
-    changes = [
-        (
-            name in STATISTICS,
-            name in SHAPES,
-            abs(metric.change_percent[1]),
-            name,
-            label,
-            configuration,
-        )
-        for configuration, label in zip(configurations, labels(configurations), strict=True)
-        for name, metric in configuration.figures.items()
-        if metric.verdict in verdicts and metric.change_percent is not None
-    ]
-    *_, name, label, configuration = max(changes, key=lambda candidate: candidate[:3])
-    name = _subject(configuration, name, verdicts)
-    is_worse = verdicts is WORSE
-    if name in SHAPES:
-        return f"Latency varies {'more' if is_worse else 'less'} in NEW at {label}", _shape(
-            configuration, name
-        )
-    subject = "Throughput" if name == RATE else f"The {name} latency"
-    return _describe_change(f"{subject} at {label}", configuration.figures[name]), ""
-
-
-def _largest_request(
-    configurations: Sequence[ConfigurationComparison], verdicts: Sequence[ChangeVerdict]
-) -> str:
-    changes = [
-        (
-            abs(metric.change_percent[1]),
-            f"The {statistic} latency of {code(shortened(name, 60))} at {label}",
-            metric,
-        )
-        for configuration, label in zip(configurations, labels(configurations), strict=True)
-        for name, metrics in configuration.requests.items()
-        for statistic, metric in metrics.items()
-        if metric.verdict in verdicts and metric.change_percent is not None
-    ]
-    return _describe_change(*max(changes, key=lambda change: change[0])[1:]) if changes else ""
-
-
-def _describe_change(subject: str, metric: MetricChange) -> str:
-    low, estimate, high = metric.change_percent or (0.0, 0.0, 0.0)
-    interval = " to ".join(percent(end, sign=False) for end in sorted((abs(low), abs(high))))
-    size = f"{percent(abs(estimate), sign=False)} {'higher' if estimate > 0 else 'lower'}"
-    return f"{subject} is {size} in NEW (95% CI: {interval})"
-
-
-def _subject(
-    configuration: ConfigurationComparison, name: str, verdicts: Sequence[ChangeVerdict]
-) -> str:
-    """Return the metric to name: p99/p50 if a latency changed without the median.
-
-    A store whose p99 alone doubled is not slower as a whole: its response times vary more.
-    """
-    tail = configuration.figures.get(TAIL)
-    has_moved = configuration.figures["p50"].verdict in WORSE + BETTER
-    is_tail = tail is not None and tail.verdict in verdicts
-    return TAIL if name in STATISTICS and is_tail and not has_moved else name
-
-
-def _shape(configuration: ConfigurationComparison, name: str) -> str:
-    """Return how a shape changed, and the median if that is known to be the same."""
-    metric = configuration.figures[name]
-    base, new = metric.base or 0.0, metric.new or 0.0
-    low, _, high = metric.change_percent or (0.0, 0.0, 0.0)
-    values = (base, new, *(base * (1 + end / 100) for end in (low, high)))
-    from_, to, least, most = (fixed(value, 2) for value in values)
-    moved = "rose" if new > base else "fell"
-    subject = "The ratio of p99 to p50" if name == TAIL else "The spread"
-    sentence = f"{subject} {moved} from {from_} to {to} (95% CI: {least} to {most})."
-    is_median_same = configuration.figures["p50"].verdict in UNCHANGED
-    return sentence + " The median stayed within the noise." * is_median_same
-
-
-def _count_verdicts(metrics: Sequence[MetricChange], verdicts: Sequence[ChangeVerdict]) -> int:
-    return sum(metric.verdict in verdicts for metric in metrics)
+def _headline(comparison: Comparison) -> Iterator[str]:
+    metrics = [metric for metric in comparison.metrics if metric.verdict != "unknown"]
+    verdicts = [metric.verdict for metric in metrics]
+    total = count(len(metrics), "metric")
+    if comparison.has_uncompared_metrics and not comparison.has_regression:
+        yield "A regression cannot be ruled out, because valid results are missing."
+    if not metrics:
+        yield "No metric of NEW can be compared with BASE."
+    elif row := largest_change(comparison.rows):
+        subject = metric_name(row.name) + " latency" * (row.name in STATISTICS)
+        request = f" of {code(shortened(row.request, 60))}" * bool(row.request)
+        size = percent(abs(row.metric.estimate), sign=False)
+        direction = "higher" if row.metric.estimate > 0 else "lower"
+        worse, better = (sum(map(verdicts.count, group)) or "none" for group in (WORSE, BETTER))
+        yield f"The {subject}{request} at {row.quorum} is {size} {direction} in NEW."
+        yield f"Of {total}, {worse} got worse and {better} improved."
+    elif comparison.has_uncompared_metrics:
+        yield f"No change is confirmed in the other {total}."
+    elif {*verdicts} == {"no change"}:
+        yield f"Nothing changed by more than {exact(comparison.margin_percent or 0)}%."
+    elif unsure := sum(metric.is_noisy or metric.verdict == "unclear" for metric in metrics):
+        is_noisy = 2 * unsure > len(metrics)
+        yield "The runs are too noisy to compare." if is_noisy else "No change is confirmed."
+        yield f"Noise could hide a change in {unsure} of {total}; run more or longer trials."
+    else:
+        yield "No change was detected."

@@ -103,6 +103,7 @@ def test_floor_is_how_much_the_runs_scatter(sweeps, tmp_path, capsys):
     assert floor.conditions["duration_s"] == sweeps.scenarios[0].duration_s == 1.0
     captured = capsys.readouterr()
     assert "99,900.0%" in captured.out
+    assert len(captured.out.split()) <= 80
     assert captured.err.startswith("Measuring the noise floor in 3 sweeps will take about ")
     assert "Sweep 3 of 3" in captured.err
 
@@ -139,7 +140,7 @@ def test_calibration_stopped_too_early_leaves_no_floor(sweeps, tmp_path, capsys)
     sweeps.statuses = ["complete", "interrupted"]
     assert run(["calibrate", *SHORT, "--out", str(tmp_path)]) == 130
     assert not (tmp_path / "noise_floor.json").exists()
-    assert "1 sweep completed." in capsys.readouterr().err
+    assert "No noise floor" in capsys.readouterr().err
 
 
 def test_runs_that_may_not_be_quoted_leave_no_floor(sweeps, tmp_path):
@@ -160,15 +161,14 @@ def test_worst_code_of_the_sweeps_is_returned(sweeps, tmp_path, codes, expected)
 
 
 def test_k_without_a_floor_is_left_out_with_the_reason(sweeps, tmp_path, capsys):
-    """The file has only what was measured; stderr says which k is missing and why."""
+    """The file has only what was measured; a warning says which k is missing and why."""
     sweeps.bad_k = 1
     assert run(["calibrate", *SHORT, "--quiet", "--out", str(tmp_path)]) == 0
     assert read_noise_floor(tmp_path / "noise_floor.json").deviation.keys() == {0}
-    stderr = capsys.readouterr().err
-    assert (
-        "no noise floor for k=1, because writes/0 has the status generator-bound (late), " in stderr
-    )
-    assert "for k=0" not in stderr
+    printed = capsys.readouterr().out
+    assert "k=1" in printed
+    assert "generator-bound" in printed
+    assert "k=0" not in printed
 
 
 def test_json_is_the_noise_floor(sweeps, tmp_path, capsys):

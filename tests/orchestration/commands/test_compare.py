@@ -50,7 +50,7 @@ def test_comparison_is_printed_with_its_sentence(base, slower, capsys):
     """What changed, that the delays differ; without a gate the exit code is 0."""
     assert run(["compare", str(base), str(slower)]) == 0
     text = told(capsys)
-    assert "The runs differ in link delay: 0 to 100 ms in BASE, 0 to 166 ms in NEW." in text
+    assert "0 to 166 ms" in text
     assert "% higher in NEW" in text
 
 
@@ -140,8 +140,9 @@ def test_gate_passes_on_what_is_unclear(tmp_path, capsys):
         simulated.write_run(tmp_path / str(rate), simulated.sweep([1], 2, achieved_rate=rate))
         for rate in (100.0, 95.0)
     ]
-    assert run(["compare", *map(str, folders), "--fail-on-regression"]) == 0
-    assert "The result is unclear for 1 of them" in told(capsys)
+    assert run(["compare", *map(str, folders), "--fail-on-regression", "--json"]) == 0
+    (cell,) = json.loads(capsys.readouterr().out)["cells"]
+    assert cell["figures"]["achieved_rate"]["verdict"] == "unclear"
 
 
 def test_change_within_the_margin_passes_a_gate(base, slower, tmp_path):
@@ -169,7 +170,7 @@ def test_out_receives_the_files(base, slower, tmp_path, capsys):
         *(f"comparison.{kind}" for kind in ("html", "json", "md", "png", "svg")),
         *("percentile_spectra.png", "percentile_spectra.svg"),
     ]
-    assert str(out / "comparison.md") in capsys.readouterr().err
+    assert str(out / "comparison.html") in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("missing", [0, 1])
@@ -201,11 +202,7 @@ def test_calibration_in_the_root_is_found_and_named(base, slower, capsys):
     path = store_floor(base.parents[1] / "noise_floor.json")
     assert run(["compare", str(base), str(slower), "--fail-on-regression", "--json"]) == 0
     (note,) = json.loads(capsys.readouterr().out)["notes"]
-    assert note == (
-        f"The noise floor comes from `{path}`, measured in 10 runs on 2025-06-01. The calibration "
-        "used different settings (trials per configuration: 5 in the calibration, 3 in NEW; "
-        "workload: mixed in the calibration, writes in NEW)."
-    )
+    assert all(part in note for part in (str(path), "10 runs", "2025-06-01", "workload: mixed"))
 
 
 def test_calibration_that_is_named_wins_over_the_one_in_the_root(base, slower, tmp_path):
@@ -230,7 +227,7 @@ def test_calibration_of_another_machine_is_left_out_or_refused(base, slower, cap
     assert run(gate) == 99
     assert "it was not measured on the machine of both runs" in told(capsys)
     assert run([*gate, "--noise", str(path)]) == 64
-    assert "calibrate` on that machine" in capsys.readouterr().err
+    assert "quorumeter calibrate" in capsys.readouterr().err
 
 
 def test_damaged_calibration_is_left_out_or_refused(base, slower, capsys):

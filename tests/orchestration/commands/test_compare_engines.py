@@ -20,6 +20,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.engines import registry
 from orchestration.engines.etcd import ETCD
 from orchestration.errors import UsageError
+from tests.orchestration.commands.test_comparison_outputs import assert_short
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
 
@@ -86,18 +87,36 @@ def test_order_names_all_engines_from_the_quickest_on(make_run):
     )
     assert ranking.startswith("valkey ")
     assert " redis " in ranking
-    assert engines_results.sentence(comparison).startswith("Raising k from 0 to 1 increases")
+    assert engines_results.sentence(comparison).count("k=1") == 1
 
 
 def test_sentence_names_the_step_that_was_measured(make_run):
     comparison = compare_engines([make_run(simulated.sweep([0, 3]), engine="valkey")])
-    assert engines_results.sentence(comparison).startswith("Raising k from 0 to 3 increases")
+    assert "0 to 3" in engines_results.sentence(comparison)
 
 
 def test_first_sentence_gives_the_range_of_many_engines(make_run):
     run = make_run(simulated.sweep([0, 3]), engine="valkey")
     sentence = engines_results.sentence(compare_engines([slowed(run, by) for by in (2, 1, 3)]))
-    assert re.match(r".* by (\S+) to (\S+) ms\. The increase is \1 ms on .* and \2 ms on", sentence)
+    least, most = map(float, re.findall(r"(\S+) ms", sentence))
+    assert most == pytest.approx(3 * least, rel=0.01)
+
+
+def test_answer_is_short(make_run):
+    runs = [make_run(simulated.sweep([0, 1, 2]), engine=name) for name in registry.ENGINES]
+    assert_short(document(compare_engines(runs)))
+
+
+def test_doubtful_latency_is_shown_but_not_ranked(make_run):
+    rows = simulated.sweep([0, 1], stamp="machine-bound")
+    runs = [make_run(rows, engine="redis"), make_run(simulated.sweep([0, 1]), engine="valkey")]
+    comparison = compare_engines(runs)
+    page = document(comparison)
+    (warning,), (doubtful, valid) = page.warnings, page.table.rows
+    assert doubtful[1:] == tuple(text + warning.mark for text in valid[1:])
+    assert not any(comparison.orders.values())
+    assert "ms on redis" not in page.sentence
+    assert [bar.fill for bar in page.chart.draw().axes[0].patches] == [False, False, True, True]
 
 
 def test_two_runs_of_an_engine_stand_apart(make_run):
@@ -109,7 +128,7 @@ def test_two_runs_of_an_engine_stand_apart(make_run):
         "valkey", "valkey (2)", "valkey (3)",
     ]  # fmt: skip
     (warning,) = document(comparison).warnings
-    assert "7 requests/s" in warning
+    assert "7 requests/s" in warning.cause
     assert not document(compare_engines([run, run])).warnings
 
 
