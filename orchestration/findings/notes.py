@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from orchestration.analysis.stats import FIGURES, SAMPLES_NEEDED, STATISTICS
 from orchestration.config.thresholds import nouns_of
@@ -20,7 +19,6 @@ if TYPE_CHECKING:
     from orchestration.engines.replica_check import ReplicaParity
     from orchestration.runs.records import TrialRow
 
-T = TypeVar("T")
 KEYS_NAMED: Final = 10
 
 
@@ -67,26 +65,6 @@ def why_missing(notes: Iterable[Note], statistic: str) -> str:
     """Return why a statistic is not reported, as a clause."""
     clauses = [note.clause for note in notes if statistic in note.missing]
     return "; ".join(clauses) or Reason(Code.NO_VALUE).describe()
-
-
-def merge_notes(notes: Iterable[tuple[Note, T]]) -> dict[str, list[T]]:
-    """Return the text of each distinct note with its subjects. Each remedy appears only once.
-
-    Notes that differ only in their numbers become one note with the range of each number.
-    """
-    groups: dict[tuple[str, ...], list[tuple[Note, T]]] = {}
-    for note, subject in notes:
-        groups.setdefault(note.missing, []).append((note, subject))
-    merged: dict[str, list[T]] = {}
-    remedies = {""}
-    for group in groups.values():
-        for reason, members in merge_reasons((pair[0].reason, pair) for pair in group):
-            text = replace(members[0][0], reason=reason).text
-            if reason.remedy not in remedies:
-                remedies.add(reason.remedy)
-                text = f"{text} {reason.remedy}"
-            merged.setdefault(text, []).extend(subject for _, subject in members)
-    return merged
 
 
 def _missing(trials: Sequence[TrialRow]) -> list[Note]:

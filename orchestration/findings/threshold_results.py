@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
 from decimal import Decimal
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
@@ -40,7 +39,7 @@ from orchestration.findings.wording import labels, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
-from orchestration.text import count, decimals_for, exact, latency_decimals, series
+from orchestration.text import decimals_for, exact, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -293,18 +292,6 @@ def _value_ms(histogram: HdrHistogram, name: str) -> float:
 MOST_DECIMALS = 3
 
 
-def result_line(outcomes: Sequence[ThresholdResult]) -> str:
-    """Return "FAILED, 1 threshold breached, 2 passed"; empty without thresholds."""
-    result = result_of(outcomes)
-    if result is None:
-        return ""
-    totals = Counter(outcome.status for outcome in outcomes)
-    first, *others = [(totals[status], status) for status in _WORST_FIRST if totals[status]]
-    rest = "".join(f", {number} {status}" for number, status in others)
-    word = "FAILED" if result == "failed" else result
-    return f"{word}, {count(first[0], 'threshold')} {first[1]}{rest}"
-
-
 def finding(outcome: ThresholdResult) -> str:
     """Describe the configurations that did not pass, or else the one closest to the limit."""
     named = list(zip(labels(outcome.checks), outcome.checks, strict=True))
@@ -389,17 +376,22 @@ def _too_short(scenario: Scenario) -> Iterator[str]:
             )
 
 
-def _too_slow(scenario: Scenario) -> Iterator[str]:
-    """Yield the limits that link delays alone exceed, however fast the store is."""
+def link_waits(scenario: Scenario) -> list[QuorumWait]:
+    """Return how long the links alone delay a request at each k; nothing if that is unknown."""
     # The requests of a custom workload may not commit at all.
     if scenario.cluster.delay_ms is None or scenario.headline in {"read", ALL_REQUESTS}:
-        return
+        return []
     # These are lower bounds: on a fifo link a write may wait longer.
     links = scenario.cluster.link_per_follower
-    waits = [
+    return [
         QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
         for k in scenario.quorums
     ]
+
+
+def _too_slow(scenario: Scenario) -> Iterator[str]:
+    """Yield the limits that link delays alone exceed, however fast the store is."""
+    waits = link_waits(scenario)
     for consequence, limit, remedy in _limits(scenario):
         late = [
             wait.write_quorum

@@ -6,10 +6,7 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from orchestration.analysis.stats import Effect, effect_of
-from orchestration.config.scenario import BURN_IN
 from orchestration.runs.engines import recorded_engine
-from orchestration.runs.reasons import merge_reasons
 from orchestration.text import (
     ABSENT,
     count,
@@ -17,7 +14,6 @@ from orchestration.text import (
     exact,
     fixed,
     plural,
-    series,
 )
 from orchestration.trials.local_target import is_on_this_machine
 
@@ -100,35 +96,6 @@ WAIT_DOUBTS = {
 CHECK_WAIT = "check that it writes to this cluster and commits synchronously, then repeat the sweep"
 
 
-def no_difference(effect: Effect, subject: str, metric: str) -> str:
-    """Return a sentence without its period on an effect that is "none" or "noisy"."""
-    if effect == "none":
-        return f"{subject} has no measurable effect on {metric}"
-    return f"The trials are too noisy to tell how {subject} changes {metric}"
-
-
-def throughput_effect(k: int, change: ThroughputChange, noun: str) -> tuple[str, str]:
-    """Return "k=2 cuts throughput from 609 to 133 requests/s (-78%)", and the whole sentence."""
-    decimals = decimals_for([change.base_rate, change.rate])
-    before, after = (fixed(rate, decimals) for rate in (change.base_rate, change.rate))
-    rates = f"from {before} to {after} {plural(noun)}/s"
-    percent, interval = percent_change(change)
-    if change.ci95 is None:
-        title = f"At k={k}, throughput went {rates} ({percent})"
-        return title, (
-            f"{title} compared with k={change.against}, in one trial and therefore without a "
-            "confidence interval."
-        )
-    if not change.is_significant:
-        title = no_difference(effect_of(change.ci95), f"k={k}", "throughput")
-        return title, f"{title} compared with k={change.against} (95% CI: {interval})."
-    effect = f"k={k} {'cuts' if change.percent < 0 else 'raises'} throughput {rates}"
-    return (
-        f"{effect} ({percent})",
-        f"{effect} ({percent}). The 95% CI of this change from k={change.against} is {interval}.",
-    )
-
-
 def percent_change(change: ThroughputChange) -> tuple[str, str]:
     """Return "-78%" and "-80% to -76%"; the second is empty for a single trial."""
     decimals = min(1, decimals_for([change.percent, *(change.ci95 or ())], digits=2))
@@ -207,26 +174,6 @@ def trials(rows: Sequence[TrialRow]) -> str:
     number = count(most, "trial") if fewest == most else f"{fewest} to {most} trials"
     length = f" of {exact(duration_s)} s" if (duration_s := rows[0].duration_s) else ""
     return f"{number}{length} per k"
-
-
-def repeat_notes(run: Run) -> list[str]:
-    """Return a note on trials that were repeated because they were distorted."""
-    repeated = {(row.key, row.block): row for row in run.set_aside if row.attempt != BURN_IN}
-    if not repeated:
-        return []
-    keys = list(dict.fromkeys(row.key for row in [*run.rows, *repeated.values()]))
-    names = dict(zip(keys, labels(keys), strict=True))
-    # A reason that also rejected the last attempt has its own note.
-    explained = {row.cause.identity for row in run.rows if row.stamp != "ok"}
-    reasons = merge_reasons((row.cause, names[row.key]) for row in repeated.values())
-    details = [
-        f"At {series(dict.fromkeys(where))}, {reason.describe(run.manifest.engine)}."
-        for reason, where in reasons
-        if reason.identity not in explained
-    ]
-    were = "was" if len(repeated) == 1 else "were"
-    total = f"{count(len(repeated), 'distorted trial')} {were} discarded and repeated."
-    return [" ".join([total, *details])]
 
 
 def machine_line(machine: Mapping[str, Any]) -> str:
@@ -350,14 +297,3 @@ def with_interval(estimate: Estimate | None, decimals: int, *, sign: bool = Fals
         return f"{text} ({fixed(low, decimals)} to {fixed(high, decimals)})"
     # A margin that is rounded to 0 would claim that there is no uncertainty.
     return f"{text} ±{fixed(half and max(half, 10.0**-decimals), decimals)}"
-
-
-def with_ends(estimate: Estimate | None, decimals: int) -> str:
-    """Return "+4.1 (3.9 to 4.4)", or "+4.1" for a single trial."""
-    if estimate is None:
-        return ABSENT
-    value = fixed(estimate.value, decimals, sign=True)
-    if estimate.interval is None:
-        return value
-    low, high = (fixed(end, decimals) for end in estimate.interval)
-    return f"{value} ({low} to {high})"

@@ -12,6 +12,10 @@ from orchestration.runs.reasons import Code, Reason, merge_reasons
 from orchestration.text import ABSENT, series
 
 DIRECTIONS: Final = {TOO_HIGH: "too high", TOO_LOW: "a lower bound", UNRELIABLE: "unreliable"}
+LEGEND: Final = (
+    "Latency in ms, with its 95% confidence margin (±). A value with * is too high, one with ^ is "
+    "a lower bound, and one with ? is unreliable. A dash means too few samples."
+)
 
 
 def marked(shown: Shown | None, decimals: int, *, sign: bool = False, margin: bool = False) -> str:

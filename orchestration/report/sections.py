@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 from orchestration import shell
 from orchestration.findings import wording
 from orchestration.findings.configurations import PARITIES
-from orchestration.findings.threshold_results import finding
 from orchestration.findings.validity import TRIAL_STATUSES
 from orchestration.report.charts import quorum_colour
 from orchestration.report.document import (
@@ -22,13 +21,12 @@ from orchestration.report.document import (
 )
 from orchestration.report.markup import code, literal
 from orchestration.report.settings import describe, flattened
-from orchestration.text import ABSENT, count, fixed, plural
+from orchestration.text import ABSENT, fixed, plural
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from orchestration.findings.configurations import Configuration
-    from orchestration.findings.threshold_results import ThresholdResult
     from orchestration.report.document import Point, Tone
     from orchestration.runs.records import Run, TrialSecond
 
@@ -43,7 +41,7 @@ VERDICTS: Mapping[str, tuple[str, Tone]] = {
 }
 
 
-def measured(verdict: str, status: str, statuses: Sequence[str] = ()) -> Judgement:
+def measured(verdict: str, status: str) -> Judgement:
     """Return "valid", or for example "valid, but incomplete (interrupted)".
 
     Thresholds do not matter here: a valid measurement can show that a threshold was breached.
@@ -52,9 +50,6 @@ def measured(verdict: str, status: str, statuses: Sequence[str] = ()) -> Judgeme
     if status != "complete":
         text += f"{', but' if verdict == 'valid' else ','} incomplete ({status})"
         tone = "doubtful"
-    elif verdict == "valid" and (gaps := sum(other != "ok" for other in statuses)):
-        total = count(len(statuses), "configuration")
-        text, tone = f"partly valid (no valid latency for {gaps} of {total})", "doubtful"
     return Judgement("Measurement", text, tone)
 
 
@@ -200,7 +195,7 @@ def counted(errors: Mapping[str, int]) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# The table of a run's thresholds.
+# The colors of the results of thresholds.
 
 TONES: Mapping[str, Tone] = {
     "passed": "good",
@@ -209,14 +204,6 @@ TONES: Mapping[str, Tone] = {
     "unclear": "doubtful",
     "unknown": "doubtful",
 }
-
-
-def threshold_columns(outcomes: Sequence[ThresholdResult]) -> list[Column]:
-    return [
-        words("threshold", [literal(outcome.text) for outcome in outcomes]),
-        words("status", [outcome.status for outcome in outcomes], tones=TONES),
-        words("measured", [literal(finding(outcome)) for outcome in outcomes]),
-    ]
 
 
 # --------------------------------------------------------------------------------------------------

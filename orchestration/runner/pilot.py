@@ -14,6 +14,8 @@ from orchestration.config.goal import requests_needed
 from orchestration.config.request import DEFAULT_DURATION_S
 from orchestration.config.scenario import BURN_IN, burn_ins, plan
 from orchestration.engines.registry import known
+from orchestration.findings.threshold_results import link_waits
+from orchestration.findings.validity import is_upper_bound
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code
 from orchestration.runs.records import TrialRow
@@ -21,6 +23,8 @@ from orchestration.text import exact, series
 from orchestration.trials.audit import FOREIGN_SHARE, generator_share
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from orchestration.config.request import SweepRequest
     from orchestration.config.scenario import PlannedTrial, Scenario
     from orchestration.engines.spec import ClusterSpec
@@ -109,8 +113,22 @@ def probes_of(scenario: Scenario) -> list[PlannedTrial]:
     return [*distinct.values()]
 
 
-def strain_of(row: TrialRow) -> float:
-    """Return how near a trial came to having no valid median because of its rate; see `decide`."""
+def strain_of(row: TrialRow, added_ms: Sequence[float] = ()) -> float:
+    """Return how near a trial came to distorting the results because of its rate; see `decide`.
+
+    Args:
+        added_ms: what the links add to the trial's latency at each other k.
+    """
+    strain, mean_ms = _own_strain(row), row.response_ms.mean
+    if not mean_ms or min(added_ms, default=0.0) <= 0 or not is_upper_bound([row], "mean"):
+        return strain
+    # A distortion is harmless if it is small beside the smallest difference. A valid added latency
+    # also requires that the whole baseline is small beside it.
+    beside_smallest = strain * mean_ms / min(added_ms)
+    return min(strain, max(beside_smallest, mean_ms / (FOREIGN_SHARE * max(added_ms))))
+
+
+def _own_strain(row: TrialRow) -> float:
     if row.stamp == "saturated" or row.cause.code in _OVERLOADS:
         return math.inf
     if row.stamp == "invalid":
@@ -127,6 +145,7 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     scenario = measurement.scenario
     rates, probes = rates_of(scenario, pilot), probes_of(scenario)
     cold = {scenario.cluster_of(trial): trial for trial in burn_ins(scenario)}
+    waits_ms = {wait.write_quorum: wait.mean_ms for wait in link_waits(scenario)}
     strains: list[float] = []
     while isinstance(step := decide(rates, len(probes), strains), Step):
         trial = probes[step.probe]
@@ -143,7 +162,8 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
         row = measurement.run(trial)
         measurement.set_aside(trial, row)
         measurement.check_leader()
-        strains.append(strain_of(msgspec.convert(row, TrialRow)))
+        added_ms = [wait_ms - waits_ms[trial.k] for k, wait_ms in waits_ms.items() if k != trial.k]
+        strains.append(strain_of(msgspec.convert(row, TrialRow), added_ms))
     pilot = msgspec.structs.replace(
         pilot, rate_per_s=step.rate_per_s, is_sustained=step.is_sustained
     )
@@ -152,7 +172,7 @@ def run_pilot(measurement: Measurement, pilot: Pilot) -> list[PlannedTrial]:
     if not pilot.is_sustained and (options := lighter_cluster(scenario.cluster)):
         words = " ".join(word for option in options.items() for word in option)
         measurement.progress.say(
-            "Some results will probably be invalid. If the nodes lack CPU cores, press Ctrl-C and "
+            "Some results will probably be too high. If the nodes lack CPU cores, press Ctrl-C and "
             f"measure a cluster that needs fewer: {words}"
         )
     return [*cold.values()]

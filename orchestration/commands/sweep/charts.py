@@ -1,23 +1,26 @@
-"""The two charts of a sweep: latency against the write quorum, and its percentiles."""
+"""The charts of a sweep: latency against the write quorum, by request name, and its percentiles."""
 
 from __future__ import annotations
 
 import textwrap
+from itertools import product
 from typing import TYPE_CHECKING
 
 import numpy as np
 
-from orchestration.analysis.stats import estimate
-from orchestration.analysis.wait import standard_errors, tail_of
-from orchestration.commands.sweep.headline import main_configuration, page_decimals
+from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
+from orchestration.commands.sweep.requests import names_by_cost
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.findings import wording
 from orchestration.findings.configurations import response_times
-from orchestration.findings.validity import RATE, model_of, refusal
+from orchestration.findings.validity import model_of
 from orchestration.report import charts as report_charts
-from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, PALE, TICK_PERCENTS, VERMILLION
-from orchestration.text import count, decimals_for, exact, fixed, plural
+from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, TICK_PERCENTS, VERMILLION
+from orchestration.report.marks import marked, point_style
+from orchestration.report.markup import spans
+from orchestration.report.sections import shortened
+from orchestration.text import count, exact, latency_decimals, plural
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -31,11 +34,9 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run, TrialRow
 
 # --------------------------------------------------------------------------------------------------
-# The main chart: latency against the write quorum, with the prediction and the overhead.
+# The main chart: latency against the write quorum, with the prediction.
 
 SERIES = (("mean", BLUE, "o"), ("p99", VERMILLION, "s"))
-# The fraction of sweeps in which noise alone leaves the overhead at every k within its gray band.
-BAND_COVERAGE = 0.95
 # The axis is logarithmic if the largest value is more than this many times the largest mean.
 LOG_RATIO = 20.0
 # The width of a character in a label. A phone enlarges labels to 14 points.
@@ -44,41 +45,36 @@ LONGEST_NAME = 24
 NAME_LINES = 4
 
 
+def _main_figure(run: Run, summary: Summary, subtitle: str) -> Figure:
+    title = "".join(span.text for span in spans(summary.title))
+    return report_charts.new_figure(
+        title, subtitle, wording.footnote(run), report_charts.MAIN_SIZE_INCHES
+    )
+
+
 def draw_quorums(run: Run, summary: Summary) -> Figure:
+    cells = summary.cells
+    subtitle = f"Latency of {samples_noun(run, cells[:1])}"
+    if any(cell.theory_ms.max for cell in cells):
+        subtitle += "; dashed lines are predicted from the link delays"
     with report_charts.style():
-        figure = report_charts.new_figure(
-            summary.title, _subtitle(run, summary.cells), wording.footnote(run)
-        )
-        if not summary.cells:
-            figure.text(0.5, 0.5, summary.missing or "No trials.", ha="center", color=GREY)
+        figure = _main_figure(run, summary, f"{subtitle}.")
+        if not (panels := _panels(cells)):
             return figure
-        panels = _panels(summary.cells)
-        place = {"left": 0.1, "right": 0.86, "top": 0.86}
-        place |= {"bottom": 0.13, "hspace": 0.2, "wspace": 0.12}
-        # A custom workload has no overhead. In a closed loop, its throughput is shown instead.
-        heights = [3.2, 1.0]
-        if run.manifest.custom:
-            heights = [2.2, 1.0] if summary.cells[0].users else [1.0]
-        grid = figure.subplots(
-            *(len(heights), len(panels)),
-            sharex="col",
-            sharey="row",
-            squeeze=False,
-            height_ratios=heights,
-            gridspec_kw=place,
-        )
-        for index, (title, configurations) in enumerate(panels):
-            main, below = grid[0, index], grid[-1, index]
-            main.set_title(title, size=12, loc="left", pad=26)
-            _set_ks(below, run, is_narrow=len(panels) > 1)
-            _shade_zone(main, run, has_label=not index)
-            _draw_column(main, below, configurations, run, scale=summary.cells, panels=len(panels))
-            for axes in (main, below) if index else ():
-                axes.set_ylabel("")
-                axes.tick_params(left=False, labelleft=False)
-                axes.spines["left"].set_visible(False)
-            if index == len(panels) - 1:
-                _label_series(main, configurations)
+        place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2, "wspace": 0.08}
+        grid = figure.subplots(1, len(panels), sharey=True, squeeze=False, gridspec_kw=place)[0]
+        _set_scale(grid[0], cells)
+        grid[0].set_ylabel("latency (ms)")
+        for axes, (title, group) in zip(grid, panels, strict=True):
+            axes.set_title(title, size=12, loc="left", pad=26)
+            _set_ks(axes, run, is_narrow=len(panels) > 1)
+            _shade_zone(axes, run, has_label=axes is grid[0])
+            ends = [
+                _draw_series(axes, group, run.rows, series, page_decimals(cells))
+                for series in SERIES
+                if any(series[0] in cell.shown_ms for cell in group)
+            ]
+        report_charts.label_line_ends(grid[-1], ends, size=13)
     return figure
 
 
@@ -87,111 +83,49 @@ def _panels(configurations: Sequence[Configuration]) -> list[tuple[str, list[Con
     by_ack: dict[str, list[Configuration]] = {}
     for configuration in configurations:
         by_ack.setdefault(configuration.ack, []).append(configuration)
-    titles = {"memory": "acknowledged from memory", "fsync": "acknowledged from disk"}
+    titles = {"memory": "from memory", "fsync": "from disk"}
     return [
         (titles.get(ack, ack) if len(by_ack) > 1 else "", group) for ack, group in by_ack.items()
     ]
 
 
-def _draw_column(
-    main: Axes,
-    below: Axes,
+def _draw_series(
+    axes: Axes,
     configurations: Sequence[Configuration],
-    run: Run,
-    *,
-    scale: Sequence[Configuration],
-    panels: int,
-) -> None:
-    """Draw one ack; `scale` has the configurations of all panels, which share their y-axes."""
-    _set_scale(main, [configuration for configuration in scale if configuration.is_quotable])
-    decimals = page_decimals(scale)
-    _draw_response(main, configurations, run.rows, decimals)
-    main.set_ylabel("latency (ms)")
-    if below is main:
-        return
-    if run.manifest.custom:
-        _draw_throughput(below, configurations, run.rows, scale=scale)
-        below.set_ylabel(f"{plural(wording.request_noun(run.manifest))}\nper second")
-    else:
-        bands = sum(1 for configuration in scale if configuration.theory_mean_error_ms)
-        errors = standard_errors(tail_of(max(1, bands), BAND_COVERAGE))
-        _draw_overhead(below, configurations, errors=errors, decimals=decimals)
-        below.set_ylabel("overhead\n(ms)")
-    for axes in (main, below):
-        # The unit is a panel's width: two panels are half as wide as one.
-        axes.yaxis.set_label_coords(-0.075 * panels, 0.5)
-    main.tick_params(bottom=False, labelbottom=False)
-    main.spines["bottom"].set_visible(False)
-
-
-def _label_series(main: Axes, configurations: Sequence[Configuration]) -> None:
-    ends = []
-    for name, colour, _ in SERIES:
-        shown = [
-            value
-            for configuration in configurations
-            if (value := getattr(configuration.response_ms, name)) is not None
-        ]
-        if shown:
-            ends.append((main.get_xlim()[1], shown[-1], name, colour))
-    report_charts.label_line_ends(main, ends, size=13)
-
-
-def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
-    operations = samples_noun(run, configurations[:1])
-    sentences = [f"Latency of {operations} at each write quorum k. Small dots are single trials."]
-    if any(configuration.response_ms.ci95.get("mean") for configuration in configurations):
-        sentences.append("Vertical bars are 95% confidence intervals.")
-    without_p99 = [
-        configuration.key
-        for configuration in configurations
-        if configuration.is_quotable and configuration.response_ms.p99 is None
-    ]
-    if without_p99 and any(configuration.response_ms.p99 for configuration in configurations):
-        where = wording.listed(
-            without_p99, among=[configuration.key for configuration in configurations]
-        )
-        sentences.append(f"At {where}, this run measured p99 too imprecisely to show it.")
-    if run.manifest.custom and any(configuration.users for configuration in configurations):
-        sentences.append("The lower panel shows the throughput.")
-    if any(configuration.theory_ms.max for configuration in configurations):
-        sentences.append("Dashed lines show the latency predicted from the link delays.")
-    if any(configuration.residual_ms.mean is not None for configuration in configurations):
-        sentences.append("Overhead is the measured mean minus the prediction.")
-        if any(_has_visible_band(configuration) for configuration in configurations):
-            sentences.append("In the lower panel, values within a gray band can be noise.")
-    return " ".join(sentences)
-
-
-def _has_visible_band(configuration: Configuration) -> bool:
-    overhead_ms = configuration.residual_ms.mean
-    return overhead_ms is not None and abs(overhead_ms) < 10 * (
-        configuration.theory_mean_error_ms or 0.0
-    )
-
-
-def _draw_response(
-    axes: Axes, configurations: Sequence[Configuration], rows: Sequence[TrialRow], decimals: int
-) -> None:
-    valid = [configuration for configuration in configurations if configuration.is_quotable]
-    for name, colour, marker in SERIES:
-        shown = [
-            configuration
-            for configuration in valid
-            if getattr(configuration.response_ms, name) is not None
-        ]
-        if not shown:
-            continue
-        _draw_prediction(axes, configurations, name, colour)
-        _draw_measured(axes, shown, name, colour, marker)
-        _label_values(axes, shown, name, colour, decimals)
-        _draw_trials(axes, shown, rows, name, colour)
-    for configuration in configurations:
-        if not configuration.is_quotable:
-            text = "no valid latency" if configuration.stamp == "ok" else configuration.stamp
-            report_charts.mark_missing(
-                axes, configuration.k, text, size=11 if _characters_per_k(axes) > 1 else 8
+    rows: Sequence[TrialRow],
+    series: tuple[str, str, str],
+    decimals: int,
+) -> LineEnd:
+    """Draw a statistic at each k, with its interval, its value, and a small dot for each trial."""
+    name, colour, marker = series
+    _draw_prediction(axes, configurations, name, colour)
+    points = [(cell, cell.shown_ms[name]) for cell in configurations if name in cell.shown_ms]
+    has_room = all(len(marked(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
+    is_above, top = name == "p99", axes.get_ylim()[1]
+    for cell, shown in points:
+        height = min(shown.value, top)
+        shape = "^" if shown.value > top else marker
+        axes.plot(cell.k, height, shape, ms=7, clip_on=False, **point_style(shown, colour))
+        if shown.ci95:
+            axes.plot([cell.k] * 2, shown.ci95, color=colour, lw=2, solid_capstyle="butt")
+        trials = [getattr(row.response_ms, name) for row in rows if cell.has(row)]
+        places = cell.k + np.linspace(0.12, 0.26, len(trials))
+        axes.plot(places, trials, ".", ms=5, color=colour, alpha=0.55, mew=0)
+        if has_room:
+            axes.annotate(
+                marked(shown, decimals),
+                (cell.k, height),
+                xytext=(0, 8 if is_above else -8),
+                textcoords="offset points",
+                ha="center",
+                va="bottom" if is_above else "top",
+                color=colour,
+                size=11,
+                annotation_clip=False,
+                # Hides lines behind the number.
+                bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
             )
+    return axes.get_xlim()[1], height, name, colour
 
 
 def _characters_per_k(axes: Axes) -> int:
@@ -201,22 +135,19 @@ def _characters_per_k(axes: Axes) -> int:
     return int(inches / CHARACTER_INCHES)
 
 
-def _set_scale(axes: Axes, valid: Sequence[Configuration]) -> None:
+def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     """Choose limits that leave room for labels, and a log axis where p99 dwarfs every mean."""
     from matplotlib.ticker import FixedLocator, MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
-    means = [
-        configuration.response_ms.mean for configuration in valid if configuration.response_ms.mean
-    ]
+    # The latency of an overloaded cluster has no limit, and would flatten all other points.
+    cells = [cell for cell in configurations if cell.stamp not in {"saturated", "invalid"}]
+    latencies = [cell.shown_ms for cell in cells or configurations if cell.shown_ms]
+    means = [latency["mean"].value for latency in latencies if latency["mean"].value]
     tops = [
-        high
-        for configuration in valid
+        max(shown.ci95 or [shown.value])
+        for latency in latencies
         for name, _, _ in SERIES
-        for high in (
-            getattr(configuration.response_ms, name),
-            *(configuration.response_ms.ci95.get(name) or ()),
-        )
-        if high
+        if (shown := latency.get(name)) and shown.value
     ]
     top = max(tops, default=1.0)
     if means and top > LOG_RATIO * max(means):
@@ -224,7 +155,7 @@ def _set_scale(axes: Axes, valid: Sequence[Configuration]) -> None:
         axes.set_ylim(min(means) / 3, top * 2)
     else:
         # The strip below zero is for labels of values near zero.
-        axes.set_ylim(-0.1 * top, 1.12 * top)
+        axes.set_ylim(-0.14 * top, 1.12 * top)
         axes.axhline(0, color=GREY, lw=0.8)
         ticks = MaxNLocator(6, steps=[1, 2, 2.5, 5, 10]).tick_values(0, top)
         axes.yaxis.set_major_locator(FixedLocator([at for at in ticks if 0 <= at <= 1.1 * top]))
@@ -247,152 +178,6 @@ def _draw_prediction(
         axes.plot(ks, values, marker=marker, ls=style, lw=1.6, ms=24, color=colour, alpha=0.65)
 
 
-def _draw_measured(
-    axes: Axes, configurations: Sequence[Configuration], name: str, colour: str, marker: str
-) -> None:
-    for configuration in configurations:
-        if interval := configuration.response_ms.ci95.get(name):
-            axes.plot([configuration.k] * 2, interval, color=colour, lw=2, solid_capstyle="butt")
-    values = [getattr(configuration.response_ms, name) for configuration in configurations]
-    ks = [configuration.k for configuration in configurations]
-    axes.plot(ks, values, marker, ms=7, color=colour, mec="white", mew=1, zorder=4)
-
-
-def _label_values(
-    axes: Axes, configurations: Sequence[Configuration], name: str, colour: str, decimals: int
-) -> None:
-    """Write each p99 above its point and each mean below it, if there is room for all."""
-    values = [getattr(configuration.response_ms, name) for configuration in configurations]
-    texts = [fixed(value, decimals) for value in values]
-    if max(map(len, texts)) > _characters_per_k(axes):
-        return
-    is_above, lowest = name == "p99", axes.get_ylim()[0]
-    for configuration, value, text in zip(configurations, values, texts, strict=True):
-        low, high = configuration.response_ms.ci95.get(name) or (value, value)
-        axes.annotate(
-            text,
-            (configuration.k, high if is_above else low if low > lowest else value),
-            xytext=(0, 8 if is_above else -8),
-            textcoords="offset points",
-            ha="center",
-            va="bottom" if is_above else "top",
-            color=colour,
-            size=11,
-            weight="normal" if is_above else "bold",
-            # Hides lines behind the number.
-            bbox={"facecolor": "white", "edgecolor": "none", "pad": 0.8, "alpha": 0.85},
-            zorder=3.5,
-        )
-
-
-def _draw_trials(
-    axes: Axes,
-    configurations: Sequence[Configuration],
-    rows: Sequence[TrialRow],
-    name: str,
-    colour: str,
-) -> None:
-    """Draw each trial's value as a small dot right of its k, in the order of the blocks."""
-    for configuration in configurations:
-        values = [getattr(row.response_ms, name) for row in rows if configuration.has(row)]
-        offset = [0.1 + 0.16 * index / max(1, len(values) - 1) for index in range(len(values))]
-        axes.plot(
-            [configuration.k + shift for shift in offset],
-            values,
-            ".",
-            ms=5,
-            color=colour,
-            alpha=0.55,
-            mew=0,
-        )
-
-
-def _draw_overhead(
-    axes: Axes, configurations: Sequence[Configuration], *, errors: float, decimals: int
-) -> None:
-    """Draw the overhead, over a band from -errors to +errors standard errors."""
-    from matplotlib.ticker import MaxNLocator  # noqa: PLC0415 - see report/charts.py
-
-    shown = [
-        (configuration, mean)
-        for configuration in configurations
-        if (mean := configuration.residual_ms.mean) is not None
-    ]
-    has_room = all(
-        len(fixed(mean, decimals, sign=True)) < _characters_per_k(axes) for _, mean in shown
-    )
-    for configuration, mean in shown:
-        if any(map(_has_visible_band, configurations)):
-            half = errors * (configuration.theory_mean_error_ms or 0.0)
-            axes.fill_between(
-                [configuration.k - 0.3, configuration.k + 0.3], -half, half, color=PALE, lw=0
-            )
-        axes.plot([configuration.k], [mean], "o", ms=6, color=BLUE, zorder=4)
-        if interval := configuration.residual_ms.ci95.get("mean"):
-            axes.plot([configuration.k] * 2, interval, color=BLUE, lw=2, solid_capstyle="butt")
-        if has_room:
-            axes.annotate(
-                fixed(mean, decimals, sign=True),
-                (configuration.k, 1.0),
-                xycoords=("data", "axes fraction"),
-                ha="center",
-                va="bottom",
-                size=11,
-                color=BLUE,
-            )
-    axes.margins(y=0.25)
-    axes.yaxis.set_major_locator(MaxNLocator(2))
-    if shown:
-        axes.axhline(0, color=GREY, lw=0.8)
-        return
-    axes.set_yticks([])
-    lacking = (
-        "predicted"
-        if any(configuration.is_quotable for configuration in configurations)
-        else "valid"
-    )
-    axes.text(
-        *(0.5, 0.5, f"unknown: no {lacking} latency"),
-        transform=axes.transAxes,
-        ha="center",
-        va="center",
-        color=GREY,
-        size=11,
-    )
-
-
-def _draw_throughput(
-    axes: Axes,
-    configurations: Sequence[Configuration],
-    rows: Sequence[TrialRow],
-    *,
-    scale: Sequence[Configuration],
-) -> None:
-    highest = max(configuration.achieved_rate or 0.0 for configuration in scale)
-    for configuration in configurations:
-        trials = [row for row in rows if configuration.has(row)]
-        if refusal(trials, RATE):
-            continue
-        rate = estimate([row.achieved_rate or 0.0 for row in trials]).not_below(0.0)
-        axes.bar(configuration.k, rate.value, width=0.3, color=PALE)
-        if rate.interval:
-            axes.plot([configuration.k] * 2, rate.interval, color=INK, lw=2, solid_capstyle="butt")
-        text = fixed(rate.value, decimals_for([highest]))
-        if len(text) <= _characters_per_k(axes):
-            top = min(max(rate.interval or [rate.value]), 1.1 * highest)
-            axes.annotate(
-                text,
-                (configuration.k, top),
-                ha="center",
-                va="bottom",
-                size=11,
-                xytext=(0, 3),
-                textcoords="offset points",
-            )
-    axes.set_ylim(0, 1.4 * highest or 1.0)
-    axes.set_yticks([])
-
-
 def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     """Label each k with its meaning, or with the zone that it waits for."""
     trials = {row.k: row for row in run.rows}
@@ -400,19 +185,15 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
     margin = max(0.0, (3 - len(ks)) / 2)
     axes.set_xlim(ks[0] - 0.5 - margin, ks[-1] + 0.4 + margin)
     axes.set_xticks(ks if _characters_per_k(axes) > 1 else ks[::2])
-    label = f"write quorum k (of {count(followers, engine.follower_noun)})"
+    label = f"{plural(engine.follower_noun)} waited for (k)"
     names = {(followers + 1) // 2: "majority", followers: "all", 0: "async"}
     zones = {k: zone_waited_for(trial) for k, trial in trials.items()}
     if engine.axis == "size":
         label, names = "write quorum k", {k: count(2 * k + 1, "member") for k in ks}
     elif any(zones.values()) and len(ks) <= MANY_KS:
-        label = (
-            "k and the zone of the k-th ack"
-            if is_narrow
-            else f"{label} and the zone of the k-th acknowledgment"
-        )
+        label += ", and the zone of the last"
         names = zones | {0: "(none)"}
-    axes.set_xlabel(label, labelpad=8)
+    axes.set_xlabel("k" if is_narrow else label, labelpad=8)
     if len(ks) <= MANY_KS:
         _name_ticks(axes, {k: names[k] for k in ks if names.get(k)})
 
@@ -466,6 +247,42 @@ def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
+# The latency that each k adds to each request of a custom workload.
+
+MOST_BARS = 15
+
+
+def draw_requests(
+    run: Run, summary: Summary, configurations: Sequence[Configuration], main: Configuration
+) -> Figure:
+    baseline, *cells = same_except_k(configurations, main)
+    names = [name for name in names_by_cost([main], main) if main.operations[name].shown_cost_ms]
+    if len(names) * len(cells) > MOST_BARS:
+        names, cells = names[:MOST_BARS], [main]
+    with report_charts.style():
+        figure = _main_figure(run, summary, "Lines are 95% confidence intervals.")
+        axes = figure.subplots(gridspec_kw={"left": 0.3, "right": 0.95, "top": 0.84, "bottom": 0.2})
+        height = 0.8 / len(cells)
+        for (row, name), (index, cell) in product(enumerate(names), enumerate(cells)):
+            if name not in cell.operations or not (cost := cell.operations[name].shown_cost_ms):
+                continue
+            y = row - 0.4 + (index + 0.5) * height
+            colour = report_charts.quorum_colour(cell.k, run.manifest.followers)
+            axes.barh(y, cost.value, 0.8 * height, color=colour, ec=colour, fill=not cost.mark)
+            ends = cost.ci95 or (cost.value, cost.value)
+            axes.plot(ends, [y, y], color=INK, lw=1.5)
+            text = marked(cost, latency_decimals([cost.value]), sign=True)
+            axes.text(max(*ends, 0), y, f" {text} (k={cell.k})", size=11, va="center")
+        axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])
+        axes.invert_yaxis()
+        axes.grid(visible=False)
+        left, right = axes.get_xlim()
+        axes.set_xlim(left, right + 0.35 * (right - left))
+        axes.set_xlabel(f"mean latency added to k={baseline.k} (ms)")
+    return figure
+
+
+# --------------------------------------------------------------------------------------------------
 # The percentile spectrum: the whole latency distribution, as one curve per k.
 
 PREDICTION_POINTS = 200
@@ -476,7 +293,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     configurations = [configuration for configuration in summary.cells if configuration.is_quotable]
     with report_charts.style():
         figure = report_charts.new_figure(
-            _title(run, summary), _spectrum_subtitle(run, configurations), wording.footnote(run)
+            "Latency distribution", _spectrum_subtitle(run, configurations), wording.footnote(run)
         )
         groups = _panels(configurations) or [("", [])]
         place = {"left": 0.1, "right": 0.895, "top": 0.84 if len(groups) == 1 else 0.81}
@@ -502,26 +319,6 @@ def _spectrum_subtitle(run: Run, configurations: Sequence[Configuration]) -> str
     subtitle = f"Latency percentiles of {operations}, over all trials."
     has_prediction = any(configuration.theory_ms.max for configuration in configurations)
     return f"{subtitle} Dashed lines show the predicted latency." if has_prediction else subtitle
-
-
-def _title(run: Run, summary: Summary) -> str:
-    configuration = main_configuration(summary.cells, run.manifest)
-    if (
-        configuration is None
-        or isinstance(configuration, int)
-        or configuration.response_ms.p50 is None
-        or configuration.response_ms.p95 is None
-    ):
-        return "Latency distribution"
-    decimals = page_decimals(summary.cells)
-    p50, p95 = (
-        fixed(value, decimals)
-        for value in (configuration.response_ms.p50, configuration.response_ms.p95)
-    )
-    return (
-        f"At k={configuration.k}, half of the {plural(wording.request_noun(run.manifest))} take at "
-        f"most {p50} ms, and 95% at most {p95} ms"
-    )
 
 
 def _draw_curves(

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from statistics import fmean
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from orchestration.commands.sweep import requests, results, tables
-from orchestration.commands.sweep.charts import draw_quorums, draw_spectrum
-from orchestration.commands.sweep.headline import STATUS_MEANINGS, main_configuration, page_decimals
+from orchestration.commands.sweep.cautions import cautions, status
+from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
+from orchestration.commands.sweep.headline import main_configuration, page_decimals
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import usual_settings
-from orchestration.config.scenario import WORKLOADS
+from orchestration.config.scenario import BURN_IN, WORKLOADS
 from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
 from orchestration.findings.configurations import PARITIES, response_times
-from orchestration.findings.threshold_results import result_line
 from orchestration.findings.validity import has_failed
 from orchestration.findings.wording import labels
 from orchestration.report import sections
@@ -24,15 +24,13 @@ from orchestration.report.document import (
     Chart,
     Document,
     Judgement,
-    Marked,
-    Passage,
     Prose,
-    Section,
-    Table,
+    Result,
     Terms,
 )
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
+from orchestration.report.marks import LEGEND
 from orchestration.report.markup import literal
 from orchestration.report.settings import flattened
 from orchestration.runner.run_types import RunType
@@ -40,323 +38,159 @@ from orchestration.runs.folder import CHART_FILE, PERF_SUMMARY_FILE, to_json
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import read_run
 from orchestration.system.files import MADE_BY
-from orchestration.text import count, fixed, ms, plural, series
-from orchestration.trials.local_target import is_on_this_machine
+from orchestration.text import count, fixed, plural
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from orchestration.commands.sweep.results import Summary
-    from orchestration.config.custom_workload import CustomKind, CustomWorkload
     from orchestration.engines.replica_check import ReplicaParity
     from orchestration.findings.configurations import Configuration
-    from orchestration.report.document import Block, Words
+    from orchestration.report.document import Block
     from orchestration.report.junit import Fault
     from orchestration.runs.records import Run, TrialRow
 
 
-QUICK: Final = (
-    "With --quick, only k=0 was run. The latency at each other k is the latency of the same writes "
-    "plus the time that k followers took to acknowledge them. This method cannot show the highest "
-    "throughput at a k, or the behavior while followers are down."
-)
-DOUBTS: Final[Mapping[str, str]] = {
-    "no-wait": "no wait for the quorum",
-    "noisy": "too noisy; increase --trials or --duration",
-}
-GENERATORS: Final[Mapping[CustomKind, str]] = {
-    "locust": (
-        "Locust ran its users unchanged. Each request counts under the name, and with the "
-        "duration, that its client reported to Locust."
-    ),
-    "key-value": "Its users sent their requests directly to the cluster.",
-    "sql": (
-        "Its users sent their statements directly to the database. A transaction counts as one "
-        "request, which ends when the commit returns."
-    ),
-    "pgbench": (
-        "pgbench generated the load, and the latencies come from its per-transaction log. One "
-        "execution of the script counts as one transaction."
-    ),
-}
-
-
 def document(run: Run, summary: Summary) -> Document:
-    judgements, noun = [_measurement(summary)], wording.request_noun(run.manifest)
-    if summary.result is not None:
-        text, tone = result_line(summary.thresholds), sections.TONES[summary.result]
-        judgements.insert(0, Judgement("Result", text, tone))
-    named = requests.with_rare_names_pooled(run, summary.cells) if run.manifest.custom else []
+    manifest, noun = run.manifest, wording.request_noun(run.manifest)
+    cells = (
+        requests.with_rare_names_pooled(run, summary.cells) if manifest.custom else summary.cells
+    )
+    main = main_configuration(cells, manifest)
+    chart = Chart(
+        name="quorum_vs_latency",
+        shows="Latency at each write quorum",
+        draw=lambda: draw_quorums(run, summary),
+        is_empty=not cells,
+    )
+    table = tables.latency_table(run, cells)
+    blocks: list[Block] = []
+    if summary.guarantees:
+        heading = f"What k={summary.main_k} guarantees (this run tested no failures)"
+        blocks.append(Prose(heading=heading, paragraphs=summary.guarantees[:2]))
+    if manifest.custom and any(len(cell.operations) > 1 for cell in cells):
+        blocks.append(replace(table, heading=f"All {plural(noun)} together", caption="", look=""))
+        table = requests.overview(cells, main, noun)
+        if main and any(request.shown_cost_ms for request in main.operations.values()):
+            blocks.append(chart)
+            chart = Chart(
+                name="added_latency",
+                shows=f"Added latency of each {noun}",
+                draw=lambda: draw_requests(run, summary, cells, main),
+            )
+    judgements = [status(summary)]
+    if summary.result:
+        judgements.insert(
+            0, Judgement("Thresholds", summary.result, sections.TONES[summary.result])
+        )
     return Document(
         name=summary.run,
-        sentence=f"{summary.headline} {summary.advice}".rstrip(),
-        next_command=summary.next_command,
         judgements=judgements,
-        warnings=_unknown_contention(run, summary.cells),
-        missing=summary.missing,
-        notes=[
-            *([QUICK] if _is_quick(run) else []),
-            *filter(None, [pilot.describe() if (pilot := run.manifest.pilot) else ""]),
-            *tables.configuration_notes(run, summary.cells),
-            *requests.notes(named, noun),
-            *wording.repeat_notes(run),
+        sentence=summary.headline,
+        results=list(_results(summary, main)),
+        chart=chart,
+        table=table,
+        warnings=cautions(run, summary, cells),
+        next_command=summary.next_command,
+        blocks=[
+            *blocks,
+            requests.percentiles(cells, main, noun if manifest.custom else "operation"),
+            Chart(
+                heading="Latency distribution",
+                name="percentile_spectrum",
+                shows="Latency percentiles at each write quorum",
+                draw=lambda: draw_spectrum(run, summary),
+                is_empty=not any(cell.is_quotable for cell in cells),
+            ),
+            sections.over_time(run),
         ],
-        blocks=_blocks(run, summary, named),
+        details=[
+            tables.intervals_table(cells),
+            limits(run),
+            sections.acknowledgment(run),
+            method(run),
+            sections.settings(run),
+            tables.diagnostics_table(run, cells),
+            sections.every_trial(run),
+        ],
         footnote=wording.footnote(run),
     )
 
 
-def _measurement(summary: Summary) -> Judgement:
-    """Return the verdict. It is "valid" only if every configuration has a valid latency."""
-    if summary.doubt and summary.verdict == "valid" and summary.status == "complete":
-        return Judgement("Measurement", f"inconclusive ({DOUBTS[summary.doubt]})", "doubtful")
-    keys = [configuration.key for configuration in summary.cells]
-    invalid = [
-        configuration.key for configuration in summary.cells if not configuration.is_quotable
-    ]
-    rejected = [
-        f"{series(note.missing)} at {wording.listed([configuration.key], among=keys)}"
-        for configuration in summary.cells
-        for note in configuration.remarks
-        if note.reason.code == Code.LAG_IN_STATISTIC and note.missing
-    ]
-    if summary.verdict == "valid" and summary.status == "complete" and rejected and not invalid:
-        return Judgement("Measurement", f"valid, except for {series(rejected)}", "good")
-    has_throughput = any(configuration.throughput for configuration in summary.cells)
-    is_all_invalid = len(invalid) == len(keys) and not has_throughput
-    if summary.verdict == "violated" or not invalid or is_all_invalid:
-        return sections.measured(summary.verdict, summary.status)
-    extent = "unknown" if summary.verdict == "unknown" else "partial"
-    text = f"{extent}, no valid latency at {wording.listed(invalid, among=keys)}"
-    if results.lacks_baseline(summary.cells) and not has_throughput:
-        text = f"{extent}, no valid baseline at k={min(key.k for key in keys)}"
-    stopped = "" if summary.status == "complete" else f" (run {summary.status})"
-    return Judgement("Measurement", f"{text}{stopped}", "doubtful")
-
-
-def _unknown_contention(run: Run, configurations: Sequence[Configuration]) -> list[str]:
-    """Warn if an existing cluster may have competed with the load generator without notice."""
-    is_local = wording.is_attached(run.manifest) and is_on_this_machine(run.manifest.leader_url)
-    codes = {note.reason.code for configuration in configurations for note in configuration.remarks}
-    if not is_local or Code.CONTENTION_UNKNOWN not in codes:
-        return []
-    followers = plural(wording.engine_of(run.manifest).follower_noun)
-    warning = (
-        "Warning: the cluster's address is on this machine, but the CPU contention of some nodes "
-        "is unknown. If they competed with the load generator for CPU time, the latencies are too "
-        "high. Run quorumeter on another machine. Alternatively, on Linux, run it as the servers' "
-        f"user, connect to a port without a proxy, and name the {followers} with --follower."
-    )
-    return [warning]
-
-
-def _is_quick(run: Run) -> bool:
-    return bool(run.manifest.scenario.get("is_quick"))
-
-
-def _blocks(run: Run, summary: Summary, named: Sequence[Configuration]) -> Sequence[Block]:
-    configurations = summary.cells
-    is_custom = run.manifest.custom is not None
-    by_request = _request_tables(run, named) if is_custom else []
-    guarantees = Section(
-        heading=f"What k={summary.main_k} guarantees (this run tested no failures)",
-        passages=[Passage(text) for text in summary.guarantees],
-        is_on_console=True,
-    )
-    return [
-        Table(columns=sections.threshold_columns(summary.thresholds), look="words", leads=True),
-        Chart(
-            name="quorum_vs_latency",
-            shows=f"Measured {'and predicted ' * (not is_custom)}latency at each write quorum",
-            draw=lambda: draw_quorums(run, summary),
-            is_empty=not configurations,
-        ),
-        tables.latency_table(run, configurations),
-        *by_request[:2],
-        *([guarantees] if summary.guarantees else []),
-        tables.added_latency_table(configurations),
-        *(by_request[2:] or [tables.operations_table(configurations)]),
-        Chart(
-            heading="Latency distribution",
-            name="percentile_spectrum",
-            shows="Latency percentiles at each write quorum",
-            draw=lambda: draw_spectrum(run, summary),
-            caption=(
-                "Each curve ends at the last percentile that has ten slower requests above it. ",
-                "The same data is in the files ",
-                Marked("response_k*.hgrm", "code"),
-                ".",
-            ),
-            is_empty=not configurations,
-        ),
-        sections.over_time(run),
-        sections.acknowledgment(run),
-        method(run, configurations),
-        limits(run),
-        sections.settings(run),
-        tables.diagnostics_table(run, configurations),
-        sections.every_trial(run),
-    ]
-
-
-def _request_tables(run: Run, configurations: Sequence[Configuration]) -> list[Table]:
-    chosen, noun = (
-        main_configuration(configurations, run.manifest),
-        wording.request_noun(run.manifest),
-    )
-    main = None if isinstance(chosen, int) else chosen
-    makers = (requests.overview, requests.failures, requests.percentiles)
-    return [make_table(configurations, main, noun) for make_table in makers]
+def _results(summary: Summary, main: Configuration | None) -> Iterator[Result]:
+    if main and main.disk_cost_ms and (disk := main.disk_cost_ms.estimate("mean")):
+        added = wording.with_interval(disk, page_decimals(summary.cells), sign=True)
+        yield Result(f"Added by {main.ack}", f"{added} ms at k={main.k}")
+    for outcome in summary.thresholds:
+        word = "FAILED" if outcome.status == "breached" else outcome.status
+        value, verdict = threshold_results.finding(outcome), f"{word}: {literal(outcome.text)}"
+        yield Result("Threshold", literal(value), verdict, sections.TONES[outcome.status])
 
 
 # --------------------------------------------------------------------------------------------------
 # How a sweep was measured, and what it does not show.
 
+OPEN_LOOP: Final = (
+    "It runs from a request's scheduled start to its response, so a stall counts in full. The "
+    "uncorrected latency is what clients would measure if each waited for its last response."
+)
+CLOSED_LOOP: Final = (
+    "Each client waited for a response before its next request. A higher k therefore lowers the "
+    "rate, and high percentiles understate stalls (coordinated omission)."
+)
+QUICK: Final = (
+    "With --quick, only k=0 was run. Each other k adds the time to the k-th acknowledgment."
+)
 
-def method(run: Run, configurations: Sequence[Configuration]) -> Terms:
-    has_model = any(configuration.theory_ms.mean is not None for configuration in configurations)
+
+def method(run: Run) -> Terms:
     order = "Each block ran one trial at every k, in random order."
-    timing: dict[str, Words] = {
-        "Latency": (
-            "Latency is the time from a request's scheduled start to its response. A stall of the "
-            "cluster therefore counts in full, even for requests that it caused to be sent late."
-        ),
-        "Service time and send delay": (
-            (
-                "The service time runs from sending a request to its response. The send delay is "
-                "how late the load generator sent the request. Both are in "
-            ),
-            Marked("summary.json", "code"),
-            ".",
-        ),
-        "Uncorrected latency": (
-            "This estimates what clients would measure if each waited for a response before it "
-            "sent its next request. It omits the requests that were due while all clients were "
-            "waiting. If it is far below the latency, a benchmark with such clients misses delays "
-            "that users notice (coordinated omission). Real clients of that kind would miss even "
-            "more, because they would also send fewer requests."
-        ),
-        **_closed_loop(run.rows),
-    }
-    if custom := run.manifest.custom:
-        if any(row.users for row in run.rows):
-            timing = _custom_closed_loop(custom, wording.request_noun(run.manifest))
-        workload = f"The workload is {literal(wording.workload(run.manifest))}."
-        timing = {"Workload": f"{workload} {GENERATORS[custom.kind]}", **timing}
-    terms: dict[str, Words] = {
-        **timing,
-        "Trials and intervals": (
-            f"{QUICK if _is_quick(run) else order} Each result is the mean of its values in all "
-            "trials. The 95% confidence interval is computed over trials, because the requests of "
-            "one trial are not independent. A single trial has no interval."
-        ),
-        **({"Predicted latency": _prediction(run.rows[0].delay_model)} if has_model else {}),
-        "Status": _statuses(),
+    terms = {
+        "Latency": CLOSED_LOOP if any(row.users for row in run.rows) else OPEN_LOOP,
+        "Trials": f"{QUICK if run.manifest.scenario.get('is_quick') else order} Results and their "
+        "intervals are computed over trials, and differences within blocks.",
+        "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
+        "Tables": f"{LEGEND} A marked difference can err in either direction.",
         "Replica check": _replica_check(run),
     }
+    if not run.manifest.custom:
+        terms["Predicted latency"] = (
+            "This is the wait for the k-th acknowledgment if only the links take time. The "
+            "overhead is the rest of the measured mean."
+        )
     return Terms(heading="Method", terms=terms)
 
 
 def _replica_check(run: Run) -> str:
-    """Return how the followers were compared with the leader."""
     manifest, engine = run.manifest, wording.engine_of(run.manifest)
-    leader, follower = engine.leader_noun, engine.follower_noun
-    if run.rows and not any(row.parity.replicas for row in run.rows):
-        return f"No {follower} was compared with the {leader}."
-    if manifest.custom and manifest.custom.kind != "key-value":
-        return (
-            f"After each trial, the run checked that every {follower} had reached the {leader}'s "
-            "log position. The data was not compared, because it is the workload's own."
-        )
-    if not wording.is_attached(manifest) or engine.discovers_followers:
-        return f"After each trial, every {follower} was compared with the {leader}, key by key."
-    if manifest.attach.get("reached_urls"):
-        return (
-            f"After each trial, every {follower} named with --follower was compared with the "
-            f"{leader}, key by key."
-        )
+    if not any(row.parity.replicas for row in run.rows):
+        return "None was run."
+    is_reached = (
+        not wording.is_attached(manifest)
+        or engine.discovers_followers
+        or manifest.attach.get("reached_urls")
+    )
+    has_keys = is_reached and (not manifest.custom or manifest.custom.kind == "key-value")
+    how = "key by key" if has_keys else "by log position only"
     return (
-        f"After each trial, the run checked that every {follower} had reached the {leader}'s log "
-        f"position. To compare their data as well, name the {plural(follower)} with --follower."
+        f"After each trial, the known replicas were compared with the {engine.leader_noun} {how}."
     )
-
-
-def _closed_loop(rows: Sequence[TrialRow]) -> dict[str, Words]:
-    """Explain Little's law if the clients waited for their responses."""
-    if not rows or rows[0].users is None:
-        return {}
-    pauses = [row.pause_ms for row in rows if row.pause_ms is not None]
-    pause = f" ({ms(fmean(pauses))} on average in this run)" if pauses else ""
-    return {
-        "Closed loop": (
-            "Each client sent its next request as soon as it had received a response. By Little's "
-            "law, the number of clients divided by the throughput then equals the mean latency "
-            f"plus the load generator's pause between two requests{pause}. On a busy machine, the "
-            "mean therefore reflects the throughput and not the latency that k adds. To measure "
-            "that latency, use an open loop (--rate) at a rate that leaves cores idle."
-        )
-    }
-
-
-def _custom_closed_loop(custom: CustomWorkload, noun: str) -> dict[str, Words]:
-    pause = ", and then for its wait time," if custom.kind == "locust" else ""
-    client = "user" if custom.kind == "locust" else "client"
-    return {
-        "Latency": f"Latency is the time from the start of a {noun} to its response.",
-        "Closed loop": (
-            f"Each {client} waited for a response{pause} before it began its next {noun}. A higher "
-            "k therefore lowers the request rate, so the values of k are compared with the same "
-            f"number of {plural(client)}, not at the same rate. A stall delays only one {noun} per "
-            f"{client}, so the high percentiles are lower than independent arrivals would see "
-            "(coordinated omission)."
-        ),
-        "Throughput": (
-            f"Throughput counts the successful {plural(noun)} of all names. Its change is computed "
-            "from the trials of the same blocks. It is also reported if the nodes had to wait for "
-            "a CPU, and then depends on this machine's cores."
-        ),
-    }
-
-
-def _prediction(delay_model: str) -> Words:
-    overhead = (
-        "The overhead is the measured mean minus the prediction. Without any overhead, sampling "
-        "noise would keep the points of every k within their gray bands in 95% of sweeps."
-    )
-    intro = "The prediction is the time until the k-th acknowledgment if only the links take time."
-    if delay_model == "fifo":
-        return (
-            f"{intro} On a FIFO link, a write also waits for all earlier writes, so it takes "
-            f"longer at a higher rate. {overhead}"
-        )
-    return (
-        f"{intro} For n independent delays that are uniform from a to b, its mean is ",
-        Marked("a + (b − a) k / (n + 1)", "formula"),  # noqa: RUF001 - a formula's minus
-        f". {overhead}",
-    )
-
-
-def _statuses() -> Words:
-    words: list[str | Marked] = ["The status of a valid trial is ", Marked("ok", "i"), "."]
-    others = {**STATUS_MEANINGS, "invalid": "requests or checks failed"}
-    for status, meaning in others.items():
-        words += [" It is ", Marked(status, "i"), f" if {meaning}."]
-    return (*words, " If any trial of a k is not ok, no latency is reported for that k.")
 
 
 def limits(run: Run) -> Prose:
-    text = (
-        f"{wording.network(run)} {wording.cores(run.manifest)} No node was stopped during this "
-        "run. Use `quorumeter chaos` to measure data loss and write downtime during failovers."
-    )
-    paragraphs = [text]
-    if (custom := run.manifest.custom) and custom.kind == "locust":
+    manifest = run.manifest
+    paragraphs = [
+        literal(wording.footnote(run).partition("\n")[0]),
+        f"{wording.network(run)} {wording.cores(manifest)}",
+        manifest.pilot.describe() if manifest.pilot else "",
+    ]
+    if repeats := sum(row.attempt != BURN_IN for row in run.set_aside):
         paragraphs.append(
-            "The latencies include the time in your application, whose CPU contention was not "
-            "measured. Quorumeter does not verify that the application uses this cluster. If k "
-            "adds nothing to any request, check that first."
+            f"The run repeated {count(repeats, 'distorted trial')}; see `set_aside.jsonl`."
         )
-    return Prose(heading="Limitations", paragraphs=paragraphs)
+    if manifest.custom and manifest.custom.kind == "locust":
+        paragraphs.append("Latencies include your application, whose CPU contention is unknown.")
+    return Prose(heading="Conditions and limitations", paragraphs=[*filter(None, paragraphs)])
 
 
 # --------------------------------------------------------------------------------------------------

@@ -5,13 +5,17 @@ docs/reference/run-files.md explains each field of the file.
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
 
-from orchestration.commands.sweep.headline import Headline, headline, same_except_k
+from orchestration.commands.sweep.headline import (
+    headline,
+    is_cost_hidden,
+    main_configuration,
+    same_except_k,
+)
 from orchestration.commands.sweep.next_command import Suggestion, suggest
 from orchestration.commands.sweep.protection import protection
 from orchestration.errors import OF_VERDICT, ExitCode
@@ -22,6 +26,7 @@ from orchestration.findings.configurations import (
     configurations_of,
     latency_effect,
 )
+from orchestration.findings.shown import UNRELIABLE, Shown
 from orchestration.findings.threshold_results import (
     RunResult,
     ThresholdResult,
@@ -33,12 +38,12 @@ from orchestration.findings.threshold_results import exit_code as of_thresholds
 from orchestration.findings.waiting import Doubt, doubt_about_wait
 from orchestration.findings.wording import listed
 from orchestration.runs.reasons import merge_reasons
-from orchestration.text import count, series
+from orchestration.text import count
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from orchestration.runs.records import Run, TrialRow
+    from orchestration.runs.records import Run
 
 
 SCHEMA = 2
@@ -83,13 +88,17 @@ def summarise(run: Run) -> Summary:
     manifest, rows = run.manifest, run.rows
     configurations = configurations_of(rows, manifest.ack)
     outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], configurations, rows)
-    result = headline(run, configurations)
+    main = main_configuration(configurations, manifest)
+    is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
+    cells = [*map(_without_costs, configurations)] if is_hidden else configurations
+    title, second = headline(run, cells)
     if doubt := doubt_about_wait(rows):
-        title = wording.WAIT_DOUBTS[doubt].capitalize()
-        text = f"{title}, so this run gives no guarantee. {wording.CHECK_WAIT.capitalize()}."
-        result = Headline(title, text, result.about)
-    advice, command = suggest(run, configurations) if result.was_busy else Suggestion("", None)
-    guarantees = _guarantees(run, result.about) if result.about and not doubt else []
+        title = f"{wording.WAIT_DOUBTS[doubt].capitalize()}, so this run gives no guarantee"
+        second = wording.CHECK_WAIT.capitalize()
+    text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
+    was_busy = main and not doubt and (is_hidden or _was_busy(configurations, main))
+    advice, command = suggest(run, configurations) if was_busy else Suggestion("", None)
+    guarantees = _guarantees(run, main) if main and not doubt else []
     return Summary(
         run=manifest.run,
         engine=manifest.engine,
@@ -97,27 +106,35 @@ def summarise(run: Run) -> Summary:
         seed=manifest.seed,
         ack=manifest.ack,
         verdict=_verdict(configurations, has_thresholds=bool(outcomes)),
-        doubt=doubt or (_doubt_about_cost(result.about) if result.about else None),
+        doubt=doubt or (_doubt_about_cost(main) if main else None),
         result=result_of(outcomes),
         status=manifest.status,
         planned_trials=manifest.planned_trials,
         trials_done=len(rows),
-        missing=wording.missing(run, _behind(rows)),
-        title=result.title,
-        sentence=" ".join(filter(None, [result.text, *guarantees, advice, command])),
-        headline=result.text,
-        main_k=result.about.k if result.about else None,
+        missing=wording.missing(run, ""),
+        title=title,
+        sentence=" ".join(filter(None, [text, *guarantees, advice, command])),
+        headline=text,
+        main_k=main.k if main else None,
         guarantees=guarantees,
         advice=advice,
         next_command=command,
-        cells=[
-            replace(configuration, cost_ms=None, disk_cost_ms=None)
-            for configuration in configurations
-        ]
-        if result.has_no_costs
-        else configurations,
+        cells=cells,
         thresholds=outcomes,
     )
+
+
+def _without_costs(configuration: Configuration) -> Configuration:
+    shown = configuration.shown_cost_ms
+    shown = shown and Shown(shown.value, mark=shown.mark or UNRELIABLE)
+    return replace(configuration, cost_ms=None, disk_cost_ms=None, shown_cost_ms=shown)
+
+
+def _was_busy(configurations: Sequence[Configuration], main: Configuration) -> bool:
+    """Whether the main result is distorted, and idle cores would correct that."""
+    shown = main.shown_cost_ms or main.shown_ms.get("mean")
+    statuses = {main.stamp, same_except_k(configurations, main)[0].stamp}
+    return bool(shown and shown.mark) and "invalid" not in statuses
 
 
 def _doubt_about_cost(main: Configuration) -> Doubt | None:
@@ -142,13 +159,13 @@ def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -
         return "valid"
     # Thresholds ask about single values of k, which need no baseline.
     if not any(configuration.is_quotable for configuration in configurations) or (
-        lacks_baseline(configurations) and not has_thresholds
+        _lacks_baseline(configurations) and not has_thresholds
     ):
         return "unknown"
     return "valid"
 
 
-def lacks_baseline(configurations: Sequence[Configuration]) -> bool:
+def _lacks_baseline(configurations: Sequence[Configuration]) -> bool:
     """Whether no added latency is known because the smallest k has no valid latency."""
     baselines = [
         same_except_k(configurations, configuration)[0] for configuration in configurations
@@ -158,14 +175,6 @@ def lacks_baseline(configurations: Sequence[Configuration]) -> bool:
         for configuration in configurations
     )
     return not has_costs and not any(baseline.is_quotable for baseline in baselines)
-
-
-def _behind(rows: Sequence[TrialRow]) -> str:
-    """Return which values of k have fewer trials than others, as a clause."""
-    trials = Counter(row.k for row in rows)
-    behind = [f"k={k}" for k in sorted(trials) if trials[k] < max(trials.values())]
-    verb = "has" if len(behind) == 1 else "have"
-    return f"so {series(behind)} {verb} fewer trials than the others" if behind else ""
 
 
 # --------------------------------------------------------------------------------------------------

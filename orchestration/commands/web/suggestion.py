@@ -1,21 +1,21 @@
 """The ``quorumeter sweep`` command that measures what was tried on the live page."""
 
-import argparse
-import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.web.view import View
 from orchestration.config.custom_workload import CustomWorkload
+from orchestration.config.options import cluster_options, workload_options
 from orchestration.config.request import DEFAULT_DURATION_S, DEFAULT_TRIALS
 from orchestration.engines.registry import find
 from orchestration.engines.spec import ClusterSpec
 from orchestration.load.contract.live import Offered
 from orchestration.load.contract.passwords import has_password
-from orchestration.text import count, exact
+from orchestration.text import count
 
 S_PER_MINUTE = 60
 
@@ -30,10 +30,7 @@ def as_typed(option: str, arguments: Sequence[str]) -> list[str]:
 
     Parsed links cannot be turned back into an option, because a link may come from a file.
     """
-    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument(option, dest="value", nargs="?")
-    value = parser.parse_known_args(arguments)[0].value
-    return [] if value is None else [option, value]
+    return shell.to_words({option: shell.value_of(arguments, option)})
 
 
 def sweep_options(spec: ClusterSpec, ack: str, password_file: Path | None) -> list[str]:
@@ -42,29 +39,8 @@ def sweep_options(spec: ClusterSpec, ack: str, password_file: Path | None) -> li
     Args:
         ack: the level that the running nodes have.
     """
-    engine, attached = find(spec.engine), spec.attached
-    options: dict[str, Sequence[object]] = {
-        "--engine": [engine.name],
-        "--set": spec.assignments,
-        "--leader-zone": [link.leader_zone for link in spec.links[:1] if link.leader_zone],
-    }
-    if attached is not None:
-        options |= {
-            "--attach": [attached.url],
-            "--follower": attached.follower_urls,
-            "--replica": attached.replica_names,
-            "--password-file": [password_file] if password_file else [],
-        }
-    else:
-        is_sized, is_local = engine.axis == "size", spec.place == "local"
-        options |= {
-            "--in": [spec.place] * (spec.place != engine.place),
-            "--size" if is_sized else "--followers": [spec.followers + is_sized],
-            "--ack": [ack] * (is_local and ack in [*engine.acks][1:]),
-        }
-    return [
-        word for name, values in options.items() for value in values for word in (name, str(value))
-    ]
+    options = cluster_options(spec, find(spec.engine), [ack])
+    return shell.to_words(options | {"--password-file": spec.attached and password_file})
 
 
 def custom_options(custom: CustomWorkload | None, init_file: Path | None) -> list[str]:
@@ -75,13 +51,12 @@ def custom_options(custom: CustomWorkload | None, init_file: Path | None) -> lis
     if custom is None:
         return []
     path, folder = Path(custom.path), Path.cwd()
-    options = {
+    options = workload_options(custom) | {
         "-f": str(path.relative_to(folder) if path.is_relative_to(folder) else path),
         "--host": "URL" if has_password(custom.host) else custom.host,
-        "--init": str(init_file or ""),
-        "--locust-options": shlex.join(custom.arguments),
+        "--init": init_file,
     }
-    return [word for name, value in options.items() if value for word in (name, value)]
+    return shell.to_words(options)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,13 +83,13 @@ class Sweep:
         duration_s = DEFAULT_DURATION_S
         if load.rate_per_s:
             duration_s = max(1 + SAMPLES_NEEDED["p99"] // load.rate_per_s, duration_s)
-            words += ["--rate", _plain(load.rate_per_s), "--duration", _plain(duration_s)]
+            words += shell.to_words({"--rate": load.rate_per_s, "--duration": duration_s})
         else:
             words += ["--users", str(load.users or 1)]
         total_s = int(max(len(ks), 1) * DEFAULT_TRIALS * duration_s)
         minutes = total_s // S_PER_MINUTE
         least_time = count(minutes, "minute") if minutes else count(total_s, "second")
-        return Suggestion(shlex.join(words), least_time)
+        return Suggestion(shell.join(words), least_time)
 
     def _delay_words(self, view: View) -> list[str]:
         is_attached = "--attach" in self.options
@@ -129,7 +104,3 @@ class Sweep:
             # A button sets one range for all links, but the nodes stay in their zones.
             delays = ",".join(f"{zone}={delays}" if zone else delays for zone in zones)
         return ["--delay", delays, *model]
-
-
-def _plain(number: float) -> str:
-    return exact(number).replace(",", "")

@@ -1,0 +1,152 @@
+"""The warnings of a sweep, one for each cause, and its status."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from orchestration.analysis.stats import STATISTICS
+from orchestration.commands.sweep.headline import same_except_k
+from orchestration.commands.sweep.results import Summary
+from orchestration.findings import wording
+from orchestration.findings.configurations import Configuration
+from orchestration.findings.shown import TOO_HIGH, UNRELIABLE
+from orchestration.load.contract.results import OTHER_REQUESTS
+from orchestration.report import marks, sections
+from orchestration.report.document import Caution, Judgement
+from orchestration.report.markup import literal
+from orchestration.runs.reasons import Code, merge_reasons
+from orchestration.runs.records import Run
+from orchestration.text import plural
+from orchestration.trials.local_target import is_on_this_machine
+
+# If the p99 is this many times the uncorrected p99, the cluster stalled.
+STALL_RATIO: Final = 2.0
+# These notes describe the method, not a problem, so they appear only in the diagnostics.
+METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
+DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
+HARMLESS: Final = Caution(
+    "Too high because of CPU contention or lag. The added latency is still valid.", mark=TOO_HIGH
+)
+
+
+def status(summary: Summary) -> Judgement:
+    cells = summary.cells
+    if summary.verdict == "violated" or summary.status != "complete" or not cells:
+        return sections.measured(summary.verdict, summary.status)
+    doubtful = [cell.key for cell in cells if _is_doubtful(cells, cell, "mean")]
+    if summary.doubt:
+        text = f"inconclusive ({DOUBTS[summary.doubt]})"
+    elif doubtful:
+        text = f"doubtful latency at {wording.listed(doubtful, among=[c.key for c in cells])}"
+    elif _has_hidden_costs(cells):
+        text = "inconclusive (busy machine)"
+    else:
+        return sections.measured(summary.verdict, summary.status)
+    return Judgement("Measurement", text, "doubtful")
+
+
+def _is_doubtful(cells: Sequence[Configuration], cell: Configuration, statistic: str) -> bool:
+    """Whether a statistic is distorted by enough to change a difference between values of k."""
+    baseline, *others = same_except_k(cells, cell)
+    compared = (others or [cell]) if cell is baseline else [cell]
+    return not cell.response_ms.estimate(statistic) and not all(
+        other.cost_ms and other.cost_ms.estimate(statistic) for other in compared
+    )
+
+
+def _has_hidden_costs(cells: Sequence[Configuration]) -> bool:
+    return any(
+        cell.shown_cost_ms and cell.shown_cost_ms.mark
+        for cell in cells
+        if cell.is_quotable and same_except_k(cells, cell)[0].is_quotable
+    )
+
+
+def cautions(run: Run, summary: Summary, cells: Sequence[Configuration]) -> list[Caution]:
+    """Return the warnings; the last one introduces the next command, if there is one."""
+    warnings = [
+        *_risks(run, summary),
+        *_notes(run, cells),
+        *_conditions(run, cells),
+        *_marks(run, cells),
+    ]
+    if summary.missing:
+        warnings.insert(0, Caution(summary.missing))
+    if warnings and summary.advice:
+        last = warnings.pop()
+        warnings.append(last._replace(remedy=f"{last.remedy} {summary.advice}".strip()))
+    return warnings
+
+
+def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
+    """Yield those parts of the guarantees that warn of data loss or of blocked writes."""
+    has_others = run.manifest.left_out_names or any(
+        row.quorum_setting and row.quorum_setting.others for row in run.rows
+    )
+    durability = summary.guarantees[:1] if has_others or not summary.main_k else []
+    for text in durability + summary.guarantees[2:]:
+        label, _, cause = text.partition(" ")
+        yield Caution(cause, mark=label)
+
+
+def _marks(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
+    is_by_request = run.manifest.custom and any(len(cell.operations) > 1 for cell in cells)
+    values, matters = [], False
+    for label, cell in zip(wording.labels([cell.key for cell in cells]), cells, strict=True):
+        for statistic in cell.shown_ms.keys() & (["mean"] if is_by_request else STATISTICS):
+            values.append((label, cell.shown_ms[statistic]))
+            matters |= _is_doubtful(cells, cell, statistic)
+        for request in cell.operations.values() if is_by_request else ():
+            if mean := request.shown_ms.get("mean"):
+                values.append((label, mean))
+                matters |= bool((request.shown_cost_ms or mean).mark)
+    warnings = marks.cautions(values, run.manifest.engine)
+    yield from [HARMLESS] if warnings and not matters else warnings
+    if _has_hidden_costs(cells):
+        yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)
+
+
+def _notes(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
+    """Yield the problems that no mark explains, such as a configuration without any latency."""
+    keys = [cell.key for cell in cells]
+    for reason, named in merge_reasons(
+        (note.reason, cell.key)
+        for cell in cells
+        for note in cell.remarks
+        if note.reason.code not in METHOD_NOTES and not (note.missing and cell.shown_ms)
+    ):
+        why = literal(reason.describe(run.manifest.engine).removesuffix("."))
+        yield Caution(f"At {wording.listed(named, among=keys)}, {why}.", reason.remedy)
+    if stalled := [cell.key for cell in cells if _has_stalled(cell)]:
+        cause = f"The cluster stalled at {wording.listed(stalled, among=keys)}."
+        yield Caution(cause, "See the report's chart of latency over time.")
+    measured = [cell.shown_ms for cell in cells if cell.shown_ms]
+    if lacking := [name for name in STATISTICS if any(name not in shown for shown in measured)]:
+        yield Caution(f"There are too few samples for {lacking[0]}.", "Increase --duration.")
+
+
+def _has_stalled(configuration: Configuration) -> bool:
+    corrected, uncorrected = configuration.response_ms.p99, configuration.uncorrected_ms.p99
+    return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
+
+
+def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
+    manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
+    if failed := [cell for cell in cells if cell.errors]:
+        names = wording.labels([cell.key for cell in failed])
+        counts = (f"{sections.errors(c)} at {name}" for name, c in zip(names, failed, strict=True))
+        yield Caution(f"Latencies exclude these errors: {'; '.join(counts)}.")
+    if any(OTHER_REQUESTS in cell.operations for cell in cells):
+        yield Caution(f"Rare names count as {OTHER_REQUESTS}.", "Group them with Locust's `name=`.")
+    codes = {note.reason.code for cell in cells for note in cell.remarks}
+    if is_attached and Code.CONTENTION_UNKNOWN in codes and is_on_this_machine(manifest.leader_url):
+        yield Caution(
+            "The cluster is on this machine, so unmeasured CPU contention may add latency.",
+            "Run quorumeter on another machine.",
+        )
+    if not any(cell.k for cell in cells):
+        return
+    if all(cell.parity == "none" for cell in cells):
+        followers = plural(wording.engine_of(manifest).follower_noun)
+        yield Caution("No replica check was run.", f"Name the {followers} with --follower.")
+    if not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):
+        yield Caution("The links had no delay.", "Pass your round-trip times with --delay.")

@@ -1,0 +1,41 @@
+"""Converts a cluster or a workload back to options, for the commands that Quorumeter suggests."""
+
+import shlex
+from collections.abc import Sequence
+
+from orchestration.config.custom_workload import CustomWorkload
+from orchestration.engines.engine import Engine
+from orchestration.engines.spec import ClusterSpec
+
+
+def cluster_options(spec: ClusterSpec, engine: Engine, acks: Sequence[str]) -> dict[str, object]:
+    """Return all but the link delays, which may have come from a file."""
+    options: dict[str, object] = {
+        "--engine": engine.name,
+        "--set": spec.assignments,
+        "--leader-zone": [link.leader_zone for link in spec.links[:1]],
+    }
+    if spec.attached:
+        return options | {
+            "--attach": spec.attached.url,
+            "--follower": spec.attached.follower_urls,
+            "--replica": spec.attached.replica_names,
+        }
+    is_sized = engine.axis == "size"
+    has_other_ack = spec.place == "local" and any(ack in [*engine.acks][1:] for ack in acks)
+    return options | {
+        "--in": None if spec.place == engine.place else spec.place,
+        "--size" if is_sized else "--followers": spec.followers + is_sized,
+        "--ack": ",".join(acks) if has_other_ack else None,
+    }
+
+
+def workload_options(custom: CustomWorkload) -> dict[str, object]:
+    is_pgbench = custom.kind == "pgbench"
+    return {
+        "--pgbench" if is_pgbench else "-f": custom.path,
+        "--host": custom.host,
+        "--init": custom.init,
+        # Quorumeter splits this value itself, by POSIX rules on every system.
+        "--pgbench-options" if is_pgbench else "--locust-options": shlex.join(custom.arguments),
+    }
