@@ -391,7 +391,11 @@ def _is_due_to_store(
     difference_ms = sum(
         getattr(new.response_ms, name) - getattr(old.response_ms, name) for new, old in pairs
     )
-    distortion_ms = sum(_distortion_ms(new, name) - _distortion_ms(old, name) for new, old in pairs)
+    new_ms = sum(_distortion_ms(new, name) for new, _ in pairs)
+    old_ms = sum(_distortion_ms(old, name) for _, old in pairs)
+    # Measured lags cancel each other out, but two upper bounds do not.
+    are_bounds = "ok" not in {worst_status(trials), worst_status(base)}
+    distortion_ms = max(new_ms, old_ms) if are_bounds else new_ms - old_ms
     is_valid = not (refusal(trials, name) or refusal(base, name))
     return is_valid or abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
 

@@ -124,7 +124,7 @@ def strain_of(row: TrialRow, added_ms: Sequence[float] = ()) -> float:
         return strain
     # A distortion is harmless if it is small beside the smallest difference. A valid added latency
     # also requires that the whole baseline is small beside it.
-    beside_smallest = strain * mean_ms / min(added_ms)
+    beside_smallest = strain * (row.response_ms.p50 or mean_ms) / min(added_ms)
     return min(strain, max(beside_smallest, mean_ms / (FOREIGN_SHARE * max(added_ms))))
 
 

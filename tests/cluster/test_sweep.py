@@ -67,7 +67,7 @@ def test_sweep_to_its_end_leaves_a_complete_report(tool, tmp_path):
                  "--locust-html", "--out")  # fmt: skip
     done, out = calmly(lambda out: tool.run(*arguments, out), tmp_path)
     assert done.returncode == 0, done.stderr
-    assert "k=3 adds " in done.stdout
+    assert "(k=3) raises" in done.stdout
     run = run_folder(out)
     summary = json.loads((run / "summary.json").read_text())
     assert summary["verdict"] == "valid"
@@ -265,7 +265,7 @@ def test_attached_sweep_measures_the_cpu_contention_of_local_nodes(tool, tmp_pat
     assert "Measuring 1 trial will take about " in done.stderr
     (row,) = rows_of(tmp_path)
     assert None not in (row["machine"]["leader_wait"], row["machine"]["followers_wait"])
-    assert "CPU contention of some nodes is unknown" not in " ".join(done.stdout.split())
+    assert "unmeasured CPU contention" not in " ".join(done.stdout.split())
 
 
 def test_attached_sweep_leaves_quorum_and_delays_as_they_were(tool, tmp_path, make_cluster):

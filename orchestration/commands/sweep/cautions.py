@@ -23,6 +23,9 @@ STALL_RATIO: Final = 2.0
 # These notes describe the method, not a problem, so they appear only in the diagnostics.
 METHOD_NOTES: Final = frozenset({Code.NO_MODEL, Code.CONTENTION_UNKNOWN})
 DOUBTS: Final = {"no-wait": "no wait for the quorum", "noisy": "too noisy"}
+QUICK: Final = (
+    "With --quick, only k=0 was run. Each other k adds the time to the k-th acknowledgment."
+)
 HARMLESS: Final = Caution(
     "Too high because of CPU contention or lag. The added latency is still valid.", mark=TOO_HIGH
 )
@@ -131,6 +134,8 @@ def _has_stalled(configuration: Configuration) -> bool:
 
 def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
     manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
+    if manifest.scenario.get("is_quick"):
+        yield Caution(QUICK, mark="Note:")
     if failed := [cell for cell in cells if cell.errors]:
         names = wording.labels([cell.key for cell in failed])
         counts = (f"{sections.errors(c)} at {name}" for name, c in zip(names, failed, strict=True))

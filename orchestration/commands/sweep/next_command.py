@@ -116,6 +116,7 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     has_model = first.delay_model in engine.delay_models[1:] and not manifest.cluster.attached
     workload = manifest.scenario.get("workload")
     options |= {
+        "--attach": manifest.cluster.attached and manifest.leader_url,
         "--delay": delay,
         "--delay-model": first.delay_model if has_model else None,
         "--password-file": shell.value_of(command, "--password-file"),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from orchestration.commands.sweep import requests, results, tables
-from orchestration.commands.sweep.cautions import cautions, status
+from orchestration.commands.sweep.cautions import QUICK, cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
 from orchestration.commands.sweep.results import summarise
@@ -137,9 +137,6 @@ OPEN_LOOP: Final = (
 CLOSED_LOOP: Final = (
     "Each client waited for a response before its next request. A higher k therefore lowers the "
     "rate, and high percentiles understate stalls (coordinated omission)."
-)
-QUICK: Final = (
-    "With --quick, only k=0 was run. Each other k adds the time to the k-th acknowledgment."
 )
 
 

@@ -24,16 +24,6 @@ def texts(run, draw):
     return [re.sub("<.*?>", "", t).strip() for t in re.findall(r"<text.*?</text>", svg, re.DOTALL)]
 
 
-def test_grey_bands_hold_all_k_at_once(make_run):
-    """Each is wide enough that, despite noise, all five are within it in 95% of sweeps."""
-    run = make_run(simulated.sweep())
-    summary = summarise(run)
-    bands = sweep_charts.draw_quorums(run, summary).axes[1].collections
-    halves = [band.get_paths()[0].get_extents().y1 for band in bands]
-    errors = [cell.theory_mean_error_ms or 0.0 for cell in summary.cells]
-    assert halves == pytest.approx([2.5758 * error for error in errors], abs=1e-3)
-
-
 def in_zones(make_run, zones, acks=("memory",)):
     """Return a sweep of every k, with followers in these zones from the nearest to the farthest."""
     run = make_run(
@@ -155,3 +145,11 @@ def test_spread_labels_keep_apart_in_order(positions, gap):
     wanted = min(gap, 1 / max(1, len(positions) - 1))
     assert all(b - a >= wanted - 1e-9 for a, b in pairwise(in_order))
     assert all(-1e-9 <= place <= 1 + 1e-9 for place in placed)
+
+
+def test_marked_points_are_hollow_and_an_overload_does_not_set_the_scale(make_run):
+    rows = [simulated.trial(1), simulated.trial(2, stamp="saturated", cost_ms=5_000)]
+    run = make_run(rows)
+    (axes,) = sweep_charts.draw_quorums(run, summarise(run)).axes
+    assert {line.get_xdata()[0] for line in axes.lines if line.get_mfc() == "white"} == {2}
+    assert axes.get_ylim()[1] < 100

@@ -12,7 +12,7 @@ import pytest
 from orchestration.cli.main import run
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
-from tests.orchestration.commands.test_words import NO_ORDER, stamped
+from tests.orchestration.commands.test_words import stamped
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import page, printed, text
 
@@ -36,72 +36,50 @@ def planned(command, capsys):
     return scenario
 
 
-def test_clients_back_to_back_show_no_order(make_run):
-    """The headline has the predicted difference, the overhead, and a sweep that would show k."""
-    run = make_run(lab())
+@pytest.mark.parametrize("model", ["independent", "fifo"])
+def test_clients_back_to_back_show_no_order(make_run, model):
+    run = make_run(lab(delay_model=model))
     summary = summarise(run)
-    assert summary.title == "This run cannot show how much latency k=3 adds"
-    assert "link delays add only 0.60 ms from k=1 to k=5" in summary.sentence
-    assert "20 clients kept the machine busy. The overhead was at least 6." in summary.sentence
-    assert summary.next_command is not None
-    for shown in (page, text, lambda report: printed(report, 200)):
-        output = shown(document(run, summary))
-        assert summary.next_command in output
-        assert "added vs" not in output
-        assert "Added latency" not in output
-        assert not any(order in output for order in NO_ORDER)
+    assert {(cell.cost_ms, cell.shown_cost_ms.mark) for cell in summary.cells[1:]} == {(None, "?")}
+    report = document(run, summary)
+    assert (report.judgements[-1].tone, report.warnings[-1].mark) == ("doubtful", "?")
+    assert all(
+        summary.next_command in output
+        for output in (page(report), text(report), printed(report, 200))
+    )
 
 
-def test_links_without_a_prediction_are_compared_with_their_longest_delay(make_run):
-    """A closed loop over FIFO links has no predicted latency, only an upper limit."""
-    sentence = summarise(make_run(lab(delay_model="fifo"))).sentence
-    assert "per write, while link delays add at most 0.90 ms from k=1 to k=5" in sentence
-
-
-def test_idle_cores_show_the_same_quorum(make_run):
-    """What the machine adds at every k alike hides nothing, be it more than the links take."""
-    sentence = summarise(make_run(simulated.sweep(range(1, 6), trials=5, **LAB))).sentence
-    assert sentence.startswith("k=3 adds ")
-
-
-def test_long_delays_show_through_a_closed_loop(make_run):
-    """Clients who wait for the links, and not for each other, do measure k."""
-    rows = simulated.sweep(**CLOSED)
-    assert summarise(make_run(rows)).sentence.startswith("k=3 adds ")
+@pytest.mark.parametrize("options", [LAB, CLOSED], ids=["idle cores", "long delays"])
+def test_an_overhead_that_does_not_depend_on_k_hides_nothing(make_run, options):
+    summary = summarise(make_run(simulated.sweep(range(1, 6), trials=5, **options)))
+    assert summary.cells[2].cost_ms.ci95["mean"][0] > 0
 
 
 @pytest.mark.parametrize("ks", [(1, 2, 3, 4, 5), (3,), (1,)])
-def test_wait_for_a_core_is_named(make_run, ks):
-    """Such latencies are not valid, and the report attributes them to the machine."""
-    rows = stamped("machine-bound", *ks, ks=range(1, 6), **LAB)
-    summary = summarise(make_run(rows))
-    assert summary.title == "This run cannot show how much latency k=3 adds"
-    assert "the nodes had to wait for a CPU. The overhead was" in summary.sentence
-    assert not any(order in summary.sentence for order in NO_ORDER)
+def test_wait_for_a_core_marks_the_added_latency(make_run, ks):
+    main = summarise(make_run(stamped("machine-bound", *ks, ks=range(1, 6), **LAB))).cells[2]
+    assert (main.cost_ms, main.shown_cost_ms.mark) == (None, "*")
 
 
-def test_wait_for_a_core_below_long_delays_is_named(make_run):
-    """It distorts the results of k, but the predicted difference exceeds the machine's overhead."""
+def test_wait_for_a_core_at_one_k_leaves_the_others_valid(make_run):
     summary = summarise(make_run(stamped("machine-bound", 3)))
-    assert summary.sentence.startswith(
-        "This run cannot show how much latency k=3 adds, because the nodes had to wait for a CPU. "
-    )
-    # What the others cost is as true as it was.
     assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 4, 5]
 
 
-def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
-    """The overhead of the fastest k cannot exceed its total latency, and the page says so.
+@pytest.mark.parametrize(("dropped", "is_valid"), [(0, True), (1, False)])
+def test_a_lagging_baseline_is_an_upper_bound_only_if_it_had_the_whole_load(
+    make_run, dropped, is_valid
+):
+    lag = {"stamp": "generator-bound", "reason_code": "lag_share", "reason_values": {"share": 0.3}}
+    rows = simulated.sweep([0], dropped=dropped, **lag) + simulated.sweep([3])
+    assert bool(summarise(make_run(rows)).cells[1].cost_ms) is is_valid
 
-    Otherwise, latency added over a k without a latency would look like a mistake.
-    """
+
+def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
     run = make_run(stamped("machine-bound", 0))
     summary = summarise(run)
-    (why, compared) = document(run, summary).notes
-    assert why.startswith("k=0: latency is not reported because")
-    assert compared.startswith("k=0: the added latencies are still valid")
-    assert summary.sentence.startswith("k=3 adds ")
-    assert document(run, summary).judgements[0].text == "partial, no valid latency at k=0"
+    (key,) = document(run, summary).warnings
+    assert (key.mark, key.remedy, summary.next_command) == ("*", "", None)
     assert not summary.cells[0].is_quotable
     assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 3, 4, 5]
     tail = [cell.cost_ms.p99 for cell in summary.cells if cell.cost_ms]
@@ -127,7 +105,7 @@ def test_cost_that_is_lost_in_the_machines_part_is_not_reported(
         more_ms = differences_ms[row["block"]] if row["k"] == 3 else 0.0
         row["response_ms"]["mean"] = row["service_ms"]["mean"] = 9.0 + more_ms
     summary = summarise(make_run(rows))
-    assert summary.title == "This run cannot show how much latency k=3 adds"
+    assert summary.doubt or summary.cells[1].shown_cost_ms.mark
     assert (summary.cells[1].cost_ms is not None) == is_told
 
 
@@ -159,8 +137,8 @@ def test_next_command_has_the_options_of_the_cluster(make_run, capsys):
 @pytest.mark.parametrize(
     ("engine", "expected"),
     [
-        ("attached", f"--attach {simulated.LEADER_URL} --k 0-5 --delay 0:100 "),
-        ("compose", "--engine kv --in compose --k 0-5 --delay 0:100 "),
+        ("attached", f"--engine kv --attach {simulated.LEADER_URL} --k 0-5 --delay 0:100 "),
+        ("compose", "--engine kv --in compose --followers 5 --k 0-5 --delay 0:100 "),
         ("valkey", "--engine valkey --followers 5 --k 0-5 --delay 0:100 "),
     ],
 )
@@ -193,12 +171,10 @@ def test_one_trial_beside_a_busy_machine_is_reported_as_the_table_has_it(make_ru
     rows = stamped("machine-bound", 0, ks=(0, 3), trials=1)
     summary = summarise(make_run(rows))
     assert summary.cells[-1].cost_ms is not None
-    assert summary.title.startswith("k=3 had a ")
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_headline_and_table_say_the_same_of_what_a_quorum_costs(make_run, seed):
-    """Whatever became of the trials: what is hidden has no cost beside it that excludes 0."""
+def test_every_value_is_shown_and_only_valid_ones_are_unmarked(make_run, seed):
     draw = random.Random(seed)
     stamps = ("ok", "ok", "machine-bound", "generator-bound", "saturated", "invalid")
     options = draw.choice(({}, LAB, CLOSED, LAB | CLOSED, {"delay_ms": (0.0, 0.0)}))
@@ -207,11 +183,10 @@ def test_headline_and_table_say_the_same_of_what_a_quorum_costs(make_run, seed):
     for row in rows:
         row |= {"stamp": draw.choice(stamps), "reason": "x"}
     summary = summarise(make_run(rows))
-    shown = {
-        f"k={cell.k}": cell.cost_ms and cell.cost_ms.estimate("mean") for cell in summary.cells
-    }
-    if " cannot show " in summary.title:
-        cost = shown[summary.title.split()[-2]]
-        assert cost is None or (cost.interval and cost.interval[0] <= 0 <= cost.interval[1])
-    elif summary.title.startswith("k=") and "no valid" not in summary.title:
-        assert shown[summary.title.split()[0]] is not None
+    for cell in summary.cells:
+        for name, shown in cell.shown_ms.items():
+            assert getattr(cell.response_ms, name) == (None if shown.mark else shown.value)
+        assert {"mean", "p50"} <= cell.shown_ms.keys()
+    for cell in summary.cells[1:]:
+        shown = cell.shown_cost_ms
+        assert (cell.cost_ms and cell.cost_ms.mean) == (None if shown.mark else shown.value)

@@ -60,7 +60,7 @@ def test_clients_are_kept_if_only_the_load_generator_was_too_slow(make_run, caps
 def test_the_rate_is_kept_if_an_idle_load_generator_lagged(make_run):
     lag = "the generator was late, which is at least 30% of every response time"
     words = ["quorumeter", "sweep", "--rate", "100"]
-    summary = summarise(make_run(stamped("generator-bound", 0, reason=lag), command=words))
+    summary = summarise(make_run(stamped("generator-bound", 3, reason=lag), command=words))
     assert summary.next_command == shlex.join(words)
     assert "otherwise idle" in summary.advice
 

@@ -53,7 +53,7 @@ def test_each_k_of_a_block_is_derived_from_one_run(tmp_path):
         assert row["service_ms"]["p99"] == pytest.approx(0.9 + wait_ms, rel=0.001)
         assert row["send_delay_ms"]["p99"] == pytest.approx(0.1, rel=0.001)
     stored = read_run(run.path)
-    assert "only k=0 was run" in document(stored, summarise(stored)).notes[0]
+    assert "--quick" in str(document(stored, summarise(stored)).warnings)
 
 
 def test_write_that_too_few_followers_acknowledged_has_no_answer(tmp_path):

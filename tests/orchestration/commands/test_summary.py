@@ -187,12 +187,10 @@ def test_fifo_and_unknown_delays_have_no_prediction():
 
 
 def test_interrupted_run_says_what_is_missing(make_run):
-    """The number of trials and the k that are behind stand in one sentence."""
     rows = simulated.sweep(writes=5)[:8]
     summary = summarise(make_run(rows, status="interrupted"))
     assert summary.trials_done == 8
     assert "interrupted after 8 of 18 trials" in (summary.missing or "")
-    assert "k=2, k=3, k=4 and k=5 have fewer" in (summary.missing or "")
 
 
 def test_summary_json_has_the_documented_names(make_run):

@@ -1,12 +1,17 @@
 """What a sweep prints: latency by k, and a diagnostic only if something is wrong."""
 
+import re
+from dataclasses import replace
+
+import msgspec
 import pytest
 
+from orchestration.analysis.links import Link
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import exit_code, summarise
 from tests.orchestration.commands.test_words import stamped
-from tests.orchestration.report import simulated
-from tests.orchestration.report.media import printed
+from tests.orchestration.report import simulated, simulated_custom
+from tests.orchestration.report.media import page, printed
 
 BUSY = {"stamp": "machine-bound", "reason_code": "cpu_contention"}
 
@@ -15,58 +20,72 @@ def shown(run):
     return " ".join(printed(document(run, summarise(run)), 200).split())
 
 
-def test_a_good_sweep_shows_latencies_and_no_diagnostics(make_run):
-    text = shown(make_run(simulated.sweep()))
-    assert text.startswith("k mean p50 p95 p99 added vs k=0 ")
-    assert "k=3 because it is the smallest write quorum that puts each write on a majority" in text
-    assert text.endswith("Measurement: valid")
-    for word in ("status", "replica", "overhead", "uncorrected", "predicted", "error", "Warning"):
-        assert word not in text
+@pytest.mark.parametrize("is_custom", [False, True])
+def test_an_ordinary_sweep_is_brief(make_run, is_custom):
+    manifest = simulated_custom.manifest(simulated_custom.LOCUSTFILE) if is_custom else {}
+    run = make_run((simulated_custom if is_custom else simulated).sweep(), **manifest)
+    report = document(run, summarise(run))
+    assert report.warnings == []
+    assert len(printed(replace(report, table=None), 80).split()) <= 80
+    hidden = r"(?s)<(details|table|style|script)\b.*?</\1>|<[^>]*>"
+    assert len(re.sub(hidden, " ", page(report)).split()) <= 350
 
 
-def test_a_problem_of_several_trials_appears_once_with_its_remedy(make_run):
+def test_a_busy_machine_gives_marked_numbers_and_one_warning(make_run):
     rows = [
-        row | (BUSY | {"reason_values": {"share": 0.3 + row["block"] / 10}} if row["k"] > 3 else {})
+        row | BUSY | {"reason_values": {"share": 0.3 + row["block"] / 10}}
         for row in simulated.sweep()
     ]
-    text = shown(make_run(rows))
-    assert text.startswith("k status mean ")
-    assert text.count("k=4, 5: latency is not reported because nodes spent about 30% to 50%") == 1
-    assert text.count("Reduce the load") == 1
+    run = make_run(rows, scenario={"thresholds": ["mean < 1s"]})
+    summary = summarise(run)
+    report = document(run, summary)
+    assert all(re.fullmatch(r"[\d.]+\*", text) for row in report.table.rows for text in row[1:5])
+    assert report.table.rows[3][1] in report.sentence
+    (warning,) = report.warnings
+    assert "30% to 50%" in warning.cause
+    assert "--pin" in warning.remedy
+    assert (summary.result, exit_code(summary)) == ("unknown", 2)
+
+
+def test_a_risk_of_data_loss_is_printed(make_run):
+    links = msgspec.to_builtins([Link(((0.0, 1.0), (1.0, 2.0)), zone=zone) for zone in "abb"])
+    run = make_run(simulated.sweep([1], n=3, links=links), followers=3, left_out_names=["backup"])
+    durability, _, zone = summarise(run).guarantees
+    assert [*map(str, document(run, summarise(run)).warnings[1:])] == [durability, zone]
 
 
 def test_a_stall_that_waiting_clients_would_miss_is_pointed_out(make_run):
     rows = simulated.sweep([3], uncorrected_ms={"p99": 20.0}, uncorrected_samples=1_000)
-    assert "k=3: the cluster stalled." in shown(make_run(rows))
+    assert "stalled at k=3" in shown(make_run(rows))
 
 
 @pytest.mark.parametrize(
     ("rows", "thresholds", "judgement", "code"),
     [
-        (stamped("generator-bound", 0), [], "unknown, no valid baseline at k=0", 2),
-        (stamped("saturated", 0), [], "unknown, no valid baseline at k=0", 2),
-        (stamped("invalid", 0, 1), [], "unknown, no valid baseline at k=0", 2),
-        (stamped("invalid", 1, ks=(1, 2)), [], "unknown, no valid baseline at k=1", 2),
-        (stamped("invalid", 0, trials=1), [], "unknown, no valid baseline at k=0", 2),
+        (stamped("generator-bound", 0), [], "doubtful", 2),
+        (stamped("saturated", 0), [], "doubtful", 2),
+        (stamped("invalid", 0, 1), [], "doubtful", 2),
+        (stamped("invalid", 1, ks=(1, 2)), [], "doubtful", 2),
+        (stamped("invalid", 0, trials=1), [], "doubtful", 2),
         (
             [simulated.trial(0, samples=0, operations={}, response_ms={}), simulated.trial(3)],
             [],
-            "unknown, no valid baseline at k=0",
+            "doubtful",
             2,
         ),
         # The user asked about k=3 alone, and that has an answer.
-        (stamped("invalid", 0), ["p99 < 1s at k=3"], "partial, no valid baseline at k=0", 0),
+        (stamped("invalid", 0), ["p99 < 1s at k=3"], "doubtful", 0),
         # The baseline's error is too small to matter for the added latencies.
-        (stamped("machine-bound", 0), [], "partial, no valid latency at k=0", 0),
-        (stamped("invalid", 5), [], "partial, no valid latency at k=5", 0),
-        (simulated.sweep([2]), [], "valid", 0),
+        (stamped("machine-bound", 0), [], "good", 0),
+        (stamped("invalid", 5), [], "doubtful", 0),
+        (simulated.sweep([2]), [], "good", 0),
     ],
 )
 def test_a_sweep_without_a_baseline_is_not_called_valid(
     make_run, rows, thresholds, judgement, code
 ):
     run = make_run(rows, scenario={"thresholds": thresholds})
-    assert shown(run).endswith(f"Measurement: {judgement}")
+    assert document(run, summarise(run)).judgements[-1].tone == judgement
     assert exit_code(summarise(run)) == code
 
 
@@ -79,11 +98,11 @@ def test_a_sweep_without_a_baseline_is_not_called_valid(
         ("http://db.example:8000", {}, False),
     ],
 )
-def test_unknown_contention_of_a_local_target_comes_first(make_run, url, machine, is_warned):
+def test_unknown_contention_of_a_local_target_is_a_warning(make_run, url, machine, is_warned):
     run = make_run(simulated.sweep([0, 3], machine=machine), engine="attached", leader_url=url)
-    assert shown(run).startswith("Warning: the cluster's address is on this machine") is is_warned
+    assert ("CPU contention" in shown(run)) is is_warned
 
 
 def test_a_long_send_delay_in_a_stored_ok_trial_is_pointed_out(make_run):
     run = make_run(simulated.sweep([0], send_delay_ms={"p99": 149.0}))
-    assert "k=0: the load generator sent requests 149 ms late at p99" in shown(run)
+    assert "149 ms" in shown(run)

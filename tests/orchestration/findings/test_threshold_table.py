@@ -6,7 +6,6 @@ import pytest
 
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
-from orchestration.findings import threshold_results
 from orchestration.findings.threshold_results import Check, ThresholdResult, finding, result_of
 from orchestration.findings.wording import labels
 from tests.orchestration.report import simulated
@@ -118,12 +117,7 @@ def test_result_counts_the_worst_first(summary):
         "unknown",
         "unknown",
     ]
-    line = threshold_results.result_line(summary.thresholds)
-    assert (summary.result, line) == ("failed", "FAILED, 1 threshold breached, 4 unknown")
-    assert (result_of([]), threshold_results.result_line([])) == (None, "")
-    passed = [outcome for outcome in summary.thresholds if outcome.status == "passed"]
-    unknown = [outcome for outcome in summary.thresholds if outcome.status == "unknown"][:1]
-    assert threshold_results.result_line([*passed, *unknown]) == "unknown, 1 threshold unknown"
+    assert (summary.result, result_of([])) == ("failed", None)
 
 
 @pytest.mark.parametrize("width", [30, 60, 100])
@@ -134,6 +128,5 @@ def test_console_shows_thresholds_at_any_width(make_run, width):
     assert max(len(line) for line in text.splitlines()) <= width
     assert "…" not in text
     words = re.sub(r"\s", "", text)
-    assert "Result:FAILED,1thresholdbreached,4unknown" in words
-    assert "Measurement:partial,novalidlatencyatk=5" in words
-    assert words.count("generator-bound") >= 3
+    assert (words.count("FAILED:"), words.count("unknown:")) == (1, 4)
+    assert words.count("generator-bound") == 3

@@ -22,13 +22,13 @@ def shown(run, width, **options):
 
 @pytest.mark.parametrize("width", [30, 40, 60, 80, 100, 120, 160])
 def test_table_fits_and_keeps_the_headline(make_run, width):
-    """No line is wider than the terminal, and k, mean, p50, p99 stay whole."""
+    """No line is wider than the terminal, and k, the mean and the added latency stay whole."""
     run = make_run(simulated.sweep())
     text = shown(run, width)
     lines = text.splitlines()
     assert max(len(line) for line in lines) <= width
-    heading = next(line for line in lines if "mean" in line)
-    assert {"k", "mean", "p50", "p99"} <= set(heading.split())
+    heading = next(line for line in lines if "(ms)" in line)
+    assert {"k", "mean", "added"} <= set(heading.split())
     assert not any("…" in line for line in lines)
     assert document(run, summarise(run)).sentence in " ".join(text.split())
 

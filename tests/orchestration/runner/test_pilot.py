@@ -209,3 +209,13 @@ def test_a_dry_run_announces_the_pilot(capsys, name):
 def test_a_dry_run_has_the_pilot_in_json(capsys):
     assert run_command(["chaos", "--dry-run", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["pilot"]["default_rate_per_s"] == 1_000
+
+
+@pytest.mark.parametrize(
+    ("added_ms", "is_harmless"),
+    [([17, 83], True), ([0.5, 83], False), ([4, 5], False), ([-17], False)],
+)
+def test_a_distortion_that_changes_no_difference_is_no_strain(added_ms, is_harmless):
+    busy = {"stamp": "machine-bound", "contention_share": 0.6, "response_ms": TrialLatency(2.0)}
+    row = TrialRow(scenario="writes", k=0, block=0, followers=5, samples=500, **busy)
+    assert (strain_of(row, added_ms) < 1) is is_harmless
