@@ -1,5 +1,6 @@
 """What the commands guarantee for an existing PostgreSQL cluster is what its servers do."""
 
+import html
 import itertools
 import json
 import re
@@ -94,12 +95,13 @@ def servers(tmp_path_factory, require_server):
 
 
 def sweep(tool, url, *options):
-    """Return the summary of a sweep, whose guarantees are also on its console."""
+    """Return the summary of a sweep, whose guarantees are also in its report."""
     arguments = ("--attach", url, *SHORT, "--out", tool.home, *options)
     done = tool.run("sweep", *arguments, QUORUMETER_PASSWORD=SECRET)
     assert done.returncode in {0, 2}, done.stderr
     summary = json.loads((tool.home / "latest" / "summary.json").read_bytes())
-    assert all(text in " ".join(done.stdout.split()) for text in summary["guarantees"])
+    page = html.unescape((tool.home / "latest" / "report.html").read_text())
+    assert all(text in page for text in summary["guarantees"])
     return summary
 
 

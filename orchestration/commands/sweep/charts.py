@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import textwrap
-from itertools import product
+from itertools import pairwise, product
 from typing import TYPE_CHECKING
 
 import numpy as np
 
 from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
-from orchestration.commands.sweep.requests import names_by_cost
+from orchestration.commands.sweep.requests import decimals_of, names_by_cost
 from orchestration.commands.sweep.tables import samples_noun, zone_waited_for
 from orchestration.findings import wording
 from orchestration.findings.configurations import response_times
@@ -20,7 +20,7 @@ from orchestration.report.charts import BLUE, GREY, INK, MANY_KS, TICK_PERCENTS,
 from orchestration.report.marks import marked, point_style
 from orchestration.report.markup import spans
 from orchestration.report.sections import shortened
-from orchestration.text import count, exact, latency_decimals, plural
+from orchestration.text import count, exact, plural
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -200,7 +200,8 @@ def _set_ks(axes: Axes, run: Run, *, is_narrow: bool) -> None:
 
 def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
     """Write a name below each k: wrapped at hyphens if it fits that way, and otherwise slanted."""
-    room = max(_characters_per_k(axes), 1)
+    gap = min((right - left for left, right in pairwise(names)), default=1)
+    room = max(gap * _characters_per_k(axes), 1)
     short = {k: " ".join(map(_shortened, name.split(" "))) for k, name in names.items()}
     wrapped = [textwrap.wrap(name, room, break_long_words=False) for name in short.values()]
     fits = all(
@@ -260,7 +261,7 @@ def draw_requests(
     if len(names) * len(cells) > MOST_BARS:
         names, cells = names[:MOST_BARS], [main]
     with report_charts.style():
-        figure = _main_figure(run, summary, "Lines are 95% confidence intervals.")
+        figure = _main_figure(run, summary, "Black lines are 95% confidence intervals.")
         axes = figure.subplots(gridspec_kw={"left": 0.3, "right": 0.95, "top": 0.84, "bottom": 0.2})
         height = 0.8 / len(cells)
         for (row, name), (index, cell) in product(enumerate(names), enumerate(cells)):
@@ -271,8 +272,8 @@ def draw_requests(
             axes.barh(y, cost.value, 0.8 * height, color=colour, ec=colour, fill=not cost.mark)
             ends = cost.ci95 or (cost.value, cost.value)
             axes.plot(ends, [y, y], color=INK, lw=1.5)
-            text = marked(cost, latency_decimals([cost.value]), sign=True)
-            axes.text(max(*ends, 0), y, f" {text} (k={cell.k})", size=11, va="center")
+            text = f"{marked(cost, decimals_of(configurations, name), sign=True)} (k={cell.k})"
+            axes.annotate(text, (max(*ends, 0), y), (5, -4), textcoords="offset points", size=11)
         axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])
         axes.invert_yaxis()
         axes.grid(visible=False)

@@ -85,13 +85,15 @@ def overview(
     """Return a row per name: its mean latency at the smallest k, and what each other k adds."""
     timed = _succeeded(configurations)
     names = [name for name in names_by_cost(configurations, main) if name in timed]
-    decimals = [_decimals(configurations, name) for name in names]
+    decimals = [decimals_of(configurations, name) for name in names]
     columns = [sections.name_column(f"mean {noun} latency (ms)", names)]
     base_k = min(configuration.k for configuration in configurations)
     for label, configuration in _labeled(configurations):
         is_added = configuration.k != base_k
         values = [
-            request and (request.shown_cost_ms if is_added else request.shown_ms.get("mean"))
+            (request.shown_cost_ms if is_added else request.shown_ms.get("mean"))
+            if request
+            else None
             for request in map(configuration.operations.get, names)
         ]
         cells = list(zip(values, decimals, strict=True))
@@ -113,7 +115,7 @@ def _labeled(configurations: Sequence[Configuration]) -> list[tuple[str, Configu
     return list(zip(labels(keys), configurations, strict=True))
 
 
-def _decimals(configurations: Sequence[Configuration], name: str) -> int:
+def decimals_of(configurations: Sequence[Configuration], name: str) -> int:
     """Return the decimals of one name, because one can take 1,000 times as long as another."""
     requests = (cell.operations[name] for cell in configurations if name in cell.operations)
     return latency_decimals(each.shown_ms["mean"].value for each in requests if each.shown_ms)
@@ -129,7 +131,7 @@ def percentiles(
         for label, configuration in _labeled(configurations)
         if name in configuration.operations
     ]
-    results = [(result, _decimals(configurations, name)) for name, _, result in rows]
+    results = [(result, decimals_of(configurations, name)) for name, _, result in rows]
     columns = [
         sections.name_column(noun, [name for name, _, _ in rows]),
         words("quorum", [label for _, label, _ in rows]),

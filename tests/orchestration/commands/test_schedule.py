@@ -188,7 +188,6 @@ def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
     assert {row.stamp for row in run.rows} == {"ok"}
     summary = summarise(run)
     assert (summary.trials_done, summary.missing) == (4, None)
-    k = plan(SCENARIO)[0].k
     assert "1 distorted trial" in str(document(run, summary).details)
 
 
