@@ -32,12 +32,13 @@ from orchestration.report.document import (
     Chart,
     Column,
     Document,
+    Judgement,
     Prose,
     Table,
     Terms,
     words,
 )
-from orchestration.report.marks import cautions, marked
+from orchestration.report.marks import LEGEND, cautions, marked
 from orchestration.report.markup import literal
 from orchestration.runner.benchmark import resolve
 from orchestration.runner.index import INDEX
@@ -345,10 +346,7 @@ def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals
 CHART = "engines"
 CHART_TITLE = "Median latency by write quorum and engine"
 KS_ON_PHONE = 4
-CAPTION = (
-    "Latencies are in ms, with the margin of the 95% confidence interval. Each includes the CPU "
-    "time of the engine's client library."
-)
+CAPTION = f"{LEGEND} Each latency includes the CPU time of the engine's client library."
 RANKING_CAPTION = (
     f"{NOT_SIGNIFICANT} means that noise or the client libraries could explain the difference."
 )
@@ -357,15 +355,19 @@ RANKING_CAPTION = (
 def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
-    warnings = cautions(
-        (result.engine, result.cell.shown_ms.get(name))
-        for result in measured
-        for name in ("p50", "p99")
-    )
+    warnings = cautions((result.engine, result.cell.shown_ms.get("p50")) for result in measured)
     if len(comparison.loads) > 1:
         loads = series(comparison.loads)
         warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))
+    if differing := {result.engine for result in measured if result.cell.parity == "mismatch"}:
+        warnings.insert(0, Caution(f"The replicas differ on {series(sorted(differing))}."))
+    is_valid = not warnings and all(result.cell.response_ms.p50 for result in measured)
     return Document(
+        judgements=[
+            Judgement("Measurement", "valid", "good")
+            if is_valid
+            else Judgement("Measurement", "doubtful", "doubtful")
+        ],
         name="engines",
         index_url=f"../{INDEX}",
         sentence=sentence(comparison),
@@ -477,7 +479,10 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
     height = 0.8 / len(ks)
     with report_charts.style():
         figure = report_charts.new_figure(
-            CHART_TITLE, "Hollow bars are doubtful.", footnote, report_charts.MAIN_SIZE_INCHES
+            CHART_TITLE,
+            "Doubtful bars are hollow, and may be cut off.",
+            footnote,
+            report_charts.MAIN_SIZE_INCHES,
         )
         axes = figure.add_axes((0.2, 0.1, 0.76, 0.75))
         for result in comparison.measured:
@@ -490,6 +495,9 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
                 edgecolor=colours[cell.k],
                 fill=cell.response_ms.p50 is not None,
             )
+        # A saturated engine must not flatten the valid bars.
+        if longest := max(result.cell.response_ms.p50 or 0.0 for result in comparison.measured):
+            axes.set_xlim(0, min(axes.get_xlim()[1], 2 * longest))
         keys = [axes.plot([], "s", color=colours[k], label=f"k={k}")[0] for k in ks]
         axes.legend(handles=keys, loc=(0, 1), ncols=4, frameon=False, handletextpad=0)
         axes.set_yticks(range(len(names)), names)

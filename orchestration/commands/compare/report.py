@@ -189,8 +189,9 @@ def _span(ends: Sequence[float] | None) -> str:
 def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Caution]:
     unknown = [row for row in comparison.rows if row.metric.reason]
     doubtful = {name: [*_doubtful(unknown, run)] for name, run in runs.items()}
+    valid = [cell.key for cell in comparison.cells if not cell.figures["mean"].reason]
     places = (
-        (f"{name} at {row.quorum}", value)
+        (f"{name} at {row.quorum}" + f" ({row.name})" * (row.key in valid), value)
         for name, values in doubtful.items()
         for row, value in zip(unknown, values, strict=True)
     )
@@ -212,7 +213,6 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
         yield Caution(f"At {listed(affected, among=shared)}, {reason}.")
     if any(min(configuration.trials) == TRIALS_NEEDED for configuration in comparison.cells):
         yield Caution(f"With {TRIALS_NEEDED} trials, the noise floor is wide.", "Try `--trials 5`.")
-    valid = [cell.key for cell in comparison.cells if not cell.figures["mean"].reason]
     requests = [row for row in unknown if row.request and row.key in valid]
     for run, names in (
         ("BASE", sorted({row.request for row in requests if row.metric.base})),

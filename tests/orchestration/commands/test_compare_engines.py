@@ -115,6 +115,7 @@ def test_doubtful_latency_is_shown_but_not_ranked(make_run):
     (warning,), (doubtful, valid) = page.warnings, page.table.rows
     assert doubtful[1:] == tuple(text + warning.mark for text in valid[1:])
     assert not any(comparison.orders.values())
+    assert page.judgements[-1].tone == "doubtful"
     assert "ms on redis" not in page.sentence
     assert [bar.fill for bar in page.chart.draw().axes[0].patches] == [False, False, True, True]
 
