@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.
 TIGHT_LOSS_BOUND = 0.055
-UNKNOWN_COST = "The added latency is not known. It requires a valid sweep of this k and of k=0."
+UNKNOWN_COST = "The added latency is not known. It requires a reliable sweep of this k and of k=0."
 
 
 def policy_of(option: Option, advice: Advice) -> Policy:
@@ -94,27 +94,29 @@ def _option_with_same_latency(option: Option, advice: Advice, policy: Policy) ->
     return next((other for other in advice.options_of(option.engine) if other.k == k), None)
 
 
+def is_cost_known(option: Option, advice: Advice) -> bool:
+    same = _option_with_same_latency(option, advice, policy_of(option, advice))
+    if not (same and same.price and same.price.cost_ms):
+        return not option.k
+    return None not in {option.added_ms, same.added_ms} and not main_cost(same, advice).mark
+
+
 def _cost(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     same = _option_with_same_latency(option, advice, policy)
-    if same is None or same.price is None:
-        yield UNKNOWN_COST
-        return
-    added, total_ms, mark = main_cost(same, advice)
-    if added is None or same.price.cost_ms is None or None in {option.added_ms, same.added_ms}:
-        yield UNKNOWN_COST
-    elif mark:
-        yield "The added latency is not known, because its measurement is doubtful."
-    else:
+    added, total_ms, _ = main_cost(same or option, advice)
+    if same and same.price and same.price.cost_ms and added and is_cost_known(option, advice):
         request, base = slowest_request(advice, option.engine), same.price.cost_ms.against
         yield (
             f"{code(shortened(request)) if request else 'Median latency'} "
             + ms(added.value, sign=True)
-            + (f" (to {ms(total_ms)})" if total_ms else "")
+            + (f" ({ms(total_ms)} in total)" if total_ms else "")
             + f" compared with k={base}" * (base > 0)
             + f", as at k={same.k}" * (same is not option)
             + "."
         )
-    if change := same.price.throughput:
+    else:
+        yield UNKNOWN_COST
+    if same and same.price and (change := same.price.throughput):
         unclear = {"none": "is unchanged", "noisy": "is too noisy to compare"}
         yield f"Throughput {unclear.get(effect_of(change.ci95), percent_change(change)[0])}."
 

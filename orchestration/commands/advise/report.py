@@ -134,7 +134,7 @@ def _judgement(advice: Advice) -> Judgement:
             *(("inconclusive", "doubtful") if advice.is_open else ("no k qualifies", "bad")),
         )
     chosen = advice.chosen_options
-    if any(option.added_ms is None or main_cost(option, advice).mark for option in chosen):
+    if not all(memo.is_cost_known(option, advice) for option in chosen):
         return Judgement("Result", "cost not known", "doubtful")
     if advice.conditions.requirements or all(map(memo.is_bound_tight, chosen)):
         return Judgement("Result", "recommended", "good")
@@ -351,11 +351,11 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
         loss.invert_yaxis()
         for row, option in enumerate(options):
             _draw_loss(loss, row, option)
-            for axes in (latency, loss):
-                axes.grid(visible=False)
-                axes.spines["bottom"].set_visible(False)
-                if option in advice.chosen_options:
-                    axes.axhspan(row - 0.45, row + 0.45, color=BLUE, alpha=0.1, lw=0, zorder=0)
+            if option in advice.chosen_options:
+                latency.get_yticklabels()[row].set(weight="bold", color=BLUE, size=15)
+        for axes in (latency, loss):
+            axes.grid(visible=False)
+            axes.spines["bottom"].set_visible(False)
     return figure
 
 

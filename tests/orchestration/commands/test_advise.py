@@ -531,6 +531,7 @@ def test_setting_with_names_has_the_latency_of_the_follower_that_it_waits_for():
     assert f"+{advised.options[2].added_ms:.1f} ms" in memo_of(advised).results["Cost"]
     unmeasured = structs.replace(advised, options=advised.options[:2])
     assert memo_of(unmeasured).results["Cost"] == UNKNOWN_COST
+    assert document(unmeasured, "").judgements[-1].tone == "doubtful"
 
 
 @pytest.mark.parametrize(
