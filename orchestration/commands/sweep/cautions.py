@@ -70,7 +70,7 @@ def cautions(run: Run, summary: Summary, cells: Sequence[Configuration]) -> list
         *_risks(run, summary),
         *_notes(run, cells),
         *_conditions(run, cells),
-        *_marks(run, cells),
+        *_marks(run, cells, summary.main_k),
     ]
     if summary.missing:
         warnings.insert(0, Caution(summary.missing))
@@ -91,14 +91,14 @@ def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
         yield Caution(cause, mark=label)
 
 
-def _marks(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
+def _marks(run: Run, cells: Sequence[Configuration], main_k: int | None) -> Iterator[Caution]:
     is_by_request = run.manifest.custom and any(len(cell.operations) > 1 for cell in cells)
     values, matters = [], False
     for label, cell in zip(wording.labels([cell.key for cell in cells]), cells, strict=True):
         for statistic in cell.shown_ms.keys() & (["mean"] if is_by_request else STATISTICS):
             values.append((label, cell.shown_ms[statistic]))
             matters |= _is_doubtful(cells, cell, statistic)
-        for request in cell.operations.values() if is_by_request else ():
+        for request in cell.operations.values() if is_by_request or cell.k == main_k else ():
             if mean := request.shown_ms.get("mean"):
                 values.append((label, mean))
                 matters |= bool((request.shown_cost_ms or mean).mark)
@@ -136,9 +136,8 @@ def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
     manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
     if manifest.scenario.get("is_quick"):
         yield Caution(QUICK, mark="Note:")
-    if failed := [cell for cell in cells if cell.errors]:
-        names = wording.labels([cell.key for cell in failed])
-        counts = (f"{sections.errors(c)} at {name}" for name, c in zip(names, failed, strict=True))
+    labeled = zip(wording.labels([cell.key for cell in cells]), cells, strict=True)
+    if counts := [f"{sections.errors(cell)} at {label}" for label, cell in labeled if cell.errors]:
         yield Caution(f"Latencies exclude these errors: {'; '.join(counts)}.")
     if any(OTHER_REQUESTS in cell.operations for cell in cells):
         yield Caution(f"Rare names count as {OTHER_REQUESTS}.", "Group them with Locust's `name=`.")

@@ -30,7 +30,7 @@ from orchestration.report.document import (
 )
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
-from orchestration.report.marks import LEGEND
+from orchestration.report.marks import LEGEND, marked
 from orchestration.report.markup import literal
 from orchestration.report.settings import flattened
 from orchestration.runner.run_types import RunType
@@ -87,7 +87,7 @@ def document(run: Run, summary: Summary) -> Document:
         name=summary.run,
         judgements=judgements,
         sentence=summary.headline,
-        results=list(_results(summary, main)),
+        results=list(_results(run, summary, main)),
         chart=chart,
         table=table,
         warnings=cautions(run, summary, cells),
@@ -117,7 +117,10 @@ def document(run: Run, summary: Summary) -> Document:
     )
 
 
-def _results(summary: Summary, main: Configuration | None) -> Iterator[Result]:
+def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator[Result]:
+    for name, other in main.operations.items() if main and not run.manifest.custom else ():
+        mean = marked(other.shown_ms.get("mean"), requests.decimals_of(summary.cells, name))
+        yield Result(f"Mean {name.replace('_', '-')} latency", f"{mean} ms at k={summary.main_k}")
     if main and main.disk_cost_ms and (disk := main.disk_cost_ms.estimate("mean")):
         added = wording.with_interval(disk, page_decimals(summary.cells), sign=True)
         yield Result(f"Added by {main.ack}", f"{added} ms at k={main.k}")

@@ -95,6 +95,9 @@ def summarise(run: Run) -> Summary:
     if doubt := doubt_about_wait(rows):
         title = f"{wording.WAIT_DOUBTS[doubt].capitalize()}, so this run gives no guarantee"
         second = wording.CHECK_WAIT.capitalize()
+    verdict = _verdict(configurations, has_thresholds=bool(outcomes))
+    if verdict == "violated":
+        title, second = "The replicas have different data, so this run gives no guarantee", title
     text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
     was_busy = main and not doubt and (is_hidden or _was_busy(configurations, main))
     advice, command = suggest(run, configurations) if was_busy else Suggestion("", None)
@@ -105,7 +108,7 @@ def summarise(run: Run) -> Summary:
         followers=manifest.followers,
         seed=manifest.seed,
         ack=manifest.ack,
-        verdict=_verdict(configurations, has_thresholds=bool(outcomes)),
+        verdict=verdict,
         doubt=doubt or (_doubt_about_cost(main) if main else None),
         result=result_of(outcomes),
         status=manifest.status,

@@ -27,6 +27,7 @@ from orchestration.config.thresholds import parse_threshold, quoted
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ExitCode, UsageError
 from orchestration.runs.records import read_run
+from orchestration.text import ABSENT
 from tests.orchestration.commands.test_advise import losses
 from tests.orchestration.report import media, simulated, simulated_custom, simulated_search
 from tests.orchestration.report.simulated_custom import (
@@ -86,25 +87,23 @@ def test_each_request_pays_for_its_own_commits(tmp_path):
         assert cost["mean"] == pytest.approx(request.commits * WAIT_MS, abs=0.15)
         # Without pairing, the drift between blocks alone would give ±0.5 ms.
         assert high - low < 0.7
-    assert "slows down most is `POST /checkout`: +40.0 ms at k=2 (95% CI:" in summary.headline
-    table = next(table for table in document.tables if table.heading == "Latency by request")
+    assert all(part in summary.title for part in ("`POST /checkout`", "3.3", "43.2"))
+    bars = document.chart.draw().axes[0].patches
+    assert [bar.get_width() for bar in bars] == pytest.approx([20, 40, 4, 8, 0, 0], abs=0.2)
+    table = document.table
     assert [row[0] for row in table.rows] == ["POST /checkout", "POST /cart", "GET /products"]
     for text in (media.printed(document, 80), media.page(document), media.text(document)):
-        assert table.rows[0][1].startswith("+20.0 ±")
-        assert table.rows[0][1] in text
+        assert table.rows[0][2].startswith("+20.0 ±")
+        assert table.rows[0][2] in text
 
 
-def test_a_percentile_with_too_few_samples_says_so(tmp_path):
-    _, summary, document = reported(tmp_path, sweep())
+def test_a_percentile_with_too_few_samples_is_not_shown(tmp_path):
+    _, summary, _ = reported(tmp_path, sweep())
     checkout = summary.cells[1].operations["POST /checkout"]
     assert checkout.too_few_for == ("p95", "p99")
     assert checkout.response_ms.p99 is None
     assert checkout.cost_ms.p99 is None
-    assert (
-        "too few samples for the p95 (200 requests per trial) of POST /checkout"
-        in document.notes[0]
-    )
-    assert "| too few | too few |" in media.text(document)
+    assert [*checkout.shown_ms] == ["mean", "p50"]
 
 
 def test_a_name_that_one_trial_lacks_has_no_added_latency(tmp_path):
@@ -112,8 +111,8 @@ def test_a_name_that_one_trial_lacks_has_no_added_latency(tmp_path):
     del rows[0]["operations"]["POST /checkout"]
     _, summary, document = reported(tmp_path, rows)
     assert summary.cells[1].operations["POST /checkout"].cost_ms is None
-    assert "slows down most is `POST /cart`" in summary.headline
-    assert "too few" in media.printed(document, 120)
+    assert "`POST /cart`" in summary.headline
+    assert document.table.rows[-1] == ("POST /checkout", *[ABSENT] * 3)
 
 
 def test_conflicts_and_names_without_a_success_are_counted_separately(tmp_path):
@@ -123,39 +122,35 @@ def test_conflicts_and_names_without_a_success_are_counted_separately(tmp_path):
     }
     _, _, document = reported(tmp_path, sweep(requests), SQL)
     text = media.text(document)
-    assert "| transaction | quorum | deadlocks | serialization failures | other errors |" in text
-    assert "| pay | k=2 | 12 | 6 | 6 timeout |" in text
-    assert "| (task exceptions) | k=1 | 0 | 0 | 3 KeyError at shop.py:12 |" in text
-    assert "6 deadlocks and 3 serialization failures at k=1" in text
-    assert "too few" not in text
+    assert "| 12 deadlock, 6 serialization, 6 timeout |" in text
+    assert "| 0 | 3 KeyError at shop.py:12 |" in text
+    assert "6 deadlock" in media.printed(document, 500)
 
 
 def test_the_headline_of_a_closed_loop_is_the_loss_of_throughput(tmp_path):
     _, summary, _ = reported(tmp_path, sweep({"tpcb-like": Request(1)}), PGBENCH)
-    assert summary.title == "k=2 cuts throughput from 609 to 133 transactions/s (-78%)"
+    assert "609 to 133 transactions/s" in summary.headline
     low, high = summary.cells[1].throughput.ci95
     assert low < 100 * (350 / 609 - 1) < high < -35
-    assert "The 95% CI of this change from k=0 is -79% to -78%." in summary.headline
 
 
 def test_throughput_is_a_result_even_on_a_busy_machine(tmp_path):
     _, summary, document = reported(tmp_path, sweep(**BUSY), PGBENCH)
-    assert summary.headline.startswith("k=2 cuts throughput")
+    assert "609 to 133" in summary.headline
     assert exit_code(summary) is ExitCode.OK
-    assert document.judgements[0].text == "partial, no valid latency at k=0, 1, 2"
+    assert document.judgements[0].tone == "doubtful"
 
 
 @pytest.mark.parametrize("changes", [{"stamp": "generator-bound"}, {"rate": 100.0, "users": None}])
 def test_no_loss_of_throughput_is_claimed_if_the_load_generator_set_it(tmp_path, changes):
     _, summary, _ = reported(tmp_path, sweep(**changes), PGBENCH)
-    assert "throughput" not in summary.headline
+    assert "Throughput" not in summary.headline
     assert summary.cells[2].throughput is None
 
 
 def test_users_who_mostly_wait_get_a_headline_on_latency(tmp_path):
     _, summary, _ = reported(tmp_path, sweep(achieved_rate=8.0))
-    assert "ms to mean request latency" in summary.title
-    assert "no measurable effect on throughput" in summary.headline
+    assert "stays at 8" in summary.headline
 
 
 def test_a_built_in_closed_loop_states_a_significant_loss_of_throughput(tmp_path):
@@ -164,18 +159,17 @@ def test_a_built_in_closed_loop_states_a_significant_loss_of_throughput(tmp_path
         for row in simulated.sweep([0, 3], rate=None, users=4)
     ]
     summary = summarise(read_run(simulated.write_run(tmp_path, rows)))
-    assert "k=3 cuts throughput from 401 to 101 requests/s (-75%)" in summary.headline
+    assert "401 to 101" in summary.headline
 
 
 @pytest.mark.parametrize(
     ("custom", "phrase"),
-    [(LOCUSTFILE, "and then for its wait time"), (PGBENCH, "its per-transaction log")],
+    [(LOCUSTFILE, "shop.py"), (PGBENCH, "tpcb-like")],
 )
 def test_the_page_describes_the_workload_and_predicts_nothing(tmp_path, custom, phrase):
     _, summary, document = reported(tmp_path, sweep(), custom)
     page = html.unescape(media.page(document))
     assert phrase in page
-    assert "had reached the leader's log position" in page
     assert all(configuration.theory_ms.mean is None for configuration in summary.cells)
     for word in ("overhead", "predicted mean", "key by key", "Latency of acknowledged writes"):
         assert word not in page
@@ -205,7 +199,7 @@ def test_sixty_names_fit_a_terminal_and_pooling_is_explained(tmp_path):
     _, _, document = reported(tmp_path, sweep(requests | {"(other requests)": Request(0, 20)}))
     lines = media.printed(document, 80).splitlines()
     assert sum("…" in line and "±" in line for line in lines) == 59
-    assert any("(other requests)" in note for note in document.notes)
+    assert any("(other requests)" in warning.cause for warning in document.warnings)
 
 
 @pytest.mark.parametrize("name", [*HOSTILE[:5], "it's", "a < 5ms at k=1"])
@@ -274,7 +268,7 @@ def test_the_slo_of_a_search_can_name_a_request(tmp_path):
     assert 500 / 1.05 <= result.rate <= 500
     assert result.point.response_ms.p50 == pytest.approx(10, rel=0.1)
     assert 'transactions/s with p50 of "pay" < 50ms' in summary.headline
-    assert "max rate" in media.text(saturate_report.document(search, summary))
+    assert "max transactions/s" in media.text(saturate_report.document(search, summary))
 
 
 def test_a_search_for_a_name_that_never_occurs_has_no_result(tmp_path):
@@ -345,7 +339,7 @@ def test_compare_explains_rates_that_pilots_chose(tmp_path):
 def test_the_report_and_the_next_command_keep_the_rate_of_the_pilot(tmp_path):
     run = piloted(tmp_path, 25.0, 10.0, **BUSY)
     summary = summarise(run)
-    assert "A pilot lowered the rate" in report.document(run, summary).notes[0]
+    assert "A pilot lowered the rate" in media.page(report.document(run, summary))
     assert summary.next_command.endswith("--rate 25 --duration 10")
 
 

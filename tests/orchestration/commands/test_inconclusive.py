@@ -104,7 +104,7 @@ def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
     assert (summary.verdict, exit_code(summary)) == ("valid", ExitCode.OK)
     assert (summary.doubt == "noisy") is (document.judgements[0].tone != "good") is is_noisy
     (tmp_path / "run" / "summary.json").write_bytes(report.files(run, summary)["summary.json"])
-    assert find_runs(tmp_path)[0].status == ("inconclusive" if is_noisy else "valid")
+    assert find_runs(tmp_path)[0].doubt == summary.doubt
     advice = advise([run], [losses(10)], Conditions(**KNOWN))
     assert bool(main_cost(advice.options[1], advice).mark) is is_noisy
     assert (" ms" in memo.results(advice.options[1], advice)[0].value) is not is_noisy
@@ -128,8 +128,7 @@ def test_names_that_cannot_be_compared_share_a_row(tmp_path, blocks):
         for k in (0, 1)
     ]
     _, summary, document = reported(tmp_path, rows)
-    table = next(table for table in document.tables if table.heading == "Latency by request")
-    added_ms = {name: float(added.split()[0]) for name, added, *_ in table.rows}
+    added_ms = {name: float(added.split()[0]) for name, _, added in document.table.rows}
     assert added_ms.keys() == {*SHOP, OTHER_REQUESTS}
     assert added_ms[OTHER_REQUESTS] == pytest.approx(added_ms["POST /cart"], abs=0.2)
     assert "PUT /1/0/0" in summary.cells[1].operations

@@ -67,6 +67,7 @@ def test_a_guarantee_comes_with_its_conditions(make_run, manifest, condition):
 def test_a_run_whose_replicas_differ_claims_no_guarantee(make_run):
     summary = summarise(make_run(simulated.sweep([1], trials=1, parity={"status": "mismatch"})))
     assert (summary.guarantees, summary.verdict) == ([], "violated")
+    assert "replicas" in summary.title
 
 
 def test_a_run_whose_engine_is_not_installed_is_not_described_as_the_built_in_store(make_run):

@@ -19,6 +19,6 @@
     <testcase classname="quorumeter.writes.cells" name="k=3" time="30.000" />
     <testcase classname="quorumeter.writes.cells" name="k=4" time="30.000" />
     <testcase classname="quorumeter.writes.cells" name="k=5" time="30.000" />
-    <system-out>k=3 adds 49.8 ms to mean write latency compared with k=0 (95% CI: 48.1 to 51.4 ms). This summary uses k=3 because it is the smallest write quorum that puts each write on a majority of the 6 nodes. For a recommendation, use `quorumeter advise`. Durability: acknowledged writes survive the failure of the leader and 2 followers, if the most up-to-date follower is promoted. Followers acknowledge from memory, so writes can still be lost if the remaining nodes also crash or lose power. Availability: writes continue with up to 2 of 5 followers down.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

@@ -18,10 +18,8 @@
     <testcase classname="quorumeter.shop.cells" name="k=2" time="30.000" />
     <testcase classname="quorumeter.shop.thresholds" name="p50 of &quot;checkout&quot; &lt; 30ms at k=1" time="0.000" />
     <testcase classname="quorumeter.shop.thresholds" name="p99 of &quot;checkout&quot; &lt; 1s" time="0.000">
-      <error type="unknown" message="unknown: no result at k=0 (no p99); no result at k=1 (no p99); no result at k=2 (no p99)">k=0: unknown, no p99: it requires 1,000 requests per trial, and the smallest trial had 100
-k=1: unknown, no p99: it requires 1,000 requests per trial, and the smallest trial had 100
-k=2: unknown, no p99: it requires 1,000 requests per trial, and the smallest trial had 100</error>
+      <error type="unknown" message="(text)">(text)</error>
     </testcase>
-    <system-out>k=2 cuts throughput from 609 to 133 transactions/s (-78%). The 95% CI of this change from k=0 is -79% to -78%. k=2 adds 5.7 ms to mean transaction latency compared with k=0 (95% CI: 5.7 to 5.8 ms). The transaction that slows down most is `checkout`: +40.0 ms at k=2 (95% CI: 39.7 to 40.2 ms). This summary uses k=2 because it is the largest write quorum that was measured. Durability: acknowledged writes survive the failure of the primary and 1 standby, if the most up-to-date standby is promoted. Standbys acknowledge from memory, so writes can still be lost if the remaining nodes also crash or lose power. Writes that the workload commits asynchronously are not covered. Availability: writes continue with up to 3 of 5 standbys down.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

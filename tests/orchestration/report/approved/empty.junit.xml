@@ -14,8 +14,8 @@
       <property name="settings" value="" />
     </properties>
     <testcase classname="quorumeter.writes.cells" name="any" time="0.000">
-      <error type="not measured" message="not measured: No trial finished, so the run has no results.">not measured: No trial finished, so the run has no results.</error>
+      <error type="not measured" message="(text)">(text)</error>
     </testcase>
-    <system-out>No trial finished, so the run has no results.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

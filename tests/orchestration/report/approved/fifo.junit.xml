@@ -21,6 +21,6 @@
     <testcase classname="quorumeter.writes.cells" name="k=5" time="30.000" />
     <testcase classname="quorumeter.writes.cells" name="k=6" time="30.000" />
     <testcase classname="quorumeter.writes.cells" name="k=7" time="30.000" />
-    <system-out>k=4 adds 12.5 ms to mean write latency compared with k=0 (95% CI: 12.3 to 12.6 ms). This summary uses k=4 because it is the smallest write quorum that puts each write on a majority of the 8 nodes. For a recommendation, use `quorumeter advise`. Durability: acknowledged writes survive the failure of the leader and 3 followers, if the most up-to-date follower is promoted. Followers acknowledge from memory, so writes can still be lost if the remaining nodes also crash or lose power. Availability: writes continue with up to 3 of 7 followers down.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

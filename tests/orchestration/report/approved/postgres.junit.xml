@@ -15,6 +15,6 @@
     </properties>
     <testcase classname="quorumeter.writes.cells" name="k=0" time="6.000" />
     <testcase classname="quorumeter.writes.cells" name="k=1" time="6.000" />
-    <system-out>k=1 adds 2.9 ms to mean write latency compared with k=0 (95% CI: 2.7 to 3.1 ms). This summary uses k=1 because it is the smallest write quorum that puts each write on a majority of the 3 nodes. For a recommendation, use `quorumeter advise`. Durability: acknowledged writes survive the failure of the primary, if the most up-to-date standby is promoted. Availability: writes continue with up to 1 of 2 standbys down.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

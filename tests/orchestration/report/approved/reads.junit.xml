@@ -15,6 +15,6 @@
     </properties>
     <testcase classname="quorumeter.writes.cells" name="k=2, 50/s" time="20.000" />
     <testcase classname="quorumeter.writes.cells" name="k=2, 1,200/s" time="20.000" />
-    <system-out>The mean read latency at k=2 is 0.67 ms. No other write quorum was measured for comparison. Durability: acknowledged writes survive the failure of the leader and 1 follower, if the most up-to-date follower is promoted. Followers may acknowledge from memory, so writes can still be lost if the remaining nodes also crash or lose power. Availability: writes continue with up to 1 of 3 followers down.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

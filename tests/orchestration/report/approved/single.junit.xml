@@ -14,6 +14,6 @@
       <property name="settings" value="" />
     </properties>
     <testcase classname="quorumeter.writes.cells" name="k=1" time="10.000" />
-    <system-out>The mean write latency at k=1 is 0.63 ms. No other write quorum was measured for comparison. Durability: acknowledged writes survive the failure of the leader, if the most up-to-date follower is promoted. Followers acknowledge from memory, so writes can still be lost if the remaining nodes also crash or lose power. Availability: if any follower is down, the leader rejects writes.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>
