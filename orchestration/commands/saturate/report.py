@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from statistics import median
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.results import (
     ANSWERS,
-    GENERATOR,
-    MACHINE,
-    OVERLOAD,
     QuorumResult,
     SearchRun,
     summarise,
@@ -21,9 +18,9 @@ from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
 from orchestration.errors import OF_VERDICT, ExitCode
 from orchestration.findings import wording
-from orchestration.findings.validity import refusal
+from orchestration.findings.shown import TOO_LOW, UNRELIABLE, Shown, shown_latency
 from orchestration.report import charts as report_charts
-from orchestration.report import sections
+from orchestration.report import marks, sections
 from orchestration.report.charts import GREY, MAIN_SIZE_INCHES
 from orchestration.report.document import (
     Caution,
@@ -53,24 +50,13 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run
 
 REPLICAS_DIFFER = "The replica check failed: the replicas differed after a trial."
-DOUBTS = (
-    Caution(
-        "This machine's CPUs were overloaded, so marked rates are too low and latencies too high.",
-        "Stop other programs, or use more cores.",
-        MACHINE,
-    ),
-    Caution(
-        "The load generator fell behind, so marked rates are too low and latencies too high.",
-        "Try --processes 2 or --pin.",
-        GENERATOR,
-    ),
-    Caution("A trial was saturated or invalid, so marked latencies may be too low.", mark=OVERLOAD),
-)
+LIMITS = {
+    "machine": ("this machine's CPUs were overloaded", "Stop other programs, or use more cores."),
+    "generator": ("the load generator fell behind", "Try --processes 2 or --pin."),
+}
 
 
 def document(search: SearchRun, summary: SaturationSummary) -> Document:
-    counted = search.counted
-    table = _main_table(counted, summary)
     return Document(
         name=summary.run,
         sentence=summary.headline,
@@ -80,10 +66,10 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
             shows="Latency against throughput for each k",
             draw=lambda: draw_rates(search, summary),
         ),
-        table=table,
-        warnings=[*_warnings(summary), *_doubts(table.columns)],
+        table=_main_table(summary),
+        warnings=[*_warnings(summary)],
         details=[
-            _rates_table(counted, summary),
+            _rates_table(search.counted, summary),
             sections.over_time(search.run),
             _method(search.run),
             sections.acknowledgment(search.run),
@@ -97,7 +83,7 @@ def document(search: SearchRun, summary: SaturationSummary) -> Document:
 
 def _judgement(summary: SaturationSummary) -> Judgement:
     judgement = sections.measured(summary.verdict, summary.status)
-    doubtful = [result.k for result in summary.results if result.mark or result.reason]
+    doubtful = [result.k for result in summary.results if result.limited_by or result.reason]
     if judgement.tone == "good" and doubtful:
         return judgement._replace(text=f"doubtful at k={format_quorums(doubtful)}", tone="doubtful")
     return judgement
@@ -106,18 +92,18 @@ def _judgement(summary: SaturationSummary) -> Judgement:
 def _warnings(summary: SaturationSummary) -> Iterator[Caution]:
     if summary.verdict == "violated":
         yield Caution(REPLICAS_DIFFER)
+    results = summary.results
+    for limit, (cause, remedy) in LIMITS.items():
+        if ks := format_quorums(result.k for result in results if result.limited_by == limit):
+            yield Caution(f"k={ks}: the rate is a lower bound, because {cause}.", remedy, TOO_LOW)
+    if any(UNRELIABLE in saturate_results.share_in_words(result, results[0]) for result in results):
+        yield Caution("The ratio of two lower bounds is unreliable.", mark=UNRELIABLE)
     if summary.missing:
         yield Caution(summary.missing)
         return
     for reason in dict.fromkeys(result.reason for result in summary.results if result.reason):
         quorums = format_quorums(result.k for result in summary.results if result.reason == reason)
         yield Caution(f"There is no result for k={quorums}, because {literal(reason)}.")
-
-
-def _doubts(columns: Sequence[Column]) -> list[Caution]:
-    """Return the explanation of each mark in a table."""
-    marks = {text[-1] for column in columns if column.is_number for text in column.texts}
-    return [doubt for doubt in DOUBTS if doubt.mark in marks]
 
 
 def _method(run: Run) -> Prose:
@@ -142,53 +128,34 @@ def _method(run: Run) -> Prose:
 # The tables of a search for the highest rate.
 
 
-class Latency(NamedTuple):
-    """A latency to show. Unlike a stored one it may be doubtful, and then it has a mark."""
-
-    value_ms: float | None = None
-    mark: str = ""
-
-
-def _latency(run: Run, k: int, point: Point | None, name: str) -> Latency:
-    trials = [row for row in run.rows if point and (row.k, row.rate) == (k, point.rate)]
+def _latency(run: Run, k: int, point: Point, name: str) -> Shown | None:
+    """Return the median over the trials at a rate, because most trials decide on the SLO."""
+    trials = [row for row in run.rows if (row.k, row.rate) == (k, point.rate)]
     recorded_ms = [value for row in trials if (value := getattr(row.response_ms, name))]
-    if point is None or not recorded_ms:
-        return Latency()
-    value_ms = getattr(point.response_ms, name) or median(recorded_ms)
-    refused = refusal(trials, name)
-    if refused is None:
-        return Latency(value_ms)
-    if refused.fewest < refused.needed:
-        return Latency()
-    is_lag = refused.because == "generator" or refused.stamp == "generator-bound"
-    mark = MACHINE if refused.is_due_to_machine else GENERATOR if is_lag else OVERLOAD
-    return Latency(value_ms, mark)
+    shown = shown_latency(trials, name) if recorded_ms else None
+    return shown and Shown(getattr(point.response_ms, name) or median(recorded_ms), mark=shown.mark)
 
 
-def _latency_column(
-    run: Run, points: Sequence[tuple[int, Point | None]], name: str, *, rank: int = 0
-) -> Column:
+def _latency_column(run: Run, points: Sequence[tuple[int, Point]], name: str) -> Column:
     latencies = [_latency(run, k, point, name) for k, point in points]
-    decimals = latency_decimals(latency.value_ms for latency in latencies)
-    texts = [fixed(value_ms, decimals) + mark for value_ms, mark in latencies]
-    return Column(f"{name} (ms)", texts, rank=rank)
+    decimals = latency_decimals(latency.value for latency in latencies if latency)
+    return Column(f"{name} (ms)", [marks.marked(latency, decimals) for latency in latencies])
 
 
-def _main_table(run: Run, summary: SaturationSummary) -> Table:
+def _main_table(summary: SaturationSummary) -> Table:
     results, base = summary.results, summary.results[0]
     rates = [
-        saturate_results.sustained_in_words(result.found, result.rate) + result.mark
+        saturate_results.sustained_in_words(result.found, result.rate)
+        + TOO_LOW * bool(result.limited_by)
         for result in results
     ]
     shares = [saturate_results.share_in_words(result, base) for result in results]
-    points = [(result.k, None if result.reason else result.point) for result in results]
     failed = [saturate_results.rate_in_words(result.next_rate) for result in results]
     return Table(
         columns=[
             Column("k", [str(result.k) for result in results], is_key=True),
             Column(f"max {summary.rate_unit}", rates),
             *[Column(f"vs k={base.k}", shares)] * (len(results) > 1),
-            _latency_column(run, points, summary.quantity, rank=1),
             Column("trials passed", [*map(saturate_results.votes_in_words, results)], rank=2),
             Column("next rate tried", failed, rank=3),
         ],
@@ -213,7 +180,9 @@ def _rates_table(run: Run, summary: SaturationSummary) -> Table:
         words("status", [point.stamp for _, point in tried], tones=STATUS_TONES),
         words("reason", [point.reason for _, point in tried]),
     ]
-    caption = " ".join(map(str, _doubts(columns)))
+    caption = " ".join(
+        f"A latency with {mark} is {text}." for mark, text in marks.DIRECTIONS.items()
+    )
     return Table(heading="All tested rates", columns=columns, caption=caption)
 
 
@@ -253,11 +222,11 @@ def _draw_result(axes: Axes, run: Run, summary: SaturationSummary, result: Quoru
     colour = report_charts.quorum_colour(result.k, summary.followers)
     curve = []
     for point in result.points:
-        latency_ms, mark = _latency(run, result.k, point, summary.quantity)
-        if latency_ms and point.achieved_rate:
-            curve.append((point.achieved_rate, latency_ms))
+        latency = _latency(run, result.k, point, summary.quantity)
+        if latency and point.achieved_rate:
+            curve.append((point.achieved_rate, latency.value))
             is_max = point.rate == result.rate and not result.reason
-            fill = "white" if mark or (is_max and result.mark) else colour
+            fill = "white" if latency.mark or (is_max and result.limited_by) else colour
             marker, size = ("D", 11) if is_max else ("o", 5)
             axes.plot(*curve[-1], marker, ms=size, mec=colour, mew=1.5, mfc=fill, zorder=size)
     axes.plot([x for x, _ in curve], [y for _, y in curve], color=colour, label=f"k={result.k}")

@@ -18,6 +18,7 @@ from orchestration.analysis.stats import FIGURES, Effect, effect_of
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
 from orchestration.findings.configurations import RunVerdict, configurations_of
+from orchestration.findings.shown import UNRELIABLE
 from orchestration.findings.threshold_results import why_no_request
 from orchestration.findings.validity import check_slo, for_slo, refusal
 from orchestration.report.markup import literal
@@ -37,8 +38,6 @@ if TYPE_CHECKING:
 SCHEMA = 1
 SearchOutcome = Literal["sustained", "at-least", "none", "unknown"]
 Bound = Literal["exact", "at-least", "at-most"]
-# The marks of doubtful values, by cause.
-MACHINE, GENERATOR, OVERLOAD = "*", "†", "‡"
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,16 +76,16 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
         return next((point for point in self.points if point.rate == self.next_rate), None)
 
     @property
-    def mark(self) -> str:
-        """`MACHINE` or `GENERATOR` if that limited the rate, which is then too low."""
+    def limited_by(self) -> Literal["", "machine", "generator"]:
+        """What limited the rate other than the store. The rate is then a lower bound."""
         above = self.next_point
         if above is None or self.found == "unknown":
             return ""
         if above.answer == "generator-bound":
-            return GENERATOR
+            return "generator"
         # A worse status hides contention at the failed rate, so the sustained rate counts too.
         statuses = {point.stamp for point in (self.point, above) if point}
-        return MACHINE if "machine-bound" in statuses or (above.busy or 0.0) >= BUSY else ""
+        return "machine" if "machine-bound" in statuses or (above.busy or 0.0) >= BUSY else ""
 
 
 class SaturationSummary(msgspec.Struct, frozen=True, kw_only=True):
@@ -393,15 +392,15 @@ def title(summary: SaturationSummary) -> str:
     mode = f"Waiting for {followers}" if result.k else "With asynchronous replication"
     subject = f"{mode} (k={result.k}), the cluster"
     if result.found == "none":
-        lowest = f"{rate_in_words(result.next_rate)}{result.mark}"
+        lowest = rate_in_words(result.next_rate)
         return f"{subject} does not meet {objective}, even at {lowest} {unit}"
-    bound = "at least " * (result.found == "at-least" or bool(result.mark))
+    bound = "at least " * (result.found == "at-least" or bool(result.limited_by))
     return f"{subject} sustains {bound}{rate_in_words(result.rate)} {unit} with {objective}"
 
 
 def _headline(summary: SaturationSummary) -> str:
     result, base = _subject(summary), summary.results[0]
-    if result is None or result.share_is != "exact" or result.mark or base.mark:
+    if result is None or result.share_is != "exact" or result.limited_by or base.limited_by:
         return f"{title(summary)}."
     if effect_on_rate(result, base) == "noisy":
         return f"{title(summary)}. To tell what k costs, pass a smaller --precision."
@@ -484,13 +483,10 @@ def share_in_words(result: QuorumResult, base: QuorumResult) -> str:
     """Return the rate relative to that of the smallest k: 71%, ≤ 71%, or a dash."""
     if result.share is None:
         return ABSENT
-    # A ratio of two rates that are both too low can err in either direction.
-    signs = {
-        sign
-        for sign, part in (("≥ ", result), ("≤ ", base))
-        if part.mark or part.found == "at-least"
-    }
-    return f"{signs.pop() if len(signs) == 1 else ''}{result.share:.0%}{result.mark or base.mark}"
+    is_low, is_high = (bool(part.limited_by) or part.found == "at-least" for part in (result, base))
+    if is_low and is_high:
+        return f"{result.share:.0%}{UNRELIABLE}"
+    return f"{'≥ ' * is_low}{'≤ ' * is_high}{result.share:.0%}"
 
 
 def why_not_met(point: Point, objective: Threshold) -> list[str]:

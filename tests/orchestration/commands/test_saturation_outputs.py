@@ -59,9 +59,9 @@ def busy(rate, n):
     ("stores", "marks", "share"),
     [
         ({}, ["", ""], r"\d+%"),
-        ({3: busy}, ["", "*"], r"≥ \d+%\*"),
-        ({0: limited(9_000, 1_500)}, ["†", ""], r"≤ \d+%†"),
-        ({0: limited(9_000, 1_500), 3: busy}, ["†", "*"], r"\d+%\*"),
+        ({3: busy}, ["", "^"], r"≥ \d+%"),
+        ({0: limited(9_000, 1_500)}, ["^", ""], r"≤ \d+%"),
+        ({0: limited(9_000, 1_500), 3: busy}, ["^", "^"], r"\d+%\?"),
     ],
 )
 def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, stores, marks, share):
@@ -70,7 +70,10 @@ def test_limited_rate_is_marked_and_hollow_and_decides_no_comparison(folder, sto
     _, rates, shares, *_ = document.table.columns
     assert [text.lstrip("≥ ,0123456789") for text in rates.texts] == marks
     assert re.fullmatch(share, shares.texts[1])
-    assert [warning.mark for warning in document.warnings] == sorted(filter(None, marks))
+    assert [warning.mark for warning in document.warnings] == [
+        *filter(None, marks),
+        *"?" * all(marks),
+    ]
     assert ("at least" in document.sentence) == bool(marks[1])
     assert ("%" in document.sentence) == (document.judgements[-1].tone == "good") == (not stores)
     diamonds = [line for line in document.chart.draw().axes[0].lines if line.get_marker() == "D"]

@@ -168,7 +168,7 @@ def test_found_rate_with_a_disturbed_trial_marks_its_latency_and_stores_none(fol
     assert (result.found, result.confirmed) == ("sustained", (2, 3))
     assert result.point is not None
     assert (result.point.stamp, result.point.response_ms.p99) == ("generator-bound", None)
-    assert document_of(folder).table.rows[0][1:3] == ("878", "40.8†")
+    assert [row[4] for row in document_of(folder).details[0].rows if row[1] == "878"] == ["40.8*"]
 
 
 def test_trials_that_led_to_the_found_rate_are_not_in_its_latencies(folder):
@@ -276,7 +276,7 @@ def test_sentence_says_what_missed_the_next_rate(folder, machine, manifest, word
     summary = summarise(SearchRun(read_run(folder), goal([3])))
     assert summary.results[0].ended_by == words
     assert summary.sentence.endswith(f"/s was missed by {words}.")
-    assert bool(summary.results[0].mark) == (machine.get("busy", 0) > 0.9)
+    assert bool(summary.results[0].limited_by) == (machine.get("busy", 0) > 0.9)
 
 
 def test_busy_machine_hides_no_latency_of_what_it_sustains(folder, monkeypatch):
