@@ -126,8 +126,8 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     if option.goods:
         yield f"Test failovers that lost data: {failovers_with_loss(option.goods)}" + (
             f" (asynchronous: {failovers_with_loss(first.goods)})."
-            if first.goods and first.k == 0 < option.k
-            else "."
+            if first.goods and first.goods.losing and first.k == 0 < option.k
+            else "." + " Asynchronous replication risks data loss." * (option.k > 0)
         )
     if not option.k:
         yield "Any failover can lose acknowledged writes."
