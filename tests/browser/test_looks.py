@@ -16,9 +16,11 @@ from tests.orchestration.report import simulated
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 MEASURE = """
 <script>
-  const scrolls = [...document.querySelectorAll(".wide")].map(e => e.scrollWidth - e.clientWidth);
+  if (innerWidth < 1000) for (const fold of document.querySelectorAll("details")) fold.open = true;
+  const scrolls = [...document.querySelectorAll(".wide:not(details:not([open]) *)")]
+    .map(e => e.scrollWidth - e.clientWidth);
   const dark = getComputedStyle(document.querySelector("figure svg")).filter;
-  const hint = getComputedStyle(document.querySelector(".wide:has(.main)"), "::before").content;
+  const hint = getComputedStyle(document.querySelector("details .wide"), "::before").content;
   const page = document.documentElement;
   const chart = document.querySelector("main figure svg").getBoundingClientRect();
   const isWhole = chart.left >= 0 && chart.right <= innerWidth && chart.top < innerHeight;
