@@ -73,9 +73,10 @@ def print_document(console: Console, document: Document) -> None:
     grid = RichTable.grid(padding=(0, 1))
     for _ in range(2):
         grid.add_column(overflow="fold")
+    width = max((len(result.value) for result in document.results if result.verdict), default=0)
     for name, value, verdict, tone in document.results:
-        outcome = _line(verdict, STYLES[tone])
-        grid.add_row(_line(f"{name}:"), Text("  ").join(filter(None, (_line(value), outcome))))
+        shown = _line(value.ljust(width + 2) if verdict else value)
+        grid.add_row(_line(f"{name}:"), shown + _line(verdict, STYLES[tone]))
     if document.results:
         console.print(grid)
     if document.table and any(document.table.rows):
