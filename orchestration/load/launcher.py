@@ -75,11 +75,13 @@ class Launch:
         # What the file prints must not get between the messages for the live page.
         sys.stdout = sys.stderr
         try:
-            users, shapes, tasks = self._import(locustfiles, path)
+            users, _, tasks, shape = self._import(locustfiles, path)
             kind = _kind_of_file(users.values(), path)
             self._prepare(kind, path)
+            if shape and not get_parser().parse_args().user_classes:
+                sys.argv[1:1] = [name for name in _selected_by(shape) if name in users]
             if self._answer_path:
-                self._answer(self._inspect(kind, users, shapes, locustfiles, path))
+                self._answer(self._inspect(kind, users, shape, locustfiles, path))
         except ValueError as error:
             if self._answer_path:
                 self._answer(Unusable(str(error), isinstance(error.__cause__, ModuleNotFoundError)))
@@ -88,15 +90,14 @@ class Launch:
         # A shape would change the number of users during a trial.
         return users, {}, tasks, None
 
-    def _import(self, files: list[str], path: Path) -> tuple[UserClasses, Collection[str], Any]:
+    def _import(self, files: list[str], path: Path) -> tuple[UserClasses, Any, Any, Any]:
         if find_spec("pytest") is None:
             # Locust looks for pytest tests in a file without users.
             vars(locust.main)["load_locustfile_pytest"] = lambda _: {}
         try:
-            users, shapes, tasks, _ = _load_locustfiles(files)
+            return _load_locustfiles(files)
         except Exception as error:
             raise ValueError(f"Cannot import {path}. {describe(error, path)}") from error
-        return users, shapes, tasks
 
     def _prepare(self, kind: Kind, path: Path) -> None:
         options = self._options
@@ -114,7 +115,7 @@ class Launch:
         sys.argv = ["locust", *options, *self._user_options]
 
     def _inspect(
-        self, kind: Kind, users: UserClasses, shapes: Collection[str], files: list[str], path: Path
+        self, kind: Kind, users: UserClasses, shape: object, files: list[str], path: Path
     ) -> Locustfile:
         options = get_parser().parse_args()
         if unknown := [name for name in options.user_classes if name not in users]:
@@ -131,11 +132,11 @@ class Launch:
         if options.equal_weights:
             environment.assign_equal_weights()
         notes = [*self._config_files.notes.values()]
-        notes += [
-            f"The load shape {name} is ignored, because each trial needs a constant load. If it "
-            "selects user classes, name them in --locust-options."
-            for name in shapes
-        ]
+        if shape:
+            notes.append(
+                f"The load shape {type(shape).__name__} does not set the number of users, which "
+                "is constant in a trial."
+            )
         notes += [
             f"Tasks with these tags {verb}: {', '.join(tags)}."
             for verb, tags in (("run", options.tags), ("are skipped", options.exclude_tags))
@@ -147,6 +148,20 @@ class Launch:
     def _answer(self, inspection: Inspection) -> None:
         Path(self._answer_path).write_bytes(msgspec.json.encode(inspection))
         os._exit(0)  # the file may have started threads
+
+
+def _selected_by(shape: Any) -> list[str]:
+    """Returns the classes that a shape starts in its first day; empty if it may start any."""
+    names: set[str] = set()
+    try:
+        for second in range(24 * 3_600):
+            shape.get_run_time = lambda second=second: second
+            if (stage := shape.tick()) is None:
+                break
+            names.update(user.__name__ for user in stage[2])
+    except Exception:  # noqa: BLE001 - a stage lists no classes, or the shape needs a running test
+        return []
+    return sorted(names)
 
 
 def _dispatch(environment: Environment, users: int, host: str | None) -> tuple[UserClass, ...]:

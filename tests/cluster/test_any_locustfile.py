@@ -167,15 +167,48 @@ def test_file_runs_with_its_own_features_and_settings(shop, run, tmp_path, mode)
     assert result.generator_mean_lag_ms > 0
 
 
+STAGES = """
+class Visitor(HttpUser):
+    abstract = True
+    wait_time = constant(0.01)
+    @task
+    def visit(self):
+        self.client.get(f"/{type(self).__name__}")
+
+class Early(Visitor): pass
+class Late(Visitor): pass
+class Never(Visitor): pass
+
+class Stages(LoadTestShape):
+    def tick(self):
+        return (1, 1, [Early]) if self.get_run_time() < 600 else LATER
+"""
+
+
+def test_class_that_no_stage_of_a_shape_selects_sends_nothing(write, run, application):
+    run(write(STAGES.replace("LATER", "(9, 1, [Late])")), users=3)
+    assert set(application.requests) == {"/Early", "/Late"}
+
+
+@pytest.mark.parametrize(
+    ("later", "arguments", "expected"),
+    [
+        ("None", [], {"Early"}),
+        ("None", ["Never"], {"Never"}),
+        ("(9, 1)", [], {"Early", "Late", "Never"}),
+    ],
+)
+def test_shape_selects_the_classes_unless_they_are_named(write, later, arguments, expected):
+    locustfile = inspect_locustfile(write(STAGES.replace("LATER", later)), arguments)
+    assert {user.name for user in locustfile.classes} == expected
+
+
 def test_inspection_says_how_the_file_was_understood(shop):
     locustfile = inspect_locustfile(shop, ["--duration", "long"])
     assert (locustfile.kind, locustfile.classes[0].host) == ("locust", None)
     assert locustfile.notes == (
         "Locust settings in locust.conf: using color, exclude-tags; ignoring run-time.",
-        (
-            "The load shape Ramp is ignored, because each trial needs a constant load. If it "
-            "selects user classes, name them in --locust-options."
-        ),
+        "The load shape Ramp does not set the number of users, which is constant in a trial.",
         "Tasks with these tags are skipped: admin.",
     )
 
