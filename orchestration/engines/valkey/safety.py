@@ -5,9 +5,6 @@ from collections.abc import Mapping
 
 def why_unsafe(info: Mapping[str, str], planned_bytes: int) -> str:
     """Return why a run must not start, from the fields of INFO, and what to do; "" if it may."""
-    # A replica can be configured to accept writes, but it does not pass them on.
-    if info.get("role") in {"slave", "replica"}:
-        return "the server is a replica. Use the address of its primary"
     limit, used = int(info.get("maxmemory", 0)), int(info.get("used_memory", 0))
     if limit and used + planned_bytes > limit:
         return (
