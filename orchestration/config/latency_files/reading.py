@@ -18,8 +18,6 @@ MAX_FILE_BYTES: Final = 16 << 20
 LEAST_ROUND_TRIPS: Final = 10
 # Below this median, whole milliseconds are off by more than 10%.
 _COARSE_BELOW_MS: Final = 5
-# Hosts whose medians differ by a larger factor cannot stand for one link.
-_SAME_LINK_RATIO: Final = 1.5
 # Windows console code pages in which ping does not write "ms".
 _CODE_PAGES: Final = ("cp866", "cp1251", "gbk", "cp950", "cp932")
 _FINER: Final = (
@@ -107,10 +105,8 @@ def _check_hosts(samples: Samples) -> None:
     medians = sorted((statistics.median(times), host) for host, times in by_host.items() if host)
     if len(medians) > 1:
         (low, nearest), *_, (high, farthest) = medians
-        hosts = (
-            f"{len(medians)} hosts, with medians from {ms(low)} for {quoted(nearest)} to "
-            f"{ms(high)} for {quoted(farthest)}. Pass one file per follower."
+        samples.warnings.append(
+            f"The times come from {len(medians)} hosts, with medians from {ms(low)} for "
+            f"{quoted(nearest)} to {ms(high)} for {quoted(farthest)}, and are mixed into one link. "
+            "Pass one file per follower."
         )
-        if high > _SAME_LINK_RATIO * low:
-            raise UnreadableError(f"mixes the times of {hosts}")
-        samples.warnings.append(f"The times of this link come from {hosts}")

@@ -188,11 +188,11 @@ def test_times_that_may_mislead_come_with_a_warning(words, tmp_path):
         ("src_port;latency;Target IP", "{n};{ms};10.0.0.@"),
     ],
 )
-def test_near_and_far_hosts_are_not_read_as_one_link(header, form, tmp_path):
+def test_near_and_far_hosts_in_one_file_cause_a_warning(header, form, tmp_path):
     near = [header, *lines(form.replace("@", "1"))]
     assert not read_round_trips(saved(tmp_path, near)).warnings
-    with pytest.raises(UsageError, match="2 hosts"):
-        read_round_trips(saved(tmp_path, near + lines(form.replace("@", "2"), times=WHOLE)))
+    mixed = read_round_trips(saved(tmp_path, near + lines(form.replace("@", "2"), times=WHOLE)))
+    assert any("2 hosts" in warning for warning in mixed.warnings)
 
 
 REFUSALS = {

@@ -44,19 +44,33 @@ class Connector:
 
     def __init__(self, server: Server, password: str) -> None:
         self.server = server
-        self._password = password.encode(errors="surrogateescape")  # PyMySQL would use Latin-1
+        self._password = password
         self._context = _tls_context(server) if server.mode else None
         self.is_encrypted = bool(server.mode)
 
     def connect(self, **session: Any) -> pymysql.Connection[Any]:
         """Log in, with further arguments of `pymysql.connect`, whose errors are raised."""
+        password = self._password
+        try:
+            return self._connect(password.encode(errors="surrogateescape"), session)
+        except pymysql.OperationalError as error:
+            if (
+                error_number(error) != _ACCESS_DENIED
+                or password.isascii()
+                or max(password) > "\xff"
+            ):
+                raise
+        # The server compares bytes, and some clients, including PyMySQL, use Latin-1.
+        return self._connect(password.encode("latin-1"), session)
+
+    def _connect(self, password: bytes, session: dict[str, Any]) -> pymysql.Connection[Any]:
         server, is_required = self.server, self.server.mode >= TlsMode.REQUIRED
         connection: pymysql.Connection[Any] = pymysql.connect(
             host=server.host,
             port=server.port,
             unix_socket=server.socket or None,
             user=server.user,
-            password=self._password,
+            password=password,
             ssl=self._context if is_required else None,
             ssl_disabled=not is_required,
             auth_plugin_map=dict.fromkeys(_CLEARTEXT_PLUGINS, self._check_cleartext),
