@@ -212,7 +212,7 @@ def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
     if fits:
         axes.set_xticks([*short], ["\n".join(lines) for lines in wrapped], minor=True)
     else:
-        slant = {"rotation": 40, "ha": "right", "rotation_mode": "anchor"}
+        slant = {"rotation": 45, "ha": "right", "rotation_mode": "anchor"}
         labels = [
             textwrap.fill(
                 name,

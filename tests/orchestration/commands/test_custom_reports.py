@@ -198,7 +198,7 @@ def test_sixty_names_fit_a_terminal_and_pooling_is_explained(tmp_path):
     requests = {f"GET /api/v1/catalog/items/by-category/{n}": Request(n % 3, 20) for n in range(59)}
     _, _, document = reported(tmp_path, sweep(requests | {"(other requests)": Request(0, 20)}))
     lines = media.printed(document, 80).splitlines()
-    assert sum("…" in line and "±" in line for line in lines) == 59
+    assert sum(line.startswith(" GET") and "±" in line for line in lines) == 59
     assert any("(other requests)" in warning.cause for warning in document.warnings)
 
 
