@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable
 from enum import StrEnum
 from importlib import import_module
-from typing import ClassVar, Final, NamedTuple, Protocol, TypeVar
+from typing import ClassVar, Final, Literal, NamedTuple, Protocol, TypeVar
 
 from orchestration.engines.engine import Engine
 from orchestration.errors import ClusterError, UsageError
@@ -23,6 +23,8 @@ RESPONSE_TIMEOUT_S: Final = 300
 """Long, because a server keeps the connection of an abandoned commit that awaits a follower."""
 # PyMongo keeps only the text of a system error.
 _OUT_OF_DESCRIPTORS: Final = (os.strerror(errno.EMFILE), os.strerror(errno.ENFILE))
+
+Replication = Literal["asynchronous", "semi-synchronous", "synchronous"]
 
 
 class Symptom(StrEnum):
@@ -61,6 +63,7 @@ class ServerInfo(NamedTuple):
     Attributes:
         database: its real name, if the name in the address can be a pooler's alias.
         caveat: a sentence for the user to read before confirming the drill.
+        replication: what the settings mean for these writes, or None if they do not tell.
     """
 
     engine: str
@@ -68,6 +71,7 @@ class ServerInfo(NamedTuple):
     durability: str
     database: str = ""
     caveat: str = ""
+    replication: Replication | None = None
 
 
 class Session(Protocol):

@@ -16,7 +16,6 @@ from rich.filesize import decimal
 from orchestration.commands.drill import cleanup, records, table
 from orchestration.commands.drill.monitor import Monitor
 from orchestration.commands.drill.records import HISTORY_BYTES_PER_WRITE, DrillPlan, DrillRun
-from orchestration.commands.drill.sentences import resolution
 from orchestration.commands.drill.writers import MAX_POOL
 from orchestration.config.target import engine_at, mask_passwords
 from orchestration.engines import journal
@@ -89,7 +88,6 @@ def drill(
             run = _create_run(plan, probe, server, out, label)
             cleanup.register(plan, probe, run.folder.path)
             stack.pop_all()
-        console.print(resolution(plan), soft_wrap=True)
         outcome = _execute(run, probe, reader, console, guard)
         if outcome.exit_code == ExitCode.UNKNOWN:
             outcome = replace(outcome, exit_code=None)  # a loss outranks a failed trigger
@@ -286,6 +284,7 @@ def _create_run(
             "place": probe.place,
             "engine_version": server.version,
             "durability": server.durability,
+            "replication": server.replication,
         },
         label=label,
     )

@@ -17,7 +17,7 @@ from rich.text import Text
 from orchestration.commands.drill import table
 from orchestration.commands.drill.reader import Reader
 from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, size
-from orchestration.commands.drill.sentences import SYMPTOMS, seconds
+from orchestration.commands.drill.sentences import SYMPTOMS, seconds, short_name
 from orchestration.commands.drill.trigger import output_of, run_trigger
 from orchestration.commands.drill.writers import MAX_POOL, Writers
 from orchestration.config.target import mask_passwords
@@ -220,7 +220,9 @@ class Monitor:
     def _announce_outages(self) -> None:
         for number, outage in enumerate(self._writers.outages, 1):
             successor = outage.successor(self._writers.starts)
-            server = f"a new server ({successor})" if successor else ""
+            server = (
+                f"a new server ({short_name(successor, outage.old_server)})" if successor else ""
+            )
             self._say_once(
                 ("outage", outage.end_ns),
                 f"Outage {number} began at {self._clock_time(outage.start_ns)} and lasted "
@@ -257,7 +259,7 @@ class Monitor:
 
     def _render(self) -> RenderableType:
         server, outages = self._tracker.server, self._writers.outages
-        state = Text(f"Writing to {server}" if server else "Connecting", "green")
+        state = Text(f"Writing to {short_name(server)}" if server else "Connecting", "green")
         if self._writers.is_down:
             state = Text(f"Down for {self._silent_s():.1f} s: {self._symptom()}", "bold red")
         state.no_wrap, state.overflow = True, "ellipsis"

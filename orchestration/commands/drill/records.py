@@ -16,7 +16,7 @@ import msgspec
 
 from orchestration.config.requirements import Requirement
 from orchestration.config.thresholds import COMPARISONS
-from orchestration.engines.probe import TABLE_PREFIX, Symptom
+from orchestration.engines.probe import TABLE_PREFIX, Replication, Symptom
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation
 from orchestration.runs.folder import DRILL
@@ -70,6 +70,7 @@ class DrillManifest(RunHeader, kw_only=True):
     place: str
     engine_version: str
     durability: str
+    replication: Replication | None = None
 
 
 class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False):

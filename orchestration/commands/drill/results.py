@@ -26,7 +26,7 @@ from orchestration.commands.drill.records import (
     contains,
     size,
 )
-from orchestration.commands.drill.sentences import is_split_brain_open, main_results
+from orchestration.commands.drill.sentences import is_split_brain_open, main_results, warnings
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
     DrillSummary,
@@ -95,7 +95,10 @@ def summarise(run: DrillRun) -> DrillSummary:
             "checked. Restore the file to report the drill again."
         )
     judge(summary, plan)
-    summary.sentence = " ".join(main_results(summary, plan))
+    summary.sentence = " ".join(
+        [f"{name}: {value}." for name, value in main_results(summary, plan).items()]
+        + [warning.cause for warning in warnings(summary)]
+    )
     return summary
 
 

@@ -1,12 +1,11 @@
 """The results of a drill in words."""
 
+import re
 import statistics
-from collections.abc import Iterator, Sequence
-from operator import attrgetter
+from collections.abc import Iterator
 from typing import Final
 
 from orchestration.commands.drill.delays import LOGINS, OPEN_CONNECTIONS
-from orchestration.commands.drill.outages import MIN_STALL_NS
 from orchestration.commands.drill.records import NS_PER_S, DrillPlan
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
@@ -15,9 +14,10 @@ from orchestration.commands.drill.summary import (
     ReaderResult,
     RequirementResult,
 )
-from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS, PROBE_NS
-from orchestration.engines.probe import CONNECT_TIMEOUT_S, Symptom
-from orchestration.text import ABSENT, count, exact, fixed, ms, share
+from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS
+from orchestration.engines.probe import Symptom
+from orchestration.report.document import Caution
+from orchestration.text import ABSENT, count, fixed, ms, share
 
 SYMPTOMS: Final[dict[str, str]] = {
     Symptom.REFUSED: "refused",
@@ -27,32 +27,31 @@ SYMPTOMS: Final[dict[str, str]] = {
     UNOBSERVED: "not observed",
 }
 _DELAYS: Final = {
-    LOGINS: "New connections failed for {}, while open ones worked for some of that time.",
-    OPEN_CONNECTIONS: "Open connections stayed on a read-only or silent server, such as the old "
-    "primary, for {}. An application that keeps them is down for that long.",
+    LOGINS: "New connections failed",
+    OPEN_CONNECTIONS: "Open connections stayed on a read-only or silent server",
 }
-_SKIPS: Final[dict[str, str]] = {
-    Symptom.TIMED_OUT: f"The drill skipped a silent host after {CONNECT_TIMEOUT_S} s. The URL sets "
-    "no timeout, so an application can wait much longer.",
-    Symptom.READ_ONLY: "The drill skipped a read-only host. The URL does not ask for that, so an "
-    "application can connect to that host and fail.",
+DOWNTIME: Final = "Downtime (RTO)"
+LOSS: Final = "Data loss (RPO)"
+# The result that each quantity of a requirement concerns.
+NAMES: Final = {
+    "downtime": DOWNTIME,
+    "lost": LOSS,
+    "rpo": LOSS,
+    "stale": "Stale reads",
+    "visible": "Visible after",
 }
-SMALLEST_SHARE: Final = 0.0001
 
 
 def seconds(value: float) -> str:
     return f"{fixed(value, 2 if value < 10 else 1)} s"  # noqa: PLR2004 - three digits
 
 
-def resolution(plan: DrillPlan) -> str:
-    error_s = (plan.interval_ns + PROBE_NS) / NS_PER_S
-    return (
-        f"While writes fail, a new connection is tried every {PROBE_NS / NS_PER_S:g} s. "
-        "Downtime is usually overstated by at most "
-        f"{error_s:.2f} s plus one login, but a paused pooler or a silent host in a list can add "
-        f"more. A stall shorter than {MIN_STALL_NS / NS_PER_S:g} s without errors or a change of "
-        "server is not reported."
+def short_name(server: str, other: str = "") -> str:
+    """Return a server's address, or its whole name if ``other`` has the same address."""
+    address, other_address = (
+        re.split(r" started |, server_id ", name)[0] for name in (server, other)
     )
+    return server if address == other_address else address
 
 
 def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
@@ -69,99 +68,110 @@ def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
     return text(test.value) + f" to {text(test.at_most)}" * test.is_lower_bound
 
 
-def why_unverified(summary: DrillSummary) -> str:
-    if summary.is_check_misdirected:
-        return "the final check read a server that had been replaced"
-    return "the final check has not been made"
-
-
-def replication_note(summary: DrillSummary) -> str:
-    text = " The drill's table was not replicated to the new server; your own tables may have been."
-    return text if any(outage.is_unreplicated for outage in summary.outages) else ""
-
-
 def is_split_brain_open(outage: OutageResult, duration_s: float) -> bool:
     """Whether the old server still acknowledged writes when the drill stopped following it."""
     watched_s = min(MAX_SPLIT_BRAIN_NS / NS_PER_S, duration_s - outage.end_s)
     return outage.split_brain_s > max(watched_s - 1, 0)
 
 
-def main_results(summary: DrillSummary, plan: DrillPlan) -> Iterator[str]:
-    if not summary.acknowledged:
-        yield f"No write was acknowledged in {seconds(summary.duration_s)}."
-        return
-    if summary.outages:
-        yield _downtime(summary)
-    elif not plan.is_about_reads:
-        yield f"No outage was seen in {seconds(summary.duration_s)}."
-    if summary.outages or summary.lost or not summary.is_verified:
-        yield f"Data loss (RPO): {_loss(summary)}.{replication_note(summary)}"
-    for delay in summary.delays:
-        yield _DELAYS[delay.cause].format(
-            ("up to " if delay.is_over else "at least ") + seconds(delay.duration_s)
+def headline(summary: DrillSummary) -> str:
+    outages, reader = summary.outages, summary.reader
+    findings = {
+        "Acknowledged writes were lost.": summary.lost and summary.is_verified,
+        "Acknowledged writes are missing so far.": summary.lost,
+        "Writes did not resume.": outages and not outages[-1].is_over,
+        "A requirement was not met.": summary.result == "breached",
+        "The drill is inconclusive.": summary.doubts,
+        "Writes resumed without data loss. Your application may take longer to recover.": outages,
+        "A read right after a write can miss it.": reader and reader.stale,
+    }
+    return next(filter(findings.get, findings), "No read was stale.")
+
+
+def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[str, str]:
+    results = {}
+    if summary.outages or summary.lost or summary.doubts or not plan.is_about_reads:
+        results = {DOWNTIME: _downtime(summary), LOSS: _loss(summary)}
+    if (reader := summary.reader) and reader.writes:
+        p50, p99 = (
+            "unknown" if time is None else ms(time) for time in (reader.p50_ms, reader.p99_ms)
         )
-    yield from (text for symptom, text in _SKIPS.items() if symptom in summary.skipped_hosts)
-    if split := [outage for outage in summary.outages if outage.split_brain_s]:
-        yield _split_brain(split, summary.duration_s)
-    if summary.reader is not None:
-        yield _reads(summary.reader)
+        results |= {
+            NAMES["stale"]: f"{reader.stale:,} of {reader.writes:,}"
+            + f" ({share(reader.stale / reader.writes)})" * (100 * reader.stale >= reader.writes),
+            NAMES["visible"]: f"{p50} (median), {p99} (p99)",
+        }
+    return results
 
 
 def _downtime(summary: DrillSummary) -> str:
-    outages = summary.outages
-    longest = max(outages, key=attrgetter("downtime_s"))
-    is_over = outages[-1].is_over
-    text = f"Downtime (RTO): {'at least ' * (not is_over)}{seconds(longest.downtime_s)}"
-    if len(outages) > 1:
-        median = seconds(statistics.median(outage.downtime_s for outage in outages))
-        text += f" in the longest of {len(outages):,} outages (median: {median})"
-    elif summary.paused_s and (unseen_s := longest.seconds_by_symptom.get(UNOBSERVED)):
-        text += f", of which {seconds(unseen_s)} not observed"
-    elif read_only_s := longest.seconds_by_symptom.get(Symptom.READ_ONLY):
-        text += f", of which {seconds(read_only_s)} on a read-only server"
-    return f"{text}." if is_over else f"{text}. Writes had not resumed at the end."
+    if not (times_s := [outage.downtime_s for outage in summary.outages]):
+        return "not measured"
+    median = f" (longest; median: {seconds(statistics.median(times_s))})" * (len(times_s) > 1)
+    return f"{'at least ' * (not summary.outages[-1].is_over)}{seconds(max(times_s))}{median}"
 
 
 def _loss(summary: DrillSummary) -> str:
-    text = f"{summary.lost:,} of {count(summary.acknowledged, 'acknowledged write')}"
+    text = f"{summary.lost:,}" if summary.lost else "none"
+    text += f" of {count(summary.acknowledged, 'write')}"
     if not summary.is_verified:
-        earlier = f". An earlier check did not find {text}, which can still reappear"
-        return f"unknown, because {why_unverified(summary)}{earlier * bool(summary.lost)}"
-    if not summary.lost:
-        return f"none. All {summary.acknowledged:,} acknowledged writes are present"
-    losing = [outage for outage in summary.outages if outage.lost]
-    if summary.unattributed or not (span_s := max(outage.lost_span_s for outage in losing)):
+        return "unknown" + f" ({text} missing so far)" * bool(summary.lost)
+    if not summary.outages and not summary.lost:
+        return "not measured"
+    spans_s = [outage.lost_span_s for outage in summary.outages if outage.lost]
+    if summary.unattributed or not any(spans_s):
         return text
-    if any(outage.lost_span_at_most_s is None for outage in losing):
-        return f"{text}, spanning at least {seconds(span_s)}{' in one outage' * (len(losing) > 1)}"
-    if len(losing) > 1:
-        return f"{text}, spanning up to {seconds(span_s)} per outage"
-    return f"{text}, spanning {seconds(span_s)}"
+    bound = "at least " * any(outage.lost_span_at_most_s is None for outage in summary.outages)
+    return f"{text}, spanning {bound}{seconds(max(spans_s))}{' (longest)' * (len(spans_s) > 1)}"
 
 
-def _split_brain(outages: Sequence[OutageResult], duration_s: float) -> str:
-    longest = max(outages, key=attrgetter("split_brain_s"))
-    others = f" and {count(len(outages) - 1, 'other')}" if outages[1:] else ""
-    return (
-        f"Split brain after outage {longest.number}{others}: the old server kept acknowledging "
-        f"writes for {'at least ' * is_split_brain_open(longest, duration_s)}"
-        f"{seconds(longest.split_brain_s)}."
-    )
+def warnings(summary: DrillSummary) -> Iterator[Caution]:
+    if split := [outage for outage in summary.outages if outage.split_brain_s]:
+        is_open = any(is_split_brain_open(outage, summary.duration_s) for outage in split)
+        yield Caution(
+            f"Split brain after {count(len(split), 'outage')}: the old server kept acknowledging "
+            f"writes for {'at least ' * is_open}"
+            f"{seconds(max(outage.split_brain_s for outage in split))}.",
+            "It may still have the drill's table.",
+        )
+    for delay in summary.delays:
+        bound = "up to" if delay.is_over else "at least"
+        yield Caution(
+            f"{_DELAYS[delay.cause]} for {bound} {seconds(delay.duration_s)}.",
+            "An application can be down for that long.",
+        )
+    for symptom in summary.skipped_hosts:
+        yield Caution(
+            f"The drill skipped a host ({SYMPTOMS[symptom]}), which the URL does not ask for.",
+            "An application can be down for longer.",
+        )
+    if any(outage.is_unreplicated for outage in summary.outages):
+        yield Caution(
+            "The drill's table was not replicated to the new server; your own tables may have been."
+        )
+    if summary.unattributed:
+        yield Caution(f"No outage explains the loss of {count(summary.unattributed, 'write')}.")
+    if summary.reappeared:
+        yield Caution(
+            f"{count(summary.reappeared, 'acknowledged write')} went missing after an outage, and "
+            "reappeared later."
+        )
+    if summary.paused_s:
+        yield Caution(
+            f"The drill was suspended or starved of CPU time for {seconds(summary.paused_s)}."
+        )
+    if summary.reader:
+        yield from _reader_warnings(summary.reader, summary.failovers)
 
 
-def _reads(reader: ReaderResult) -> str:
-    if not reader.writes:
-        return "The reader measured no write."
-    text = f"All {reader.writes:,} reads right after a write saw it"
-    if stale := reader.stale / reader.writes:
-        text = f"{'Under ' * (stale < SMALLEST_SHARE)}{share(max(stale, SMALLEST_SHARE))}"
-        text += " of reads right after a write missed it"
-        if reader.p99_ms is not None:
-            text += f"; 99% saw it within {exact(reader.p99_ms)} ms"
-    if reader.on_leader == reader.writes:
-        text += ", but none of them went to a replica"
+def _reader_warnings(reader: ReaderResult, failovers: int) -> Iterator[Caution]:
+    # The right address also leads to the leader for a while, if its replica is promoted.
+    if reader.on_leader and (not failovers or reader.on_leader == reader.writes):
+        yield Caution(
+            f"{count(reader.on_leader, 'read')} went to the primary.",
+            "Check that `--reader` leads to a replica.",
+        )
     if reader.never_visible:
-        text += f". The reader gave up waiting for {count(reader.never_visible, 'write')}"
+        yield Caution(f"The reader gave up waiting for {count(reader.never_visible, 'write')}.")
     if reader.errors:
-        text += f". {count(reader.errors, 'read')} failed, and a failure counts as a miss"
-    return f"{text}."
+        yield Caution(f"{count(reader.errors, 'read')} failed, which counts as stale.")

@@ -6,7 +6,7 @@ from typing import NamedTuple, get_args
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.drill.reader import DRAIN_NS
 from orchestration.commands.drill.records import NS_PER_MS, DrillPlan
-from orchestration.commands.drill.sentences import measured_value, replication_note, why_unverified
+from orchestration.commands.drill.sentences import measured_value
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
     DrillSummary,
@@ -56,7 +56,7 @@ def conclude(summary: DrillSummary, **_: bool) -> tuple[ExitCode, str]:
             "The database lost" if summary.is_verified else "A check during the drill did not find"
         )
         lost = count(summary.lost, "acknowledged write")
-        return ExitCode.VIOLATED, f"{lead} {lost}.{replication_note(summary)}"
+        return ExitCode.VIOLATED, f"{lead} {lost}."
     if breached := [test for test in summary.requirements if test.result == "breached"]:
         texts = (f"{test.text} (measured: {measured_value(test, summary)})" for test in breached)
         return ExitCode.BREACHED, f"Not met: {series(texts)}."
@@ -72,7 +72,9 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
     reasons = {
         "no outage was seen": not summary.outages and not plan.is_about_reads,
         "the last outage did not end": any(not outage.is_over for outage in summary.outages),
-        why_unverified(summary): not summary.is_verified,
+        "the final check read a server that had been replaced"
+        if summary.is_check_misdirected
+        else "the final check has not been made": not summary.is_verified,
         "the reader measured no write": summary.reader is not None and not summary.reader.writes,
         "the drill ended early": summary.status != "complete",
     }

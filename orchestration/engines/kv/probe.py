@@ -94,7 +94,12 @@ class KvSession:
     def describe(self) -> ServerInfo:
         level = "after an fsync" if self.status.durable else "from memory"
         durability = f"k={self.status.write_quorum}, acknowledged {level}"
-        return ServerInfo(KV.name, KV.display_name, durability)
+        return ServerInfo(
+            KV.name,
+            KV.display_name,
+            durability,
+            replication="synchronous" if self.status.write_quorum else "asynchronous",
+        )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
         return ""

@@ -27,6 +27,7 @@ from orchestration.engines.probe import (
     RESPONSE_TIMEOUT_S,
     Probe,
     ProbeError,
+    Replication,
     ServerInfo,
     Session,
     Symptom,
@@ -100,12 +101,20 @@ class MongoSession:
     def describe(self) -> ServerInfo:
         with _probe_errors(self._client):
             version = self._command("buildInfo")["version"]
-            notes = [f"write concern {self._write_concern()}"]
+            concern = self._client.write_concern.document
+            w = concern["w"] if "w" in concern else self._default_w()
+            notes = [f"write concern {self._write_concern(w)}"]
             if self._parts.options.get("retrywrites") != "false":
                 notes.append("retryWrites is turned off, because a retry would hide an error")
             if self._parts.is_direct:
                 notes.append("only the URL's host is used, without discovery of other members")
-        return ServerInfo(MONGODB.name, f"MongoDB {version}", "; ".join(notes))
+        # The primary alone may satisfy a custom write concern.
+        replication: Replication | None = None
+        if w == "majority" or isinstance(w, int):
+            replication = "asynchronous" if w in {0, 1} else "synchronous"
+        return ServerInfo(
+            MONGODB.name, f"MongoDB {version}", "; ".join(notes), replication=replication
+        )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
         return ""
@@ -171,21 +180,22 @@ class MongoSession:
         self._election_id = hello.get("electionId")
         return hello
 
-    def _write_concern(self) -> str:
+    def _write_concern(self, w: object) -> str:
         concern = self._client.write_concern.document
         if concern.get("w") == 0:
             return "w=1 in place of w=0, which acknowledges nothing"
-        w = f"w={concern['w']}" if "w" in concern else self._default_w()
+        text = f"w={w}" if "w" in concern else f"w={w} by the server's default"
+        if w is None:
+            text = "with the server's default w, which this user cannot read"
         names = {"j": "journal", "wtimeout": "wtimeoutMS"}
         others = [f"{names[key]}={json.dumps(concern[key])}" for key in names if key in concern]
-        return ", ".join([w, *others])
+        return ", ".join([text, *others])
 
-    def _default_w(self) -> str:
+    def _default_w(self) -> object:
         try:
-            w = self._command("getDefaultRWConcern").get("defaultWriteConcern", {}).get("w", 1)
+            return self._command("getDefaultRWConcern").get("defaultWriteConcern", {}).get("w", 1)
         except errors.OperationFailure:
-            return "with the server's default w, which this user cannot read"
-        return f"w={w} by the server's default"
+            return None
 
     def _command(self, name: str) -> Mapping[str, Any]:
         return self._client.admin.command(name, read_preference=self._client.read_preference)

@@ -22,6 +22,7 @@ from orchestration.engines.probe import (
     MissingTableError,
     Probe,
     ProbeError,
+    Replication,
     ServerInfo,
     Session,
     Symptom,
@@ -37,6 +38,10 @@ Rows = list[tuple[Any, ...]]
 _IDENTITY: Final = "SELECT @@hostname, @@port, @@server_id, @@read_only, @@innodb_read_only"
 _SEMI_SYNC: Final = "Variable_name RLIKE '^[Rr]pl_semi_sync_(master|source)_({})$'"
 _SEMI_SYNC_SETTINGS: Final = "enabled|timeout|wait_point|wait_for_(slave|replica)_count"
+# These replicate in ways that the semi-synchronous settings do not describe.
+_OTHER_REPLICATION: Final = (
+    "Variable_name IN ('wsrep_on', 'group_replication_group_name', 'aurora_version')"
+)
 _FLUSH_SETTINGS: Final = "Variable_name IN ('sync_binlog', 'innodb_flush_log_at_trx_commit')"
 _NO_SUCH_TABLE: Final = 1_146
 _DENIED: Final = frozenset({1_044, 1_142})
@@ -88,7 +93,16 @@ class MysqlSession:
         durability = ", ".join(f"{setting} = {value}" for setting, value in settings)
         product = f"{name} {version.partition('-')[0]}"
         encryption = safety.describe_encryption(self._connector)
-        return ServerInfo(engine.name, product, durability, caveat=encryption)
+        replication: Replication | None = (
+            "semi-synchronous" if semi_sync[-1][1] == "ON" else "asynchronous"
+        )
+        if any(
+            value not in {"", "OFF"} for _, value in self._select(f"{show} {_OTHER_REPLICATION}")
+        ):
+            replication = None
+        return ServerInfo(
+            engine.name, product, durability, caveat=encryption, replication=replication
+        )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
         log = self._show_if_permitted("BINARY LOG STATUS", "MASTER STATUS")

@@ -6,6 +6,7 @@ import selectors
 import time
 from collections import defaultdict, deque
 from collections.abc import Collection
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -28,6 +29,7 @@ from orchestration.engines.probe import (
     MissingTableError,
     Probe,
     ProbeError,
+    Replication,
     ServerInfo,
     Session,
     Symptom,
@@ -128,7 +130,18 @@ class PostgresSession:
             durability,
             database,
             caveat=f"The drill uses the schema {schema}.",
+            replication=self._replication(waits=bool(standbys) and level not in {"off", "local"}),
         )
+
+    def _replication(self, *, waits: bool) -> Replication | None:
+        # A managed service may replicate without a visible standby, or deny access to this view.
+        with suppress(ProbeError):
+            (senders,) = self._query(
+                "SELECT count(*) FROM pg_stat_replication WHERE NOT pg_is_in_recovery()"
+            )
+            if int(senders):
+                return "synchronous" if waits else "asynchronous"
+        return None
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:
         self._check_privilege()

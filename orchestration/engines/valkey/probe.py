@@ -91,7 +91,12 @@ class ValkeySession:
             facts.append(f"appendonly {'yes' if info['aof_enabled'] == '1' else 'no'}")
         if not (self._address.sentinels or info.keys() & {"run_id", "laddr"}):
             facts.append("servers behind this address cannot be told apart without +info")
-        return ServerInfo(engine.name, version, "; ".join(facts))
+        return ServerInfo(
+            engine.name,
+            version,
+            "; ".join(facts),
+            replication="synchronous" if self._address.replicas else "asynchronous",
+        )
 
     def why_unsafe(self, planned_bytes: int, /) -> str:
         return safety.why_unsafe(self.info, planned_bytes)

@@ -57,6 +57,7 @@ def test_keys_are_read_and_removed_without_touching_others(make_cluster, monkeyp
     with closing(probe.connect(for_writes=True)) as session:
         assert session.server == "leader of epoch 1"
         assert session.describe().durability == "k=1, acknowledged from memory"
+        assert session.describe().replication == "synchronous"
         for number in numbers:
             session.write(number)
         assert (session.read(3, 9), session.read(0, 500)) == ({3, 6}, numbers)

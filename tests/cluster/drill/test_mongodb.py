@@ -179,17 +179,23 @@ def test_privileges_on_the_collection_alone_are_enough(members):
 
 
 @pytest.mark.parametrize(
-    ("user", "options", "durability"),
+    ("user", "options", "durability", "mode"),
     [
-        ("app", "w=2&journal=true&wtimeoutMS=900", "w=2, journal=true, wtimeoutMS=900"),
-        ("app", "w=0", "w=1 in place of w=0, which acknowledges nothing"),
-        ("app", "appName=a", "with the server's default w, which this user cannot read"),
-        ("quorumeter", "authSource=admin", "w=majority by the server's default"),
+        (
+            "app",
+            "w=2&journal=true&wtimeoutMS=900",
+            "w=2, journal=true, wtimeoutMS=900",
+            "synchronous",
+        ),
+        ("app", "w=0", "w=1 in place of w=0, which acknowledges nothing", "asynchronous"),
+        ("app", "appName=a", "with the server's default w, which this user cannot read", None),
+        ("quorumeter", "authSource=admin", "w=majority by the server's default", "synchronous"),
     ],
 )
-def test_description_has_the_write_concern_in_force(members, user, options, durability):
+def test_description_has_the_write_concern_in_force(members, user, options, durability, mode):
     with session_at(members.address(f"{options}&retryWrites=false", user=user)) as session:
         assert session.describe().durability == f"write concern {durability}"
+        assert session.describe().replication == mode
 
 
 @pytest.mark.parametrize(

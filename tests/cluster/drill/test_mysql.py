@@ -202,6 +202,8 @@ def test_description_has_the_product_and_what_a_commit_waits_for(servers):
         asynchronous = session.describe()
         with servers.setting(f"{source}_enabled"), servers.setting("sync_binlog", 7):
             semi_synchronous = session.describe()
+    assert asynchronous.replication == "asynchronous"
+    assert semi_synchronous.replication == "semi-synchronous"
     assert asynchronous.engine == engine.name
     assert re.fullmatch(rf"{engine.name} \d+\.\d+\.\d+", asynchronous.version.lower())
     assert asynchronous.durability == (

@@ -29,7 +29,9 @@ from tests.cluster.drill.proxies import (
     running_pgbouncer,
     running_pgpool,
 )
+from tests.cluster.drill.stock_postgres import running_chain
 from tests.orchestration.clusters import described
+from tests.orchestration.engines.runbooks import stock
 
 SECRET = "hush-4711-hush"
 WAITING_FOR_STANDBY = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
@@ -97,6 +99,27 @@ def write_waiting_for_standby(servers, session, number):
             yield failure
         finally:
             servers.set_quorum(0)
+
+
+def test_description_says_whether_commits_wait_for_a_standby(servers):
+    with closing(connect(url_of(servers.primary))) as session:
+        wait_for(lambda: session.describe().replication == "asynchronous", "a standby")
+        servers.apply_quorum("ANY 1 (*)")
+        try:
+            wait_for(lambda: session.describe().replication == "synchronous", "the new setting")
+            session._query("SET synchronous_commit = local")
+            assert session.describe().replication == "asynchronous"
+        finally:
+            servers.set_quorum(0)
+
+
+def test_description_has_no_replication_mode_without_a_visible_standby(require_server, tmp_path):
+    require_server("postgres")
+    with (
+        running_chain(tmp_path, 0) as alone,
+        closing(probe_at(alone.url(0), stock.SECRET).connect(for_writes=True)) as session,
+    ):
+        assert session.describe().replication is None
 
 
 def test_table_keeps_numbers_from_creation_to_removal(servers):

@@ -361,6 +361,7 @@ def test_write_with_too_few_acknowledgments_is_unknown(servers, monkeypatch, que
     primary, replica = servers.pair(APP, "appendonly yes", "appendfsync always")
     primary.ask(advice.VALKEY_WAIT_PRIVILEGES + "aof" * ("aof" in query))
     session = servers.session(f"valkey://app@{primary.address}?{query}", SECRET)
+    assert session.describe().replication == "synchronous"
     session.create()
     session.write(1)
     assert replica.numbers(TABLE) == {1}

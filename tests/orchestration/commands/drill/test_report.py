@@ -1,6 +1,8 @@
 """The report of a drill in every medium, also from damaged files and with markup in its texts."""
 
 import json
+import re
+from dataclasses import replace
 from unittest.mock import patch
 from xml.etree import ElementTree as ET
 
@@ -20,6 +22,7 @@ from tests.orchestration.report.test_junit import parse
 from tests.orchestration.report.test_user_text import SHOWN, Parsed, markdown
 
 LOSS = Incident(lost_s=0.5)
+READS = {"writes": 100, "stale": 30, "visible_ms": {1: 70, 12: 30}}
 FILES = (records.HISTORY_FILE, records.EVENTS_FILE)
 
 
@@ -32,21 +35,56 @@ def write_report(folder):
         return report.RUN_TYPE.write(folder)
 
 
-def test_console_has_the_outages_and_then_the_results_within_80_columns(tmp_path):
-    phases = (("timed_out", 13.0), ("refused", 14.0), ("read_only", 16.0))
-    run = Simulation([Incident(phases), LOSS], rate=50).save(tmp_path, trigger="true")
-    lines = [" ".join(line.split()) for line in media.printed(document_of(run), 80).splitlines()]
-    assert [line for line in lines if line.strip("─")] == [
-        "timed lost unknown",
-        "outage started downtime refused out read-only writes (committed)",
-        "1 10:02:02 43.0 s 14.0 s 13.0 s 16.0 s 0 2 (1)",
-        "2 10:02:48 2.02 s 2.02 s \N{EN DASH} \N{EN DASH} 25 2 (1)",
-        "Downtime (RTO): 43.0 s in the longest of 2 outages (median: 22.5 s).",
-        "Data loss (RPO): 25 of 452 acknowledged writes, spanning 0.48 s.",
-        "1 of 2 failovers lost data (95% upper bound: 97% per failover).",
-        "A planned switchover says little about a crash or a network partition.",
-        "Verdict: data loss",
-    ]
+def results_of(run):
+    return {result.name: result for result in document_of(run).results}
+
+
+@pytest.mark.parametrize("outages", [0, 1, 3])
+def test_ordinary_answer_is_short_and_has_a_table_only_for_several_outages(tmp_path, outages):
+    run = Simulation([Incident()] * outages).save(
+        tmp_path,
+        reads=READS,
+        require="downtime<30s and lost=0" * bool(outages),
+        replication="asynchronous",
+    )
+    document = document_of(run)
+    assert bool(document.table) == (outages > 1)
+    assert document.chart.name == ("timeline" if outages else "visibility")
+    assert len(media.printed(replace(document, table=None), 80).split()) <= 80
+    page = re.sub(r"(?s)<(style|script|table|details|svg)\b.*?</\1>", "", media.page(document))
+    assert len(Parsed(page).text.split()) <= 350
+
+
+def test_each_requirement_is_beside_its_value(tmp_path):
+    require = "downtime<30s and rpo<9s and lost=0 and stale<1%"
+    results = results_of(Simulation([LOSS]).save(tmp_path, require=require, reads={}))
+    assert results["Downtime (RTO)"][1:] == ("2.05 s", "passed: downtime<30s", "good")
+    assert results["Data loss (RPO)"][2:] == ("passed: rpo<9s; FAILED: lost=0", "bad")
+    assert results["Stale reads"][2:] == ("unknown: stale<1%", "doubtful")
+
+
+def test_replication_is_stated_only_if_it_was_recorded(tmp_path):
+    simulation = Simulation([LOSS])
+    assert "Replication" not in results_of(simulation.save(tmp_path))
+    for mode in ("synchronous", "asynchronous"):
+        assert (
+            mode
+            in results_of(simulation.save(tmp_path, replication=mode))["Replication"].value.split()
+        )
+
+
+@pytest.mark.parametrize(
+    ("name", "is_short"), [("db{}:1 started 9", True), ("db:1 started {}", False)]
+)
+def test_server_names_are_short_unless_that_confuses_them(tmp_path, name, is_short):
+    run = Simulation([LOSS], name=name.format).save(tmp_path)
+    assert ("started" not in results_of(run)["Primary"].value) == is_short
+
+
+def test_chart_of_visibility_counts_writes_that_were_never_seen(tmp_path):
+    run = Simulation([]).save(tmp_path, reads=READS | {"never_visible": 100})
+    (line,) = document_of(run).chart.draw().axes[0].lines
+    assert line.get_xydata().tolist() == [[0, 0], [1, 35], [12, 50]]
 
 
 def test_only_the_page_lists_all_of_many_outages(tmp_path):
@@ -54,10 +92,10 @@ def test_only_the_page_lists_all_of_many_outages(tmp_path):
     incidents = [Incident(), Incident(lost_s=0.1), *[brief] * 60]
     document = document_of(Simulation(incidents).save(tmp_path))
     for text in (media.printed(document, 80), media.text(document)):
-        assert "Of 62 outages" in text
+        assert "62 outages" in text
         assert len(text.splitlines()) < 50
     assert {"1", "2"} <= {*document.tables[0].columns[0].texts}
-    assert "Show 62 rows" in media.page(document)
+    assert len(document.details[0].rows) == 62
 
 
 def test_pages_explain_an_unfinished_drill(tmp_path):
@@ -71,7 +109,7 @@ def test_pages_explain_an_unfinished_drill(tmp_path):
 def test_unfinished_outage_leaves_no_bound_on_the_downtime(tmp_path):
     for then, has_bound in (([], True), ([Incident(successor="none")], False)):
         run = Simulation([*[Incident()] * 5, *then]).save(tmp_path)
-        assert ("at most 45%" in media.text(document_of(run))) == has_bound
+        assert ("at most 45%" in media.page(document_of(run))) == has_bound
 
 
 def test_resume_is_not_suggested_after_a_check_on_a_replaced_server(tmp_path):
@@ -130,6 +168,7 @@ def test_junit_and_the_list_of_runs_agree(tmp_path, incidents, require, faults, 
     cases = parse(files["junit.xml"]).iter("testcase")
     assert [next((child.tag for child in case), None) for case in cases] == faults
     (folder / "summary.json").write_bytes(files["summary.json"])
+    (folder / "report.html").write_text(media.page(document_of(run)), encoding="utf-8")
     (listed,) = find_runs(tmp_path)
     assert (listed.kind, listed.status, listed.sentence) == ("drill", status, summary.sentence)
 
@@ -139,10 +178,7 @@ def test_drill_without_any_write_has_a_report(tmp_path):
     for name in FILES:
         (tmp_path / name).unlink()
     summary = write_report(tmp_path).summary
-    assert (summary.sentence, summary.verdict) == (
-        "No write was acknowledged in 0.00 s.",
-        "unknown",
-    )
+    assert (summary.acknowledged, summary.verdict) == (0, "unknown")
     ET.parse(tmp_path / "timeline.svg")  # noqa: S314 - our own file
 
 

@@ -9,8 +9,8 @@
       <property name="settings" value="" />
     </properties>
     <testcase classname="quorumeter.drill.drill" name="conclusive, and without unexpected data loss" time="7.902">
-      <error type="unknown" message="unknown: the last outage did not end and the final check has not been made">Downtime (RTO): at least 5.10 s. Writes had not resumed at the end. Data loss (RPO): unknown, because the final check has not been made. 31% of reads right after a write missed it; 99% saw it within 42 ms.</error>
+      <error type="unknown" message="(text)">(text)</error>
     </testcase>
-    <system-out>Downtime (RTO): at least 5.10 s. Writes had not resumed at the end. Data loss (RPO): unknown, because the final check has not been made. 31% of reads right after a write missed it; 99% saw it within 42 ms.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>

@@ -9,12 +9,12 @@
       <property name="settings" value="" />
     </properties>
     <testcase classname="quorumeter.drill.drill" name="conclusive, and without unexpected data loss" time="26.202">
-      <failure type="violated" message="violated: The database lost 14 acknowledged writes.">Downtime (RTO): 6.20 s in the longest of 3 outages (median: 4.60 s). Data loss (RPO): 14 of 83 acknowledged writes, spanning up to 1.80 s per outage. Split brain after outage 3: the old server kept acknowledging writes for 1.81 s.</failure>
+      <failure type="violated" message="(text)">(text)</failure>
     </testcase>
     <testcase classname="quorumeter.drill.requirements" name="downtime&lt;30s" time="0.000" />
     <testcase classname="quorumeter.drill.requirements" name="lost=0" time="0.000">
       <failure type="breached" message="breached: measured 14">breached: measured 14</failure>
     </testcase>
-    <system-out>Downtime (RTO): 6.20 s in the longest of 3 outages (median: 4.60 s). Data loss (RPO): 14 of 83 acknowledged writes, spanning up to 1.80 s per outage. Split brain after outage 3: the old server kept acknowledging writes for 1.81 s.</system-out>
+    <system-out>(text)</system-out>
   </testsuite>
 </testsuites>
