@@ -140,6 +140,9 @@ def test_drill_follows_a_failover_and_finishes_on_sigterm(site, options):
     docker("network", "disconnect", site.network, standby)
     docker("network", "connect", f"--alias={SERVICE}", site.network, standby)
     wait_for(lambda: "Writes resumed" in log_of(job), "the end of the outage")
+    # The requirement is unknown while a client is still in a login that began during the outage.
+    rows = len(sql(standby, f"TABLE {table}").split())
+    wait_for(lambda: sql(standby, f"TABLE {table} OFFSET {rows + 400}"), "further writes")
     docker("stop", job)
 
     exit_code, log = int(docker("wait", job)), log_of(job)
