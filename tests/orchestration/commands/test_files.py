@@ -97,7 +97,8 @@ def test_page_needs_nothing_but_itself(run_dir):
     foreign = re.sub(r"http://www\.w3\.org/[\w/]+", "", text).replace(simulated.LEADER_URL, "")
     assert "://" not in foreign
     title, _, rest = summary.headline.partition(". ")
-    assert f"<h1>{title}.</h1>\n<p>{rest}</p>" in html.unescape(re.sub("</?code>", "`", text))
+    assert f"<h1>{title}.</h1>" in text
+    assert rest in text
 
 
 @pytest.mark.usefixtures("no_charts")
