@@ -37,7 +37,6 @@ class Column:
         is_number: Numbers line up on the right.
         rank: A narrow terminal omits columns of the highest rank first, and never rank 0.
             A phone shows only the columns of rank 0 in the main table.
-        plain: True if the caption says the same in words, such as "No errors".
         is_key: Whether the column names the row.
         tones: The colors of some of its texts.
         short: Its texts on a narrow terminal, for example without intervals.
@@ -48,7 +47,6 @@ class Column:
     texts: list[str]
     is_number: bool = True
     rank: int = 0
-    plain: bool = False
     is_key: bool = False
     tones: Mapping[str, Tone] = field(default_factory=dict)
     short: list[str] | None = None
@@ -72,27 +70,17 @@ class Table:
 
     Attributes:
         caption: What the columns mean. A terminal omits it, so headings must have their units.
-        legend: Further explanations, which a terminal leaves out.
-        brief: The caption in a few words, beside the heading of a Markdown table.
         look: ``main`` takes the whole width, ``words`` has sentences in its cells, and
             ``named`` has a user's names in its first column, which wraps and stays in view.
-        leads: Whether the table is directly below the document's sentence.
-        is_detail: Whether a terminal leaves the table out.
         is_grouped: Whether rows with the same first text belong together.
-        folded: The text that expands the table in HTML; other media omit the table.
     """
 
     kind: ClassVar = "table"
     columns: Sequence[Column]
     heading: str = ""
     caption: str = ""
-    legend: str = ""
-    brief: str = ""
     look: Literal["", "main", "words", "named"] = ""
-    leads: bool = False
-    is_detail: bool = False
     is_grouped: bool = False
-    folded: str = ""
 
     @property
     def rows(self) -> list[tuple[str, ...]]:
@@ -105,21 +93,17 @@ class Chart:
 
     Attributes:
         shows: A description for screen readers.
-        brief: The same in a few words; the default is the file's name.
         caption: An explanation below the chart.
         is_empty: Whether there is nothing to draw; a page then leaves the chart out.
-        is_supplement: Whether Markdown has the chart at its end, not before its tables.
     """
 
     kind: ClassVar = "chart"
     name: str
     shows: str
     draw: Callable[[], Figure]
-    brief: str = ""
     heading: str = ""
     caption: Words = ""
     is_empty: bool = False
-    is_supplement: bool = False
 
 
 Point: TypeAlias = tuple[float, float | None]
@@ -188,14 +172,12 @@ class Section:
 
     Attributes:
         is_numbered: Whether the passages are steps that follow each other.
-        is_on_console: Whether a terminal shows it, too.
     """
 
     kind: ClassVar = "section"
     heading: str
     passages: Sequence[Passage]
     is_numbered: bool = False
-    is_on_console: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -271,10 +253,6 @@ class Document:
     blocks: Sequence[Block] = ()
     details: Sequence[Block] = ()
     footnote: str = ""
-    more_results: Sequence[str] = ()
-    remarks: Sequence[str] = ()
-    missing: str | None = None
-    notes: Sequence[str] = ()
 
     @property
     def tables(self) -> list[Table]:

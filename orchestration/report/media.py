@@ -194,7 +194,7 @@ def _status_line(document: Document) -> Iterator[str]:
 def _content(block: Block) -> Iterator[str]:
     if isinstance(block, Table):
         yield table(block.columns)
-        yield escaped(block.caption) if isinstance(block.caption, str) else ""
+        yield escaped(block.caption)
     elif isinstance(block, Chart):
         yield f"![{escaped(block.shows)}]({block.name}.png)"
         yield _words(block.caption)

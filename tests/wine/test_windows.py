@@ -29,6 +29,7 @@ TESTS = (
     "tests/orchestration/load/test_client.py",
     "tests/orchestration/runs",
     "tests/orchestration/system",
+    "tests/orchestration/test_shell.py",
 )
 # Most commands end within a minute. On a busy machine, a sweep repeats trials, which is no failure.
 TIMEOUT_S = 600

@@ -26,10 +26,12 @@ def test_page_shows_chart_texts_as_html_and_each_only_once():
         Chart(name="first", shows="", draw=lambda: chart_with("k=2 adds 3 ms")),
         Chart(name="second", shows="", draw=lambda: chart_with("Percentiles")),
     ]
-    files = media.pages(Document(name="run", sentence="k=2 adds 3 ms.", blocks=blocks))
+    files = media.pages(
+        Document(name="run", sentence="k=2 adds 3 ms.", chart=blocks[0], blocks=blocks[1:])
+    )
     page = files["report.html"].decode()
     html = re.sub("<svg.*?</svg>", "", page, flags=re.DOTALL)
-    expected = {"k=2 adds 3 ms": 1, "Percentiles": 1, "Dots are": 2, "Measured on two": 1}
+    expected = {"k=2 adds 3 ms": 1, "Percentiles": 1, "Dots are": 2, "Measured on two": 0}
     assert {text: page.count(text) for text in expected} == expected
     assert {text: html.count(text) for text in expected} == expected
     assert b"k=2 adds 3 ms" in files["first.svg"]

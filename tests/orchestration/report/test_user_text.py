@@ -13,6 +13,7 @@ from markdown_it import MarkdownIt
 
 from orchestration.report import charts, junit, media
 from orchestration.report.document import (
+    Caution,
     Chart,
     ClusterInfo,
     Curves,
@@ -21,6 +22,7 @@ from orchestration.report.document import (
     Marked,
     Passage,
     Prose,
+    Result,
     Section,
     Table,
     Terms,
@@ -90,24 +92,21 @@ def document_with(name: str) -> Document:
     """Return a document with the name in every place where a block can have text."""
     text = literal(name)
     verbatim = name.replace("\n", r"\n")
-    table = Table(
-        heading=text, columns=[words(text, [text, code(name)])], caption=lambda _: text, legend=text
-    )
+    table = Table(heading=text, columns=[words(text, [text, code(name)])], caption=text)
     passages = [Passage(text, f"echo {verbatim}", "sh"), Passage(f"Run {code(name)} again.")]
     return Document(
         name=f"writes/{verbatim}",
         label=verbatim,
         sentence=text,
-        remarks=[text],
+        results=[Result(text, text, f"failed {text} here")],
+        table=table,
         next_command=f"echo {verbatim}",
         judgements=[Judgement("Result", f"lost in {text}", "bad")],
-        warnings=[f"Mind {text}."],
-        missing=text,
-        notes=[text, text],
+        warnings=[Caution(f"Mind {text}.", text, "*")],
+        details=[table],
         footnote=f"{verbatim}\n{verbatim}",
         blocks=[
             table,
-            replace(table, folded=text),
             Chart(name="chart", shows=name, draw=lambda: drawing_with(name), caption=text),
             Curves(
                 heading=text,
@@ -117,7 +116,7 @@ def document_with(name: str) -> Document:
             ),
             Prose(heading=text, paragraphs=[text, (text, Marked(verbatim, "i"))]),
             Terms(heading=text, terms={text: text}),
-            Section(heading=text, passages=passages, is_on_console=True),
+            Section(heading=text, passages=passages),
             Section(heading=text, passages=passages, is_numbered=True),
             ClusterInfo(heading=text, facts=[(verbatim, verbatim)]),
         ],

@@ -31,7 +31,7 @@ def test_chart_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch
         stalls = [Column("k", ["3"]), Column("longest stall", ["812 ms"])]
         return [
             *original_blocks(run, summary, *rest),
-            Table(heading="Stalls", columns=stalls, caption=lambda _: "Seconds without answers."),
+            Table(heading="Stalls", columns=stalls, caption="Seconds without answers."),
             Chart(name="stalls", shows="Stalls over time", draw=Figure),
         ]
 
