@@ -311,6 +311,15 @@ def label_line_ends(
         )
 
 
+# --------------------------------------------------------------------------------------------------
+# The percentile spectrum: a whole distribution as a curve.
+
+# A curve ends where fewer samples than this lie beyond it, since single requests would decide the
+# rest. So p99.9 needs 10,000 samples.
+SAMPLES_BEYOND = 10
+TICK_PERCENTS = (0, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 99.999)
+
+
 def curve_of(histogram: HdrHistogram) -> tuple[np.ndarray, np.ndarray]:
     """Return cumulative fractions of all writes, and the latency in ms at each."""
     lowest, width, counts = stats.filled_buckets(histogram)

@@ -37,7 +37,6 @@ TONES: dict[str, Tone] = {
     "good": "good",
     "bad": "bad",
 }
-DRILL_VERDICTS = {"violated": "data loss", "unknown": "inconclusive"}
 # The top line of a report has this form in every released version.
 _JUDGEMENT = re.compile(r' · ([^·]*?):? <span class="(\w+)">(.*?)</span>')
 _IMPLIED_NAMES = {"measurement", "result", "status", "verdict"}

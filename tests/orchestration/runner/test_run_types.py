@@ -20,7 +20,6 @@ from orchestration.runner import run_types
 from orchestration.runner.run_types import RunType, run_type_of
 from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated
-from tests.orchestration.report.media import printed
 
 
 def test_chart_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch):
@@ -37,14 +36,14 @@ def test_chart_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch
 
     monkeypatch.setattr(sweep_report, "_blocks", with_stalls)
     folder = simulated.write_run(tmp_path, simulated.sweep([0, 3]))
-    document = run_type_of(folder).write(folder).document
+    run_type_of(folder).write(folder)
     shown = [(folder / name).read_text() for name in ("report.html", "report.md", "summary.md")]
-    for text in (*shown, printed(document, 80)):
+    for text in shown:
         assert "longest stall" in text
         assert "812 ms" in text
         assert "Seconds without answers." in text
     assert 'aria-label="Stalls over time"' in shown[0]
-    assert "![stalls](stalls.png)" in shown[1]
+    assert "![Stalls over time](stalls.png)" in shown[1]
     assert (folder / "stalls.png").read_bytes()[:4] == b"\x89PNG"
     assert (folder / "stalls.svg").exists()
 
@@ -61,7 +60,7 @@ TOY = RunType(
     document=lambda tosses, toss: Document(
         name="coin/now",
         sentence=f"{toss.heads} of {len(tosses)} tosses were heads.",
-        blocks=[Table(columns=[Column("toss", tosses, is_number=False)])],
+        table=Table(columns=[Column("toss", tosses, is_number=False)]),
     ),
     files=lambda _, toss: {"coin.json": to_json(toss)},
     conclude=lambda toss, **_: (ExitCode.OK, "") if toss.heads else (ExitCode.UNKNOWN, "No heads."),
