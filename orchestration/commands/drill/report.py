@@ -53,8 +53,8 @@ _METHOD: Final = (
         "attempts, and a login, add to it."
     ),
     (
-        "A lost write was acknowledged, but is missing. An unknown write got no definite response, so "
-        "it is not a loss."
+        "A lost write was acknowledged, but is missing. An unknown write got no definite "
+        "response, so it is not a loss."
     ),
     (
         "The results apply only to the failure that you caused. Confidence bounds "

@@ -76,16 +76,26 @@ def is_split_brain_open(outage: OutageResult, duration_s: float) -> bool:
 
 def headline(summary: DrillSummary) -> str:
     outages, reader = summary.outages, summary.reader
-    findings = {
-        "Acknowledged writes were lost.": summary.lost and summary.is_verified,
-        "Acknowledged writes are missing so far.": summary.lost,
-        "Writes did not resume.": outages and not outages[-1].is_over,
-        "A requirement was not met.": summary.result == "breached",
-        "The drill is inconclusive.": summary.doubts,
-        "Writes resumed without data loss. Your application may take longer to recover.": outages,
-        "A read right after a write can miss it.": reader and reader.stale,
-    }
-    return next(filter(findings.get, findings), "No read was stale.")
+    if summary.lost:
+        lead = (
+            "The database lost" if summary.is_verified else "A check during the drill did not find"
+        )
+        return f"{lead} {count(summary.lost, 'acknowledged write')}."
+    if outages and not outages[-1].is_over:
+        return f"Writes had not resumed after {seconds(outages[-1].downtime_s)}."
+    if outages and not summary.doubts:
+        longest = "up to " * (len(outages) > 1) + seconds(
+            max(outage.downtime_s for outage in outages)
+        )
+        return (
+            f"Writes were down for {longest}, and none was lost. "
+            "Your application may take longer to recover."
+        )
+    if summary.doubts or not reader:
+        return "The drill is inconclusive."
+    if reader.p50_ms is None:
+        return "The reader never saw most writes."
+    return f"The reader saw half of the writes within {ms(reader.p50_ms)}."
 
 
 def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[str, str]:

@@ -6,7 +6,7 @@ from typing import NamedTuple, get_args
 from orchestration.analysis.stats import greatest_share
 from orchestration.commands.drill.reader import DRAIN_NS
 from orchestration.commands.drill.records import NS_PER_MS, DrillPlan
-from orchestration.commands.drill.sentences import measured_value
+from orchestration.commands.drill.sentences import headline, measured_value
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
     DrillSummary,
@@ -16,7 +16,7 @@ from orchestration.commands.drill.summary import (
 )
 from orchestration.config.requirements import Requirement
 from orchestration.errors import ExitCode
-from orchestration.text import count, series
+from orchestration.text import series
 
 
 class _Measurement(NamedTuple):
@@ -52,11 +52,7 @@ def judge(summary: DrillSummary, plan: DrillPlan) -> None:
 
 def conclude(summary: DrillSummary, **_: bool) -> tuple[ExitCode, str]:
     if summary.verdict == "violated":
-        lead = (
-            "The database lost" if summary.is_verified else "A check during the drill did not find"
-        )
-        lost = count(summary.lost, "acknowledged write")
-        return ExitCode.VIOLATED, f"{lead} {lost}."
+        return ExitCode.VIOLATED, headline(summary)
     if breached := [test for test in summary.requirements if test.result == "breached"]:
         texts = (f"{test.text} (measured: {measured_value(test, summary)})" for test in breached)
         return ExitCode.BREACHED, f"Not met: {series(texts)}."
