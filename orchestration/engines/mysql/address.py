@@ -6,6 +6,7 @@ would also affect its connections to local clusters.
 
 import configparser
 import getpass
+import math
 import os
 import re
 from dataclasses import dataclass, field, replace
@@ -39,6 +40,8 @@ NEUTRAL_PARAMETERS: Final = {
     "allowPublicKeyRetrieval": ("true",),
     "serverTimezone": (),
 }
+# The login timeouts of PyMySQL and of JDBC, with their units per second. Only a drill needs them.
+TIMEOUT_UNITS: Final = {"connect_timeout": 1, "connecttimeout": 1_000}
 _BEFORE_COMMENT: Final = re.compile(r"""(?:"[^"]*"|'[^']*'|[^#])*""")
 
 
@@ -57,6 +60,16 @@ class Address:
     option_file: Path | None = None
     password: str = field(default="", repr=False)
 
+    @property
+    def timeout_s(self) -> int:
+        return max((timeout_s_of(*pair) or 0 for pair in self.options.others), default=0)
+
+
+def timeout_s_of(name: str, value: str) -> int | None:
+    """Return the login timeout that a URL parameter sets, rounded up; 0 stands for no limit."""
+    unit = TIMEOUT_UNITS.get(name.lower())
+    return math.ceil(int(value) / unit) if unit and re.fullmatch("[0-9]{1,7}", value) else None
+
 
 def check_address(address: str, engine: str, option: str) -> str:
     """See `Engine.parse_address`. No file is read."""
@@ -64,7 +77,8 @@ def check_address(address: str, engine: str, option: str) -> str:
         options = parse_url(address)
     except ValueError as problem:
         raise UsageError(f"{option}: {problem}.") from None
-    check_parameters(urlencode(options.others), NEUTRAL_PARAMETERS, engine, option)
+    others = [pair for pair in options.others if timeout_s_of(*pair) is None]
+    check_parameters(urlencode(others), NEUTRAL_PARAMETERS, engine, option)
     if options.hosts or options.socket or options.option_file is not None:
         return address
     # This makes a missing file an error, so that no server is guessed.

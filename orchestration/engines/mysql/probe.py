@@ -59,11 +59,12 @@ class MysqlSession:
         *,
         for_writes: bool,
         accepts_read_only: bool,
+        timeout_s: int,
     ) -> None:
         self._table, self._is_writer = table, for_writes
         self.avoids_read_only = for_writes and not accepts_read_only
         self._connector, self._database = connector, database
-        timeouts = {"connect_timeout": CONNECT_TIMEOUT_S, "read_timeout": CONNECT_TIMEOUT_S}
+        timeouts = {"connect_timeout": timeout_s, "read_timeout": timeout_s}
         try:
             self._client = connector.connect(database=database, **timeouts)
         except Exception as error:  # PyMySQL's parser raises anything on another protocol
@@ -198,8 +199,10 @@ class MysqlProbe(Probe):
             database = "`" + database.replace("`", "``") + "`"
         self.place = f"the table {self._database}.{table}"
         self.by_hand = f"DROP TABLE IF EXISTS {database}.{table}"
+        address = resolve(url)
+        self.host_timeout_s = address.timeout_s
         try:
-            self._connectors = [Connector(server, secret) for server in resolve(url).servers]
+            self._connectors = [Connector(server, secret) for server in address.servers]
         except ValueError as problem:
             raise UsageError(f"{problem}.") from problem
 
@@ -228,7 +231,12 @@ class MysqlProbe(Probe):
             hosts = random.sample(hosts, len(hosts))
         elif scheme.endswith(":replication") and not for_writes:
             hosts = [*random.sample(hosts[1:], len(hosts) - 1), hosts[0]]
-        session = partial(MysqlSession, for_writes=for_writes, accepts_read_only=accepts_read_only)
+        session = partial(
+            MysqlSession,
+            for_writes=for_writes,
+            accepts_read_only=accepts_read_only,
+            timeout_s=(len(hosts) > 1 and self.host_timeout_s) or CONNECT_TIMEOUT_S,
+        )
         return first_session(
             (partial(session, host, self._database, self.table) for host in hosts), self.skipped
         )

@@ -94,7 +94,7 @@ def test_only_an_explicit_mode_weakens_that_of_the_option_file(option_file, line
         ("mysql://db1?ssl-key=me.key", "Add ssl-cert=FILE"),
         ("mysql://db1?tls=true", "tls is not supported. Configure TLS with ssl-mode"),
         ("jdbc:mysql://db1?trustCertificateKeyStoreUrl=file:a.jks", "with PEM files"),
-        ("mysql://db1?connectTimeout=3", "connectTimeout is not supported"),
+        ("mysql://db1?socketTimeout=3", "socketTimeout is not supported"),
         ("mysql://db1?charset=latin1", "only as charset=utf8mb4"),
         ("mysql://db1?socket=/run/a.sock", "both a socket and a remote host"),
         (f"mysql://db1:{MARKER}", "invalid host or port"),
