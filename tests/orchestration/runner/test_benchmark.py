@@ -162,12 +162,14 @@ def finished(tmp_path, output, outcome=COMPLETE, **changes):
     return report_run(path, outcome, output, root=tmp_path), run
 
 
-@pytest.mark.parametrize(
-    "output", [OutputOptions(), OutputOptions(is_json=True), OutputOptions(is_quiet=True)]
-)
-def test_a_breach_is_reported_in_one_line_on_stderr(tmp_path, output, capsys):
-    """With --json and --quiet too: which threshold, what was measured, where the report is."""
-    code, run = finished(tmp_path, output)
+@pytest.mark.parametrize("output", [OutputOptions(), OutputOptions(is_quiet=True)])
+def test_a_breach_is_part_of_the_answer(tmp_path, output, capsys):
+    assert finished(tmp_path, output)[0] == 99
+    assert "".join(capsys.readouterr()).count("FAILED: p99 < 5ms at k=3") == 1
+
+
+def test_with_json_a_breach_is_reported_in_one_line_on_stderr(tmp_path, capsys):
+    code, run = finished(tmp_path, OutputOptions(is_json=True))
     message, where = capsys.readouterr().err.splitlines()
     assert (code, where) == (99, f"Report: {run.path / 'report.html'}")
     assert re.match(
@@ -195,7 +197,7 @@ def test_a_run_that_was_stopped_says_how_to_resume(tmp_path, capsys):
     captured = capsys.readouterr()
     assert code == 130
     assert f"quorumeter sweep --resume {run.path}" in captured.err
-    assert "Measurement: valid, but incomplete (interrupted)" in captured.out
+    assert "4 of 18" in captured.out
 
 
 def test_what_a_cluster_left_is_reported_beside_the_result(tmp_path, capsys):
