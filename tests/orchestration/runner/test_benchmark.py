@@ -165,7 +165,7 @@ def finished(tmp_path, output, outcome=COMPLETE, **changes):
 @pytest.mark.parametrize("output", [OutputOptions(), OutputOptions(is_quiet=True)])
 def test_a_breach_is_part_of_the_answer(tmp_path, output, capsys):
     assert finished(tmp_path, output)[0] == 99
-    assert "".join(capsys.readouterr()).count("FAILED: p99 < 5ms at k=3") == 1
+    assert " ".join("".join(capsys.readouterr()).split()).count("FAILED: p99 < 5ms at k=3") == 1
 
 
 def test_with_json_a_breach_is_reported_in_one_line_on_stderr(tmp_path, capsys):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import NamedTuple
 
@@ -22,21 +23,19 @@ from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated
 
 
-def test_chart_that_is_added_to_a_document_is_in_all_media(tmp_path, monkeypatch):
+def test_chart_that_is_added_to_a_document_is_in_all_pages(tmp_path):
     """A table and a chart more in the list of a sweep's blocks are all that it takes."""
-    original_blocks = sweep_report._blocks
 
-    def with_stalls(run, summary, *rest):
+    def with_stalls(run, summary):
         stalls = [Column("k", ["3"]), Column("longest stall", ["812 ms"])]
-        return [
-            *original_blocks(run, summary, *rest),
+        blocks = [
             Table(heading="Stalls", columns=stalls, caption="Seconds without answers."),
             Chart(name="stalls", shows="Stalls over time", draw=Figure),
         ]
+        return replace(sweep_report.document(run, summary), blocks=blocks)
 
-    monkeypatch.setattr(sweep_report, "_blocks", with_stalls)
     folder = simulated.write_run(tmp_path, simulated.sweep([0, 3]))
-    run_type_of(folder).write(folder)
+    replace(run_type_of(folder), document=with_stalls).write(folder)
     shown = [(folder / name).read_text() for name in ("report.html", "report.md", "summary.md")]
     for text in shown:
         assert "longest stall" in text
