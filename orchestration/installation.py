@@ -3,11 +3,11 @@
 A plain ``pip install`` would change another environment if pipx or uv installed Quorumeter.
 """
 
-import shlex
-import subprocess
 import sys
 from importlib.util import find_spec
 from pathlib import Path
+
+from orchestration import shell
 
 
 def command_to_install(requirement: str) -> str:
@@ -32,4 +32,4 @@ def _is_cache(folder: Path) -> bool:
 
 
 def _join(*words: str) -> str:
-    return subprocess.list2cmdline(words) if sys.platform == "win32" else shlex.join(words)
+    return shell.join(words)

@@ -1,8 +1,8 @@
 """Builds the commands that Quorumeter suggests, so that the user's shell reads them as intended."""
 
+import os
 import re
 import shlex
-import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 _PLAIN_ON_WINDOWS = re.compile(r"[\w+=:./\\-]+")
@@ -28,7 +28,7 @@ _FREE_TEXT_OPTIONS = frozenset(
 def quote(word: object) -> str:
     """Quote one argument: for cmd.exe on Windows, and otherwise for a POSIX shell."""
     text = str(word)
-    if sys.platform != "win32":
+    if os.name != "nt":
         return shlex.quote(text)
     if _PLAIN_ON_WINDOWS.fullmatch(text):
         return text

@@ -393,9 +393,9 @@ def _is_due_to_store(
     )
     new_ms = sum(_distortion_ms(new, name) for new, _ in pairs)
     old_ms = sum(_distortion_ms(old, name) for _, old in pairs)
-    # Measured lags cancel each other out, but two upper bounds do not.
-    are_bounds = "ok" not in {worst_status(trials), worst_status(base)}
-    distortion_ms = max(new_ms, old_ms) if are_bounds else new_ms - old_ms
+    # Two measured lags cancel each other out, but an upper bound cancels nothing.
+    are_measured = worst_status([*trials, *base]) == "ok"
+    distortion_ms = new_ms - old_ms if are_measured else max(new_ms, old_ms)
     is_valid = not (refusal(trials, name) or refusal(base, name))
     return is_valid or abs(distortion_ms) <= FOREIGN_SHARE * abs(difference_ms)
 

@@ -1,5 +1,6 @@
 """Prints and draws marked values, and explains their marks."""
 
+import re
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -44,9 +45,10 @@ def cautions(values: Iterable[tuple[str, Shown | None]], engine: str = "") -> li
     for (mark, _), group in causes.items():
         reasons = [reason for reason, _ in merge_reasons(group)]
         places = series(dict.fromkeys(place for _, place in group))
+        places = re.sub(r"(?<=\d)(,| and) k=", r"\1 ", places)  # "k=0, 1 and 2"
         why = literal("; ".join(reason.describe(engine).removesuffix(".") for reason in reasons))
         remedies = {reason.remedy for reason in reasons} - given
         given |= remedies
-        cause = f"{places}: the latency is {DIRECTIONS[mark]}, because {why}."
+        cause = f"{places}: the measured latency is {DIRECTIONS[mark]}, because {why}."
         warnings.append(Caution(cause, " ".join(sorted(remedies)), mark))
     return warnings

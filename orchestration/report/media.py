@@ -196,7 +196,8 @@ def _content(block: Block) -> Iterator[str]:
         yield table(block.columns)
         yield escaped(block.caption)
     elif isinstance(block, Chart):
-        yield f"![{escaped(block.shows)}]({block.name}.png)"
+        description = _escape_plain(" ".join(printable(block.shows).split())).replace("]", r"\]")
+        yield f"![{description}]({block.name}.png)"
         yield _words(block.caption)
     elif isinstance(block, Prose):
         yield from map(_words, block.paragraphs)

@@ -78,8 +78,12 @@ def print_runs(root: Path, *, is_json: bool) -> int:
         return 0
     console = make_console()
     for run in runs:
-        status, label = (one_line(run.status), STYLES[run.tone]), (one_line(run.label), "bold")
-        parts = map(Text.assemble, (run.when, one_line(root / run.folder), status, label))
+        parts = (
+            Text(run.when),
+            Text(one_line(root / run.folder)),
+            Text(one_line(run.status), STYLES[run.tone]),
+            Text(one_line(run.label), "bold"),
+        )
         console.print(Text("  ").join(filter(None, parts)), soft_wrap=True)
     if not runs:
         print_note(f"There are no runs in {root}. Run `quorumeter sweep` to create one.")

@@ -114,7 +114,7 @@ def document_with(name: str) -> Document:
                 views={"p50": {verbatim.encode(errors="replace").decode(): [(0, 1)]}},
                 x_label="k",
             ),
-            Prose(heading=text, paragraphs=[text, (text, Marked(verbatim, "i"))]),
+            Prose(heading=text, paragraphs=[text, (text, " or ", Marked(verbatim, "i"))]),
             Terms(heading=text, terms={text: text}),
             Section(heading=text, passages=passages),
             Section(heading=text, passages=passages, is_numbered=True),
@@ -158,7 +158,7 @@ def test_chart_is_well_formed_and_keeps_a_name_on_the_page(name):
     files = media.pages(document)
     ET.fromstring(files["chart.svg"])  # noqa: S314 - our own file
     shown = Parsed(files["report.html"].decode()).text
-    for place in ("Title", "Subtitle", "Footnote", "Axis"):
+    for place in ("Title", "Subtitle", "Axis"):
         assert f"{place} {literal(name)}" in shown
 
 

@@ -23,9 +23,7 @@ from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated
 
 
-def test_chart_that_is_added_to_a_document_is_in_all_pages(tmp_path):
-    """A table and a chart more in the list of a sweep's blocks are all that it takes."""
-
+def test_block_that_is_added_to_a_document_is_in_all_pages(tmp_path):
     def with_stalls(run, summary):
         stalls = [Column("k", ["3"]), Column("longest stall", ["812 ms"])]
         blocks = [

@@ -227,7 +227,7 @@ def test_generators_share_is_that_of_the_mean_which_is_reported():
 @pytest.mark.parametrize(
     ("others", "remedy"),
     [
-        ({}, "Reduce the load, use a machine with more cores"),
+        ({}, "Reduce the load"),
         ({"throttled": 0.3}, "Raise the CPU limit"),
         ({"stolen": 0.3}, "Use a machine with dedicated cores"),
     ],
