@@ -284,9 +284,7 @@ def verdict_of(comparison: Comparison, name: str) -> str:
 def is_uneven(comparison: Comparison) -> bool:
     """Whether a comparison reports an unchanged median and a higher p99/p50."""
     stands = verdict_of(comparison, "p50") not in DECLARED
-    return (
-        stands and verdict_of(comparison, TAIL) == "wider" and "varies more" in comparison.sentence
-    )
+    return stands and verdict_of(comparison, TAIL) == "wider"
 
 
 def alarms_of(comparison: Comparison) -> list[str]:
