@@ -274,7 +274,7 @@ def test_live_view_follows_an_outage_but_a_suspended_drill_is_none(start_chain, 
             return wait_for(lambda: re.search(pattern, output()[start:]), pattern)
 
         writing = (
-            rf"Writing to 127\.0\.0\.1:{servers.port(0)} .*\s+Last acknowledged write: "
+            rf"Writing to 127\.0\.0\.1:{servers.port(0)}\s+Last acknowledged write: "
             r"(\d\d:\d\d:\d\d) · (\d+) acknowledged · \d+ outages?"
         )
         first_view = wait_for_view(writing)

@@ -201,7 +201,7 @@ def test_old_primary_acknowledges_writes_after_a_manual_failover(
     trigger = trigger.replace("valkey-cli", client).replace("mymaster", "shop")
     url = f"valkey+sentinel://{sentinel.address}/shop"
     with running_drill(tmp_path / "drill", url, "--trigger", trigger, "--settle", "1s") as drill:
-        drill.wait_until(lambda: new.info()["role"] == "master", "the promotion")
+        drill.wait_until(lambda: new.info().get("role") == "master", "the promotion")
         on_new = new.numbers(drill.table)  # it receives nothing more from the old primary
         assert drill.wait() == 1
     (failover,) = (outage for outage in drill.summary["outages"] if outage["new_server"])
@@ -246,7 +246,7 @@ def test_connections_that_stay_on_a_demoted_primary_fail_or_lose_writes(
     with running_drill(tmp_path / "drill", url, "--require", "downtime<5m") as drill:
         drill.wait_for_writes()
         old.ask("FAILOVER")
-        wait_for(lambda: new.info()["role"] == "master", "the promotion")
+        wait_for(lambda: new.info().get("role") == "master", "the promotion")
         front.target = new.port
         drill.wait_for_output("lost so far")
         assert drill.finish() == exit_code
