@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rich.console import Console
 
-    from orchestration.report.document import Block, Column, Document, Tone, Words
+    from orchestration.report.document import Block, Column, Document, Result, Tone, Words
 
 
 # --------------------------------------------------------------------------------------------------
@@ -70,15 +70,8 @@ def print_document(console: Console, document: Document) -> None:
     """Print the document's answer."""
     console.print()
     console.print(_line(document.sentence, "bold"))
-    grid = RichTable.grid(padding=(0, 1))
-    for _ in range(2):
-        grid.add_column(overflow="fold")
-    width = max((len(result.value) for result in document.results if result.verdict), default=0)
-    for name, value, verdict, tone in document.results:
-        shown = _line(value.ljust(width + 2) if verdict else value)
-        grid.add_row(_line(f"{name}:"), shown + _line(verdict, STYLES[tone]))
     if document.results:
-        console.print(grid)
+        console.print(_results_grid(document.results, console.width))
     if document.table and any(document.table.rows):
         columns = fitting_columns(console, document.table)
         console.print(drawn(columns, is_grouped=document.table.is_grouped))
@@ -87,6 +80,21 @@ def print_document(console: Console, document: Document) -> None:
     if document.next_command:
         # The terminal wraps the command: a line break of ours would be pasted with it.
         console.print(Text(printable(document.next_command)), soft_wrap=True)
+
+
+def _results_grid(results: Sequence[Result], width: int) -> RichTable:
+    """Verdicts form a column if they fit, and otherwise go below their values."""
+    grid = RichTable.grid(padding=(0, 1))
+    for _ in range(2):
+        grid.add_column(overflow="fold")
+    indent = max(len(result.value) if result.verdict else 0 for result in results) + 2
+    room = width - indent - max(len(f"{result.name}: ") for result in results)
+    is_beside = all(len(result.verdict) <= room for result in results)
+    for name, value, verdict, tone in results:
+        gap = Text(" " * (indent - len(value)) if is_beside else "\n")
+        parts = filter(None, (_line(value), _line(verdict, STYLES[tone])))
+        grid.add_row(_line(f"{name}:"), gap.join(parts))
+    return grid
 
 
 def _line(text: str, style: str = "") -> Text:
