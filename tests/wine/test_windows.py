@@ -108,6 +108,7 @@ def no_node_left():
 def test_a_sweep_ends_with_a_whole_report(quorumeter, tmp_path):
     """Each k is measured and its replicas match; no log has a traceback."""
     options = ("--trials", "1", "--k", "0,1", "--followers", "2", "--duration", "3")
+    options += ("--delay", "200")  # so that a busy machine cannot distort what k=1 adds
     reports = tmp_path / "reports"
     output = quorumeter("sweep", *options, "--out", as_there(reports))
     summary = json.loads((reports / "latest" / "summary.json").read_text())

@@ -27,7 +27,8 @@ QUICK: Final = (
     "With --quick, only k=0 was run. Each other k adds the time to the k-th acknowledgment."
 )
 HARMLESS: Final = Caution(
-    "Too high because of CPU contention or lag. The added latency is still valid.", mark=TOO_HIGH
+    "CPU contention or lag made these values too high. The added latency is still valid.",
+    mark=TOO_HIGH,
 )
 
 
