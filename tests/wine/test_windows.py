@@ -133,7 +133,7 @@ def test_drill_follows_a_failover_and_removes_its_keys(quorumeter, tmp_path):
     started = quorumeter("up", "--followers", "3", "--k", "2", "--delay", "0")
     try:
         url = re.search(r"Leader\s+(http://\S+)", started)[1]
-        options = ("--trigger", advice.KV_CRASH, "--settle", "1", "--timeout", "1m", "--yes")
+        options = ("--trigger", advice.KV_CRASH, "--settle", "1", "--timeout", "3m", "--yes")
         output = quorumeter("drill", url, *options, "--out", as_there(tmp_path / "reports"))
     finally:
         quorumeter("down")

@@ -269,7 +269,7 @@ def _checks_table(summary: ChaosSummary) -> Table:
         ],
         caption="The bound is on the risk of loss per failover. Session consistency allows stale "
         "reads, but none older than what the same client wrote or read before.",
-        look="words",
+        look="main",
     )
 
 
