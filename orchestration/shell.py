@@ -32,10 +32,10 @@ def quote(word: object) -> str:
         return shlex.quote(text)
     if _PLAIN_ON_WINDOWS.fullmatch(text):
         return text
-    # cmd.exe knows no single quotes, and expands %NAME% even within double quotes. A program reads
-    # "" as a quote, and halves the backslashes before any quote.
-    parts = (re.sub(r'(\\+)(?="|$)', r"\1\1", part).replace('"', '""') for part in text.split("%"))
-    return "^%".join(f'"{part}"' for part in parts)
+    # cmd.exe knows no single quotes, and no quotes keep it from expanding a defined %NAME%. A
+    # program reads "" as a quote, and halves the backslashes before any quote.
+    escaped = re.sub(r'(\\+)(?="|$)', r"\1\1", text).replace('"', '""')
+    return f'"{escaped}"'
 
 
 def join(words: Iterable[object]) -> str:
