@@ -14,6 +14,7 @@ from importlib import import_module
 from typing import ClassVar, Final, Literal, NamedTuple, Protocol, TypeVar
 
 from orchestration.engines.engine import Engine
+from orchestration.engines.revealed import Revealed
 from orchestration.errors import ClusterError, UsageError
 
 TABLE_PREFIX: Final = "quorumeter_drill_"
@@ -72,6 +73,7 @@ class ServerInfo(NamedTuple):
     database: str = ""
     caveat: str = ""
     replication: Replication | None = None
+    revealed: Revealed = Revealed()
 
 
 class Session(Protocol):

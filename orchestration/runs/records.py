@@ -18,6 +18,7 @@ from orchestration.compat import manifests, renamed
 from orchestration.compat import reasons as old_reasons
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.engines.replica_check import Parity
+from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import decode_histogram
@@ -255,6 +256,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     follower_names: tuple[str, ...] = ()
     left_out_names: tuple[str, ...] = ()
     attach: dict[str, Any] = {}
+    revealed: Revealed = Revealed()
     engine_version: str = ""
     engine_program: str = ""
     relay_ms: float | None = None

@@ -285,6 +285,7 @@ def _create_run(
             "engine_version": server.version,
             "durability": server.durability,
             "replication": server.replication,
+            "revealed": msgspec.to_builtins(server.revealed),
         },
         label=label,
     )

@@ -17,6 +17,7 @@ import msgspec
 from orchestration.config.requirements import Requirement
 from orchestration.config.thresholds import COMPARISONS
 from orchestration.engines.probe import TABLE_PREFIX, Replication, Symptom
+from orchestration.engines.revealed import Revealed
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation
 from orchestration.runs.folder import DRILL
@@ -71,6 +72,7 @@ class DrillManifest(RunHeader, kw_only=True):
     engine_version: str
     durability: str
     replication: Replication | None = None
+    revealed: Revealed = Revealed()
 
 
 class Attempt(Operation, frozen=True, kw_only=True, omit_defaults=True, gc=False):

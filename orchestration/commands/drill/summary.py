@@ -55,6 +55,14 @@ class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
     errors: int
 
 
+class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The longest downtime of a locustfile's requests, which is a lower bound unless it ended."""
+
+    downtime_s: float
+    is_recovered: bool
+    errors: int
+
+
 class RequirementResult(msgspec.Struct, frozen=True, kw_only=True):
     text: str
     quantity: str
@@ -105,6 +113,7 @@ class DrillSummary(msgspec.Struct, kw_only=True):
     errors: dict[str, int] = {}
     rounds: list[Round]
     reader: ReaderResult | None
+    application: ApplicationResult | None = None
     requirements: list[RequirementResult] = []
     timeline: Timeline
 
