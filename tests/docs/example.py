@@ -15,6 +15,7 @@ import sys
 import tempfile
 import textwrap
 from contextlib import redirect_stdout
+from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -24,9 +25,8 @@ from orchestration.cli.main import run as run_command
 from orchestration.commands.advise import report
 from orchestration.commands.advise.results import Advice
 from orchestration.commands.saturate.results import sustained_in_words
-from orchestration.commands.sweep.report import document
-from orchestration.commands.sweep.results import summarise
 from orchestration.report.media import print_document
+from orchestration.runner.run_types import run_type_of
 from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console
 from orchestration.text import series
@@ -35,6 +35,8 @@ from tests.docs.pages import ROOT
 EXAMPLE = ROOT / "reports" / "example"
 README = ROOT / "README.md"
 SWEEPS = ROOT / "docs" / "guides" / "sweeps.md"
+FAILOVERS = ROOT / "docs" / "guides" / "failovers.md"
+THROUGHPUT = ROOT / "docs" / "guides" / "throughput.md"
 NETWORK = ROOT / "docs" / "guides" / "network.md"
 # A region with three zones, and a distant follower. The leader is in zone a.
 ALL = ("--seed=7", "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35")
@@ -155,9 +157,10 @@ def with_output(page, output):
     return f"{before}{start}{output}\n```{rest.partition('```')[2]}"
 
 
-def with_sweep(page):
-    run = read_run(EXAMPLE)
-    page_of_run = document(run, summarise(run))
+def with_run(folder, page):
+    run_type = run_type_of(folder)
+    run = run_type.read(folder)
+    page_of_run = run_type.document(run, run_type.summarise(run))
     return with_output(page, printed_by(lambda: print_document(make_console(), page_of_run)))
 
 
@@ -166,7 +169,13 @@ def with_prediction(page):
     return with_output(page, printed_by(lambda: run_command(command.split())))
 
 
-PARTS = {README: with_figures, SWEEPS: with_sweep, NETWORK: with_prediction}
+PARTS = {
+    README: with_figures,
+    SWEEPS: partial(with_run, EXAMPLE),
+    FAILOVERS: partial(with_run, EXAMPLE / "chaos"),
+    THROUGHPUT: partial(with_run, EXAMPLE / "saturate"),
+    NETWORK: with_prediction,
+}
 
 
 def main():

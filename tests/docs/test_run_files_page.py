@@ -134,4 +134,4 @@ def test_page_has_the_figures_of_the_example(page):
 
 def test_fields_of_a_prediction_are_explained():
     wanted = names_of(Prediction) | names_of(Guarantees) | names_of(ZoneFailure)
-    assert wanted <= set(inline_code_of(example.NETWORK))
+    assert wanted <= set(inline_code_of(COMMANDS))
