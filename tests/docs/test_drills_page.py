@@ -28,6 +28,7 @@ from orchestration.commands.drill.sentences import SYMPTOMS
 from orchestration.engines import probe
 from orchestration.engines.registry import ENGINES
 from orchestration.errors import UsageError
+from orchestration.system import user_command
 from orchestration.system.network import free_ports
 from tests.cluster.drill import advice
 from tests.cluster.tool import Tool
@@ -99,7 +100,7 @@ def test_figures_are_those_of_the_code():
         f"{writers.MAX_UNANSWERED} writes wait",
         f"an old primary for {writers.MAX_SPLIT_BRAIN_NS / NS_PER_S:g} s",
         f"after {reader.MAX_WAIT_NS / NS_PER_S:g} s, or {reader.DRAIN_NS / NS_PER_S:g} s after",
-        f"The last {trigger.KEPT_BYTES / 1e6:g} MB",
+        f"The last {user_command.KEPT_BYTES / 1e6:g} MB",
         f"more than {trigger.MAX_OUTPUT_BYTES / 1e6:g} MB",
         f"about {records.HISTORY_BYTES_PER_WRITE} bytes per write",
         f"reconnects for up to {cleanup.SEARCH_LIMIT_S:g} s",

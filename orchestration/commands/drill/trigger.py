@@ -1,27 +1,18 @@
 """Runs the user's command that causes a failover, and keeps its output."""
 
-import os
-import signal
-import subprocess
-import sys
 import tempfile
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final
-
-import psutil
+from typing import Final
 
 from orchestration.commands.drill.records import DrillRun, Round
 from orchestration.config.target import known_passwords
 from orchestration.errors import QuorumeterError
-from orchestration.load.contract.passwords import mask
-from orchestration.system import processes
+from orchestration.system import processes, user_command
+from orchestration.system.user_command import MAX_OUTPUT_BYTES, end_of, size_of
 from orchestration.text import exact
 
 ROUND_VARIABLE: Final = "QUORUMETER_ROUND"
-KEPT_BYTES: Final = 1_000_000
-MAX_OUTPUT_BYTES: Final = 100_000_000
 SHOWN_LINES: Final = 5
 SHOWN_CHARACTERS: Final = 1_000
 
@@ -38,25 +29,17 @@ def run_trigger(
         QuorumeterError: The command failed, or had to be stopped.
     """
     plan, log = run.manifest.plan, _log_path(run, number)
-    # Not a pipe, which a server that the command starts would keep open.
     with tempfile.TemporaryFile("a+b") as output:
         start_ns = now_ns()
-        child = subprocess.Popen(  # noqa: S602 - the user's own command line
-            plan.trigger,
-            shell=True,
-            env=os.environ | {ROUND_VARIABLE: str(number)},
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            start_new_session=sys.platform != "win32",
-        )
+        child = user_command.start(plan.trigger, {ROUND_VARIABLE: str(number)}, output)
         try:
             is_in_time = wait(
-                lambda: child.poll() is not None or _size(output) > MAX_OUTPUT_BYTES, plan.timeout_s
+                lambda: child.poll() is not None or size_of(output) > MAX_OUTPUT_BYTES,
+                plan.timeout_s,
             )
         finally:
             if (exit_code := child.poll()) is None:
-                _stop(child)
+                user_command.stop(child)
             run.add(
                 Round(
                     number=number,
@@ -66,7 +49,7 @@ def run_trigger(
                     output_file=log.name,
                 )
             )
-            log.write_bytes(_end_of(output, known_passwords(secret)))
+            log.write_bytes(end_of(output, known_passwords(secret)))
     if exit_code == 0:
         return
     if exit_code is not None:
@@ -89,29 +72,3 @@ def output_of(run: DrillRun, number: int) -> str:
 
 def _log_path(run: DrillRun, number: int) -> Path:
     return run.folder / f"trigger-{number}.log"
-
-
-def _size(output: IO[bytes]) -> int:
-    return os.fstat(output.fileno()).st_size
-
-
-def _end_of(output: IO[bytes], passwords: list[str]) -> bytes:
-    # Latin-1 has one character for each byte, so output in any encoding stays as it is.
-    passwords = [os.fsencode(password).decode("latin-1") for password in passwords]
-    start = output.seek(max(_size(output) - KEPT_BYTES, 0))
-    text = mask(output.read(KEPT_BYTES).decode("latin-1"), passwords).encode("latin-1")
-    return text[max(map(len, passwords)) :] if start else text  # the cut may be inside a password
-
-
-def _stop(child: processes.Child) -> None:
-    marks = []
-    with suppress(psutil.Error):
-        for member in processes.family(psutil.Process(child.pid)):
-            with suppress(psutil.Error):
-                marks.append(processes.mark(member.pid))
-    processes.stop(marks)
-    if sys.platform != "win32":
-        with suppress(OSError):  # also those whose parent has exited
-            os.killpg(child.pid, signal.SIGKILL)
-    child.kill()
-    child.wait()

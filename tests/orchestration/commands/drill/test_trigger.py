@@ -10,6 +10,7 @@ import pytest
 
 from orchestration.commands.drill import trigger
 from orchestration.errors import QuorumeterError
+from orchestration.system import user_command
 from orchestration.system.interrupt import Interrupted
 from tests.cluster.drill.drills import wait_for
 
@@ -62,7 +63,7 @@ def test_password_variables_of_all_engines_are_masked(drill, monkeypatch):
 
 
 def test_password_at_the_cut_is_not_kept_in_part(drill, monkeypatch):
-    monkeypatch.setattr(trigger, "KEPT_BYTES", 20)
+    monkeypatch.setattr(user_command, "KEPT_BYTES", 20)
     drill.run(f"printf {SECRET}abcdefghijklmnop")
     assert drill.log.read_text() == "efghijklmnop"
 
@@ -80,7 +81,7 @@ def test_failure_is_explained_with_the_last_lines(command, message, drill, monke
     monkeypatch.setattr(trigger, "MAX_OUTPUT_BYTES", 10**6)
     with pytest.raises(QuorumeterError, match=f"(?s)^In round 2, the trigger .*{message}"):
         drill.run(command)
-    assert drill.log.stat().st_size <= trigger.KEPT_BYTES
+    assert drill.log.stat().st_size <= user_command.KEPT_BYTES
 
 
 @pytest.mark.parametrize("ending", [QuorumeterError, Interrupted])

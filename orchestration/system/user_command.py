@@ -1,0 +1,60 @@
+"""Starts and stops a command line of the user's, and reads its output."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import IO, Final
+
+import psutil
+
+from orchestration.load.contract.passwords import mask
+from orchestration.system import processes
+
+KEPT_BYTES: Final = 1_000_000
+MAX_OUTPUT_BYTES: Final = 100_000_000
+
+
+def start(command: str, variables: Mapping[str, str], output: IO[bytes]) -> processes.Child:
+    """Run the command in a shell.
+
+    Args:
+        output: a file, because a server that the command starts would keep a pipe open.
+    """
+    return subprocess.Popen(  # noqa: S602 - the user's own command line
+        command,
+        shell=True,
+        env={**os.environ, **variables},
+        stdin=subprocess.DEVNULL,
+        stdout=output,
+        stderr=output,
+        start_new_session=sys.platform != "win32",
+    )
+
+
+def size_of(output: IO[bytes]) -> int:
+    return os.fstat(output.fileno()).st_size
+
+
+def end_of(output: IO[bytes], passwords: list[str]) -> bytes:
+    # Latin-1 has one character for each byte, so output in any encoding stays as it is.
+    passwords = [os.fsencode(password).decode("latin-1") for password in passwords]
+    start = output.seek(max(size_of(output) - KEPT_BYTES, 0))
+    text = mask(output.read(KEPT_BYTES).decode("latin-1"), passwords).encode("latin-1")
+    return text[max(map(len, passwords)) :] if start else text  # the cut may be inside a password
+
+
+def stop(child: processes.Child) -> None:
+    marks = []
+    with suppress(psutil.Error):
+        for member in processes.family(psutil.Process(child.pid)):
+            with suppress(psutil.Error):
+                marks.append(processes.mark(member.pid))
+    processes.stop(marks)
+    if sys.platform != "win32":
+        with suppress(OSError):  # also those whose parent has exited
+            os.killpg(child.pid, signal.SIGKILL)
+    child.kill()
+    child.wait()
