@@ -11,6 +11,7 @@ from typing import Protocol, runtime_checkable
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link
+from orchestration.engines.revealed import Revealed
 from orchestration.engines.status import (
     Acknowledgments,
     ClusterStatus,
@@ -150,6 +151,13 @@ class DescribesQuorum(Protocol):
 
     def round_trip_ms(self) -> float | None:
         """Return how long the quorum took to receive the latest write; None if that is unknown."""
+
+
+@runtime_checkable
+class RevealsItself(Protocol):
+    """An existing cluster, whose runs `advise` can match with its drills."""
+
+    def revealed(self) -> Revealed: ...
 
 
 @runtime_checkable

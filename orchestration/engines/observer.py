@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
+    from orchestration.engines.revealed import Revealed
+
 
 @dataclass(slots=True)
 class Sessions:
@@ -39,6 +41,9 @@ class ReplicationState(Protocol):
     @property
     def quorum_in_force(self) -> int:
         """The write quorum if commits wait for the fastest k followers, and otherwise 0."""
+
+    @property
+    def revealed(self) -> Revealed: ...
 
     def describe(self) -> list[str]:
         """Return lines on the settings, the followers, and the failures that commits survive."""

@@ -17,6 +17,7 @@ from orchestration.config.scenario import (
 from orchestration.engines.capabilities import (
     DescribesQuorum,
     ReportsWaits,
+    RevealsItself,
     SetsQuorum,
     positions_of,
     quorum_setting_of,
@@ -313,6 +314,9 @@ class Measurement:
         if self.done:
             self._check_same_clusters(observed)
         self._run.record(**msgspec.to_builtins(observed))
+        is_existing = self.scenario.cluster.attached is not None
+        if is_existing and isinstance(cluster, RevealsItself) and not self.done:
+            self._run.record(revealed=msgspec.to_builtins(cluster.revealed()))
 
     def _check_same_clusters(self, observed: _ObservedFields) -> None:
         """Refuse to resume on a changed cluster: trials of both cannot be averaged."""

@@ -19,6 +19,7 @@ from orchestration.engines.replica_check import (
     compare_positions,
     nothing_compared,
 )
+from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.engines.status import (
     ClusterInfo,
@@ -99,6 +100,9 @@ class AttachedCluster(BaseCluster):
     def caveats(self) -> list[str]:
         """Sentences on what the results of this deployment do not show."""
         return []
+
+    def revealed(self) -> Revealed:
+        return Revealed(followers=self.quorum().followers)
 
     def identify(self) -> Engine:
         """The engine that answers there, if several have the same kind of URL."""

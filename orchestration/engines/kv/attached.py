@@ -21,6 +21,7 @@ from orchestration.engines.kv.client import (
 from orchestration.engines.kv.cluster import KvCluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.replica_check import Parity, compare_contents
+from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import ClusterStatus, Node, Quorum
 from orchestration.errors import ClusterError, UsageError
@@ -109,6 +110,10 @@ class AttachedKvCluster(KvCluster, AttachedCluster):
         if not self._urls:
             self.find()
         return super().quorum()
+
+    def revealed(self) -> Revealed:
+        cluster_id = self._control.status(self._leader_url).get("cluster_id", "")
+        return Revealed(cluster_id=cluster_id, quorum=self.quorum().k)
 
     def start(self) -> None:
         """Find the nodes, wait until they accept writes, record the settings, and set the delays.

@@ -31,6 +31,7 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
+from orchestration.engines.revealed import Revealed
 from orchestration.errors import UsageError
 from orchestration.system import network
 
@@ -55,6 +56,7 @@ class _Status(msgspec.Struct):
     is_open: bool
     write_quorum: int | None
     members: list[Member]
+    cluster_id: str = ""
     durable: bool = False
     isolated: bool = False
 
@@ -99,6 +101,7 @@ class KvSession:
             KV.display_name,
             durability,
             replication="synchronous" if self.status.write_quorum else "asynchronous",
+            revealed=Revealed(cluster_id=self.status.cluster_id, quorum=self.status.write_quorum),
         )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:

@@ -26,6 +26,7 @@ from orchestration.engines.mongodb.client import (
     find_primary,
     translated_errors,
 )
+from orchestration.engines.mongodb.revealed import reveal
 from orchestration.engines.polling import wait_until
 from orchestration.engines.probe import TABLE_PREFIX
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
     from orchestration.engines.protocol import Cluster
+    from orchestration.engines.revealed import Revealed
     from orchestration.engines.spec import ClusterSpec
 
 DATABASE, COLLECTION = "quorumeter", "kv"
@@ -379,6 +381,11 @@ class AttachedMongo(MongoServers, AttachedCluster):
         return Positions(
             leader, tuple(follower for follower in followers if follower.name in counted)
         )
+
+    def revealed(self) -> Revealed:
+        """Each trial sends its own w, unless the URL asks for a majority."""
+        w = "majority" if self.ack() == "majority" else None
+        return reveal(lambda name: self._ask(self.leader_url, {name: 1}), w)
 
     def why_fixed(self) -> str:
         return "the URL specifies w=majority"

@@ -22,6 +22,7 @@ from orchestration.engines.mongodb.client import (
     resolve_seeds,
     state_of,
 )
+from orchestration.engines.mongodb.revealed import reveal
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -113,7 +114,11 @@ class MongoSession:
         if w == "majority" or isinstance(w, int):
             replication = "asynchronous" if w in {0, 1} else "synchronous"
         return ServerInfo(
-            MONGODB.name, f"MongoDB {version}", "; ".join(notes), replication=replication
+            MONGODB.name,
+            f"MongoDB {version}",
+            "; ".join(notes),
+            replication=replication,
+            revealed=reveal(_probe_errors()(self._command), w),
         )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:

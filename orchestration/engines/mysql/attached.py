@@ -14,6 +14,7 @@ from orchestration.engines.journal import recorded_settings
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import Address, resolve, resolve_replica, url_of
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
+from orchestration.engines.mysql.revealed import reveal
 from orchestration.engines.mysql.runbook import dialect_of
 from orchestration.engines.status import Quorum
 from orchestration.errors import ClusterError
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from orchestration.engines.engine import Engine
+    from orchestration.engines.revealed import Revealed
 
 
 # What a run does to its table. There is no table of this name, so that these statements only fail,
@@ -179,6 +181,9 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
                 "each, and restart its replication I/O thread."
             )
         return Quorum(min(k, replicas), replicas, is_fixed=bool(self.why_fixed()))
+
+    def revealed(self) -> Revealed:
+        return reveal(lambda query: self._ask(self.leader_url, query))
 
     def _refuse_other_topologies(self) -> None:
         query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN %s"

@@ -16,6 +16,7 @@ from orchestration.engines.address import join_host
 from orchestration.engines.engine import Engine
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
 from orchestration.engines.mysql.address import resolve
+from orchestration.engines.mysql.revealed import reveal
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -102,7 +103,12 @@ class MysqlSession:
         ):
             replication = None
         return ServerInfo(
-            engine.name, product, durability, caveat=encryption, replication=replication
+            engine.name,
+            product,
+            durability,
+            caveat=encryption,
+            replication=replication,
+            revealed=reveal(self._select),
         )
 
     def why_unsafe(self, _planned_bytes: int, /) -> str:

@@ -20,6 +20,7 @@ from orchestration.engines.postgres.queries import (
     listed_names,
     quorum_of,
 )
+from orchestration.engines.postgres.revealed import MANAGERS, reveal
 from orchestration.engines.postgres.state import StandbyState, State
 from orchestration.engines.status import FollowerPosition, Positions, Quorum
 from orchestration.errors import ClusterError, RefusedError
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from orchestration.analysis.guarantees import QuorumSetting
+    from orchestration.engines.revealed import Revealed
 
 
 ROLE = "SELECT pg_is_in_recovery(), extract(epoch FROM pg_postmaster_start_time())"
@@ -57,13 +59,10 @@ WHY_FIXED = {
     "(SELECT reset_val FROM pg_settings WHERE name = 'synchronous_commit') IN ('off', 'local')": (
         "synchronous_commit is off or local for the role {user}"
     ),
-    "EXISTS (SELECT FROM pg_stat_activity WHERE application_name ~ '^(Patroni|cnpg)')": (
-        "Patroni or CloudNativePG manages {setting}"
-    ),
-    "EXISTS (SELECT FROM pg_stat_replication "
-    "WHERE application_name ~ '^(pgautofailover_standby|stolon)_')": (
-        "pg_auto_failover or Stolon manages {setting}"
-    ),
+    MANAGERS["patroni"]: "Patroni manages {setting}",
+    MANAGERS["cloudnativepg"]: "CloudNativePG manages {setting}",
+    MANAGERS["pg_auto_failover"]: "pg_auto_failover manages {setting}",
+    MANAGERS["stolon"]: "Stolon manages {setting}",
     "{may_not_set}": "the role {user} lacks the privilege ALTER SYSTEM ON PARAMETER {setting}",
     "NOT has_function_privilege('pg_reload_conf()', 'EXECUTE')": (
         "the role {user} lacks the privilege EXECUTE ON FUNCTION pg_reload_conf()"
@@ -290,6 +289,14 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             synchronous_commit=level,
             standbys=receivers[True],
             other_receivers=receivers[False],
+        )
+
+    def revealed(self) -> Revealed:
+        state = self.replication()
+        return reveal(
+            lambda query: self._ask(self.leader_url, query)[0],
+            state.synchronous_standby_names,
+            waits=state.waits,
         )
 
     def quorum_setting(self) -> QuorumSetting | None:

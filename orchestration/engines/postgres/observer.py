@@ -85,6 +85,7 @@ class WatchedPostgres(AttachedPostgres):
             ],
             override_levels=[value for value, _, _ in overrides],
             blocked_commits=self._blocked_commits(),
+            revealed=self.revealed(),
         )
 
     def _blocked_commits(self) -> int:

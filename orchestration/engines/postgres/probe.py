@@ -23,6 +23,7 @@ from orchestration.engines.postgres.address import (
     server_urls,
     with_environment,
 )
+from orchestration.engines.postgres.revealed import reveal
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,
@@ -124,13 +125,15 @@ class PostgresSession:
             f"SELECT {settings}, current_database(), current_schema()"
         )
         durability = f"synchronous_commit = {level}, synchronous_standby_names = '{standbys}'"
+        waits = bool(standbys) and level not in {"off", "local"}
         return ServerInfo(
             POSTGRES.name,
             f"PostgreSQL {version.split()[0]}",
             durability,
             database,
             caveat=f"The drill uses the schema {schema}.",
-            replication=self._replication(waits=bool(standbys) and level not in {"off", "local"}),
+            replication=self._replication(waits=waits),
+            revealed=reveal(self._query, standbys, waits=waits),
         )
 
     def _replication(self, *, waits: bool) -> Replication | None:

@@ -10,6 +10,7 @@ import msgspec
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.engines.postgres.queries import listed_names, quorum_of
 from orchestration.engines.postgres.runbook import SYNCHRONOUS_COMMIT, literal
+from orchestration.engines.revealed import Revealed
 from orchestration.text import count
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     standbys: list[StandbyState]
     other_receivers: list[StandbyState] = []
     blocked_commits: int = 0
+    revealed: Revealed = Revealed()
 
     @property
     def k(self) -> int:

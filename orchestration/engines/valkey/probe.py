@@ -20,6 +20,7 @@ from orchestration.engines.probe import (
     Symptom,
     first_session,
 )
+from orchestration.engines.revealed import Revealed
 from orchestration.engines.valkey import REDIS, VALKEY, safety
 from orchestration.engines.valkey.address import Address, SentinelAddress, check_login, tls_of
 from orchestration.engines.valkey.client import (
@@ -91,11 +92,14 @@ class ValkeySession:
             facts.append(f"appendonly {'yes' if info['aof_enabled'] == '1' else 'no'}")
         if not (self._address.sentinels or info.keys() & {"run_id", "laddr"}):
             facts.append("servers behind this address cannot be told apart without +info")
+        followers = int(info["connected_slaves"]) if "connected_slaves" in info else None
         return ServerInfo(
             engine.name,
             version,
             "; ".join(facts),
             replication="synchronous" if self._address.replicas else "asynchronous",
+            # The replication ID changes in a failover, so it does not identify the cluster.
+            revealed=Revealed(quorum=self._address.replicas, followers=followers),
         )
 
     def why_unsafe(self, planned_bytes: int, /) -> str:

@@ -58,6 +58,8 @@ def test_keys_are_read_and_removed_without_touching_others(make_cluster, monkeyp
         assert session.server == "leader of epoch 1"
         assert session.describe().durability == "k=1, acknowledged from memory"
         assert session.describe().replication == "synchronous"
+        assert session.describe().revealed.quorum == 1
+        assert session.describe().revealed.cluster_id
         for number in numbers:
             session.write(number)
         assert (session.read(3, 9), session.read(0, 500)) == ({3, 6}, numbers)

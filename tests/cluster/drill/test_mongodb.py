@@ -196,6 +196,9 @@ def test_description_has_the_write_concern_in_force(members, user, options, dura
     with session_at(members.address(f"{options}&retryWrites=false", user=user)) as session:
         assert session.describe().durability == f"write concern {durability}"
         assert session.describe().replication == mode
+        revealed = session.describe().revealed
+        assert revealed.quorum == {"synchronous": 1, "asynchronous": 0, None: None}[mode]
+        assert bool(revealed.cluster_id) == bool(revealed.followers) == (user != "app")
 
 
 @pytest.mark.parametrize(

@@ -204,6 +204,7 @@ def test_description_has_the_product_and_what_a_commit_waits_for(servers):
             semi_synchronous = session.describe()
     assert asynchronous.replication == "asynchronous"
     assert semi_synchronous.replication == "semi-synchronous"
+    assert (asynchronous.revealed.quorum, semi_synchronous.revealed.quorum) == (0, 1)
     assert asynchronous.engine == engine.name
     assert re.fullmatch(rf"{engine.name} \d+\.\d+\.\d+", asynchronous.version.lower())
     assert asynchronous.durability == (

@@ -18,6 +18,7 @@ from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.postgres.local import USER
 from orchestration.engines.probe import MissingTableError, ProbeError, Symptom, probe_class
 from orchestration.engines.registry import find
+from orchestration.engines.revealed import Revealed
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill import advice
 from tests.cluster.drill.drills import TIMEOUT_S, running_drill, wait_for
@@ -113,6 +114,32 @@ def test_description_says_whether_commits_wait_for_a_standby(servers):
             servers.set_quorum(0)
 
 
+def test_role_without_privileges_learns_the_cluster_and_its_quorum(servers):
+    ((identifier,),) = servers.sql("SELECT system_identifier::text FROM pg_control_system()")
+    with closing(connect(url_of(servers.primary))) as session:
+        session._query("SET ROLE pg_signal_backend")  # it may read no more than any role
+        wait_for(lambda: session.describe().revealed.followers, "a standby")
+        asynchronous = session.describe().revealed
+        assert asynchronous == Revealed(cluster_id=identifier, quorum=0, followers=1)
+        servers.apply_quorum("ANY 1 (*)")
+        try:
+            wait_for(lambda: session.describe().revealed.quorum == 1, "the new setting")
+            session._query("SET synchronous_commit = local")
+            assert session.describe().revealed == asynchronous
+        finally:
+            servers.set_quorum(0)
+
+
+def test_description_survives_a_revoked_privilege(servers):
+    servers.sql("REVOKE EXECUTE ON FUNCTION pg_control_system() FROM PUBLIC")
+    try:
+        with closing(connect(url_of(servers.primary))) as session:
+            session._query("SET ROLE pg_signal_backend")
+            assert session.describe().revealed.cluster_id == ""
+    finally:
+        servers.sql("GRANT EXECUTE ON FUNCTION pg_control_system() TO PUBLIC")
+
+
 def test_description_has_no_replication_mode_without_a_visible_standby(require_server, tmp_path):
     require_server("postgres")
     with (
@@ -120,6 +147,7 @@ def test_description_has_no_replication_mode_without_a_visible_standby(require_s
         closing(probe_at(alone.url(0), stock.SECRET).connect(for_writes=True)) as session,
     ):
         assert session.describe().replication is None
+        assert session.describe().revealed.quorum is None
 
 
 def test_table_keeps_numbers_from_creation_to_removal(servers):

@@ -362,6 +362,7 @@ def test_write_with_too_few_acknowledgments_is_unknown(servers, monkeypatch, que
     primary.ask(advice.VALKEY_WAIT_PRIVILEGES + "aof" * ("aof" in query))
     session = servers.session(f"valkey://app@{primary.address}?{query}", SECRET)
     assert session.describe().replication == "synchronous"
+    assert session.describe().revealed.quorum == 1
     session.create()
     session.write(1)
     assert replica.numbers(TABLE) == {1}

@@ -588,11 +588,15 @@ def standby_setting(theirs, index, name, value):
 
 
 @pytest.mark.engines("postgres")
-@pytest.mark.parametrize("name", ["pgautofailover_standby_2", "stolon_5a1b"])
-def test_k_stays_if_another_program_manages_it(theirs, name):
+@pytest.mark.parametrize(
+    ("name", "manager"),
+    [("pgautofailover_standby_2", "pg_auto_failover"), ("stolon_5a1b", "stolon")],
+)
+def test_k_stays_if_another_program_manages_it(theirs, name, manager):
     with standby_setting(theirs, 2, "primary_conninfo", f"{{}} application_name={name}"):
         wait_until(lambda: name in attached(theirs).counted(), "the standby has its new name")
-        assert "stays at k=1 because pg_auto_failover or Stolon" in attached(theirs).warning()
+        assert "stays at k=1 because" in attached(theirs).warning()
+        assert attached(theirs).revealed().manager == manager
     wait_until(lambda: attached(theirs).counted() == ["follower1", "follower2"], "it is back")
 
 
