@@ -82,7 +82,8 @@ def list_runs(out: Path | None, *, is_json: bool) -> int:
                     "PERCENT", lambda text, name: MARGIN.parse(text.removesuffix("%"), name)
                 ),
                 help="Largest change that does not matter to you, such as 5%. A metric is reported "
-                "as `no change` if its whole confidence interval is within this margin.",
+                "as `no change` if its whole confidence interval is within this margin. "
+                "For drills, the default is 25%.",
             ),
             Option(
                 "--noise",
@@ -107,7 +108,7 @@ def list_runs(out: Path | None, *, is_json: bool) -> int:
 def compare(base: Path, new: Path, **chosen: Any) -> int:
     """Compare two runs, and show what changed.
 
-    BASE and NEW are the folders of the two runs.
+    BASE and NEW are the folders of two sweeps, or of two drills.
     """
     from orchestration.commands.compare import command as compare_command
 

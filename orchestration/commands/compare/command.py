@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from orchestration.commands.compare import drills
 from orchestration.commands.compare.report import NAME, document
 from orchestration.commands.compare.results import (
     CALIBRATION_FOLDER,
@@ -25,7 +26,7 @@ from orchestration.report.markup import code, literal
 from orchestration.report.media import pages, print_document
 from orchestration.report.settings import flattened
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.folder import to_json
+from orchestration.runs.folder import DRILL, run_type_name, to_json
 from orchestration.runs.records import Run, UnreadableRunError, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem
@@ -33,6 +34,8 @@ from orchestration.text import count
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from orchestration.report.document import Document
 
 
 def compare(
@@ -45,18 +48,27 @@ def compare(
     fails_on_regression: bool,
     is_json: bool,
 ) -> int:
-    base, new = read(base_dir), read(new_dir)
-    calibration, notes = _calibration(noise_path, (base_dir, new_dir), base, new)
-    comparison = compare_runs(base, new, calibration, margin_percent=margin_percent, notes=notes)
-    if out is not None:
-        write_comparison(comparison, base, new, out)
-    status = exit_code(comparison) if fails_on_regression else ExitCode.OK
-    if is_json:
-        print_json(_to_json(comparison).decode())
-        if status is not ExitCode.OK:
-            print_problem(comparison.sentence)
+    if all(run_type_name(folder) == DRILL for folder in (base_dir, new_dir)):
+        if noise_path:
+            raise UsageError("--noise applies only to sweeps. For drills, use --margin.")
+        drill_comparison, page = drills.compare(base_dir, new_dir, margin_percent)
+        content, status = to_json(drill_comparison), drill_comparison.exit_code
     else:
-        print_document(make_console(), document(comparison, base, new))
+        base, new = read(base_dir), read(new_dir)
+        floor, notes = _calibration(noise_path, (base_dir, new_dir), base, new)
+        comparison = compare_runs(base, new, floor, margin_percent=margin_percent, notes=notes)
+        page = document(comparison, base, new)
+        content, status = comparison_json(comparison), exit_code(comparison)
+    if out is not None:
+        write_comparison(page, content, out)
+    if not fails_on_regression:
+        status = ExitCode.OK
+    if is_json:
+        print_json(content.decode())
+        if status is not ExitCode.OK:
+            print_problem(page.sentence)
+    else:
+        print_document(make_console(), page)
     if out is not None:
         print_note(f"Report: {out / NAME}.html")
     return status
@@ -140,7 +152,7 @@ def _describe_floor(floor: NoiseFloor, path: Path, new: Run) -> str:
 # Writes a comparison: ``comparison.json``, ``.html``, ``.md``, and the charts as PNG and SVG.
 
 
-def _to_json(comparison: Comparison) -> bytes:
+def comparison_json(comparison: Comparison) -> bytes:
     """Return the file's content. Programs for version 0.2.0 read each verdict as ``finding``."""
     content = msgspec.to_builtins(comparison)
     for configuration in content["cells"]:
@@ -149,8 +161,8 @@ def _to_json(comparison: Comparison) -> bytes:
     return to_json(content)
 
 
-def write_comparison(comparison: Comparison, base: Run, new: Run, folder: Path) -> None:
-    files = pages(document(comparison, base, new)) | {f"{NAME}.json": _to_json(comparison)}
+def write_comparison(page: Document, json_content: bytes, folder: Path) -> None:
+    files = pages(page) | {f"{NAME}.json": json_content}
     # The folder may be that of a run, whose own pages have to stay.
     del files["summary.md"]
     for name, content in files.items():

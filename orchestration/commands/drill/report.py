@@ -326,6 +326,6 @@ RUN_TYPE = RunType(
     document=document,
     files=files,
     conclude=conclude,
-    why_incomparable="a drill, which measures downtime and data loss rather than latency",
+    why_incomparable="a drill, which can be compared only with another drill",
     why_unresumable="a drill. To finish its check, use `quorumeter drill --resume FOLDER`",
 )

@@ -93,7 +93,7 @@ def test_two_trials_are_said_to_be_too_few(compare_rows, trials):
 def test_markup_in_a_reason_is_text_and_charts_are_pictures(compare_rows, tmp_path):
     comparison, new = compare_rows(*mixed())
     assert "[b]9[/b] | dropped" in shown(comparison, new, 120)
-    write_comparison(comparison, new, new, tmp_path / "out")
+    write_comparison(document(comparison, new, new), b"{}", tmp_path / "out")
     page = (tmp_path / "out" / "comparison.md").read_text(encoding="utf-8")
     assert r"\[b]9\[/b] \| dropped" in page
     pictures = re.findall(r"!\[.*\]\((.*)\)", page)

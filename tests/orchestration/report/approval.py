@@ -20,7 +20,7 @@ from rich.console import Console
 
 from orchestration.commands.advise.report import document as document_of_advice
 from orchestration.commands.advise.report import memo_text
-from orchestration.commands.compare.command import write_comparison
+from orchestration.commands.compare.command import comparison_json, write_comparison
 from orchestration.commands.compare.report import document as document_of_comparison
 from orchestration.commands.compare.results import FIGURES, NoiseFloor, compare
 from orchestration.report import charts
@@ -345,8 +345,9 @@ def _compared(
     )
     comparison = compare(old, later, floor)
     folder.mkdir()
-    write_comparison(comparison, old, later, folder)
-    return {**_written(folder), **_printed(document_of_comparison(comparison, old, later))}
+    page = document_of_comparison(comparison, old, later)
+    write_comparison(page, comparison_json(comparison), folder)
+    return {**_written(folder), **_printed(page)}
 
 
 def _keys(count: int) -> list[str]:
