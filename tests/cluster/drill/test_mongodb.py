@@ -346,7 +346,7 @@ def test_election_loses_nothing_with_a_majority_and_what_was_rolled_back_with_w_
     old_primary, index = members.primary, members.hosts.index(members.primary)
     tls = f"tls=true&tlsCAFile={members.certificates.ca}"
     seed_list = members.address(f"w=majority&retryWrites=true&{tls}")
-    # Its only seed is killed. With the journal, the rollback files have every lost write.
+    # Its only seed is killed. With the journal, lost writes survive until the rollback.
     one_seed = members.address("replicaSet=quorumeter&w=1&journal=true", hosts=old_primary)
     start = partial(running_drill, variables=PASSWORD)
     with start(tmp_path / "safe", seed_list) as safe, start(tmp_path / "risky", one_seed) as risky:
@@ -366,13 +366,17 @@ def test_election_loses_nothing_with_a_majority_and_what_was_rolled_back_with_w_
                 lambda drill=drill: drill.acknowledged()[-1]["node"] == members.primary,
                 "a write on the new primary",
             )
+        on_old = {write["key"] for write in risky.acknowledged() if write["node"] == old_primary}
+        lost = on_old - set(members.run({"distinct": risky.table, "key": "_id"})["values"])
+        for drill in (safe, risky):
             drill.interrupt()
         assert (safe.wait(), risky.wait()) == (0, 1)
     wait_for(members.is_whole, "the old primary to roll back")
     files = (members.home / members.name_of(index) / "rollback" / str(uuid)).glob("*.bson")
     rolled_back = {row["_id"] for file in files for row in bson.decode_all(file.read_bytes())}
-    lost = rolled_back & {write["key"] for write in risky.acknowledged()}
-    assert risky.summary["lost"] == len(lost) > 0
+    assert risky.summary["lost"] == len(lost)
+    # The last writes before a crash can be discarded at startup, without a rollback file.
+    assert set() < rolled_back & on_old <= lost
     assert safe.summary["lost"] == 0
     for drill in (safe, risky):
         (failover,) = (outage for outage in drill.summary["outages"] if outage["new_server"])

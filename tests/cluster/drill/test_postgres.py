@@ -34,6 +34,11 @@ def attempts(drill, symptom):
     return [write for write in drill.lines("history.jsonl") if write.get("symptom") == symptom]
 
 
+def seconds_of(drill, symptom):
+    starts_ns = [write["start_ns"] for write in attempts(drill, symptom)]
+    return (max(starts_ns) - min(starts_ns)) / 1e9 if starts_ns else 0
+
+
 def writes_on(drill, port):
     return [write for write in drill.acknowledged() if f":{port} " in write["node"]]
 
@@ -126,7 +131,7 @@ def test_two_failovers_have_their_own_loss_and_a_read_only_server_is_down(start_
         drill.wait_for_writes(10)
         servers.crash(0)
         servers.boot(0, as_standby=True)
-        drill.wait_until(lambda: len(attempts(drill, "read_only")) >= 5, "read-only errors")
+        drill.wait_until(lambda: seconds_of(drill, "read_only") >= 1, "1 s of read-only errors")
         servers.promote_standby(1)
         wait_for_writes_on(drill, servers.port(1))
         servers.wait_for_replication(drill, 2)
