@@ -7,6 +7,7 @@ import pytest
 
 from orchestration.analysis import stats
 from orchestration.commands.compare import results as compare_results
+from orchestration.commands.compare.drills import DrillComparison
 from orchestration.commands.compare.results import (
     NoiseFloor,
 )
@@ -22,6 +23,7 @@ PAGE = ROOT / "docs" / "guides" / "comparing.md"
         ("comparison.json", compare_results.Comparison, set()),
         ("cells[]", compare_results.ConfigurationComparison, set()),
         ("figures", compare_results.MetricChange, {"finding"}),
+        ("Two drills", DrillComparison, set()),
         ("noise_floor.json", NoiseFloor, {"percent"}),
     ],
 )
