@@ -186,6 +186,7 @@ _OBSERVABLE_ACKS = {
                 "fsync), or remote_apply (or apply). Default: the server's level.",
             ),
             cluster_options.password,
+            options.out,
             options.json,
         )
     },
@@ -198,7 +199,7 @@ def estimate(url: str, **chosen: Any) -> int:
     of the primary at URL, and measures how long the standbys take to receive your application's
     commits. From that it estimates the latency that each write quorum would add. The database user
     needs the pg_monitor role. URL can be any libpq address, such as a list of hosts or
-    service=NAME.
+    service=NAME. The result is saved for `quorumeter advise`.
 
     The command exits with code 2 if commits are blocked, or if there were too few to measure.
     """

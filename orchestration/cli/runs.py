@@ -197,7 +197,8 @@ def calibrate(
         "Metrics for --require": {
             "mean, p50, p95, p99": "Write latency, as in p99<80ms.",
             "rate": "Maximum throughput, as in rate>2000/s.",
-            "outage": "Median write downtime in a failover (RTO), as in outage<5s.",
+            "outage": "The longest downtime (RTO) in drills, or the median in chaos runs, as in "
+            "outage<5s.",
             "loss_events/yr": "Failovers with data loss per year, as in loss_events/yr<0.1.",
             "further_losses": "Followers that can fail together with the leader without data "
             "loss, as in further_losses>=1.",
@@ -217,9 +218,9 @@ def advise(
 ) -> int:
     """Recommend a write quorum based on your runs.
 
-    The command writes a one-page memo that weighs latency against data loss. It needs a `sweep` run
-    and a `chaos` run for each engine. A `saturate` run adds throughput. RUNS are the folders of
-    these runs. By default, the latest runs are used.
+    The command writes a one-page memo that weighs latency against data loss. It needs a `sweep` or
+    an `estimate` for the cost. Drills and `chaos` runs add data loss and downtime, and a `saturate`
+    run adds throughput. RUNS are the folders of these runs. By default, the latest runs are used.
 
     The command exits with code 0 if some k meets the requirements, 99 if none does, and 2 if the
     runs are not sufficient to decide.

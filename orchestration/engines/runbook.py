@@ -40,6 +40,8 @@ class Policy:
         has_real_names: whether the names are those of the user's own servers.
         left_out: other followers, which were not measured but can acknowledge writes.
         zones: the zone of each server by name, the current leader first; empty if none are known.
+        is_existing: whether it is for the user's own cluster.
+        is_by_priority: whether that was measured waiting for particular followers, not the fastest.
     """
 
     engine: Engine
@@ -51,6 +53,8 @@ class Policy:
     has_real_names: bool = False
     left_out: tuple[str, ...] = ()
     zones: Mapping[str, str] = field(default_factory=dict)
+    is_existing: bool = False
+    is_by_priority: bool = False
 
     def setting(self, name: str) -> str:
         """The value of one of `Engine.settings`."""

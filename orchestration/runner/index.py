@@ -17,7 +17,7 @@ from rich.text import Text
 from orchestration import shell
 from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
-from orchestration.runs.folder import DRILL, LATEST_NAME, SATURATE, run_type_name, to_json
+from orchestration.runs.folder import DRILL, ESTIMATE, LATEST_NAME, SATURATE, run_type_name, to_json
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
 
@@ -192,7 +192,9 @@ def _read(path: Path, kind: str) -> Iterator[dict[str, Any]]:
         "sentence": "This run has no report. Run `quorumeter report FOLDER` to write one.",
     }
     results = path.with_name("saturation.json" if kind == SATURATE else "summary.json")
-    if results.exists():
+    if kind == ESTIMATE:  # only a valid one is stored
+        yield {"sentence": manifest["estimate"]["sentence"], "verdict": "valid"}
+    elif results.exists():
         summary = msgspec.json.decode(results.read_bytes())
         yield {
             "sentence": summary["headline" if "headline" in summary else "sentence"],

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from orchestration.errors import ExitCode
     from orchestration.report.document import Document
 
-RUN_TYPES = [folder.SWEEP, folder.SATURATE, folder.CHAOS, folder.DRILL]
+RUN_TYPES = [folder.SWEEP, folder.SATURATE, folder.CHAOS, folder.DRILL, folder.ESTIMATE]
 Records = TypeVar("Records")
 Summary = TypeVar("Summary")
 

@@ -30,6 +30,7 @@ SWEEP: Final = "sweep"
 SATURATE: Final = "saturate"
 CHAOS: Final = "chaos"
 DRILL: Final = "drill"
+ESTIMATE: Final = "estimate"
 SET_ASIDE_FILE: Final = "set_aside.jsonl"
 # Raised when a field has another name or meaning.
 SCHEMA = 2

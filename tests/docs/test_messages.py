@@ -30,7 +30,7 @@ FILLED_IN = "7"
 # Words that follow "quorumeter" where a sentence talks about the program itself.
 PROSE = {"command", "did", "lacks", "on", "reads", "to"}
 # Messages refer to these by name, without their required arguments.
-MENTIONED = {"compare", "drill --resume", "sweep --resume", "worker"}
+MENTIONED = {"compare", "drill --resume", "estimate", "sweep --resume", "worker"}
 HELP = {"--help", "COMMAND --help", f"{FILLED_IN} --help"}
 # Options of valkey-cli, etcdctl, mariadb, nats, patronictl, pipx and uvx.
 OTHERS = {

@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from orchestration.commands.advise import report
+from orchestration.commands.advise.existing import Drill, Origin, origin_of
 from orchestration.commands.advise.joining import (
     RunClusters,
     clusters_of_benchmark,
     clusters_of_chaos,
+    clusters_of_cost,
     mismatches,
     workload_difference,
 )
@@ -26,19 +28,25 @@ from orchestration.commands.advise.results import (
 )
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.chaos.results import summarise
+from orchestration.commands.drill import records as drill_records
+from orchestration.commands.drill import results as drill_results
+from orchestration.commands.estimate.report import EstimateRun
+from orchestration.commands.estimate.report import read as read_estimate
 from orchestration.commands.saturate.report import read as read_search
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
+from orchestration.findings.configurations import configurations_of
+from orchestration.findings.waiting import doubt_about_wait
 from orchestration.runner.output import OutputOptions, report_page
 from orchestration.runs import folder
-from orchestration.runs.records import UnreadableRunError, read_run
+from orchestration.runs.records import read_run
 from orchestration.shell import join, quote
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from orchestration.commands.chaos.results import ChaosSummary
     from orchestration.commands.saturate.results import SearchRun
@@ -49,6 +57,10 @@ FOLDER = "advice"
 WRITES_ONLY = {"", "writes"}
 SUPERSEDED = "newer runs take precedence"
 MOST_SKIPPED_SHOWN = 10
+COST_READERS: Mapping[str, Callable[[Path], Run | EstimateRun]] = {
+    folder.SWEEP: read_run,
+    folder.ESTIMATE: read_estimate,
+}
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -59,14 +71,17 @@ class Runs(NamedTuple):
     losses: Sequence[ChaosSummary]
     searches: Sequence[SearchRun]
     folders: Mapping[str, str]
+    estimates: Sequence[EstimateRun]
+    drills: Sequence[Drill]
 
 
 class StoredRuns(NamedTuple):
     """All runs below a root by their folders, newest first, and why each cannot be read, if so."""
 
-    sweeps: dict[Path, Run]
+    costs: dict[Path, Run | EstimateRun]
     searches: dict[Path, SearchRun]
     losses: dict[Path, ChaosSummary]
+    drills: dict[Path, Drill]
     obstacles: dict[Path, str]
 
 
@@ -76,22 +91,21 @@ def run(
     """Join the runs, write the page, print it, and return the exit code.
 
     Args:
-        runs: Folders of sweep, chaos and saturate runs. If empty, the newest runs of each engine
-            below the root are used.
+        runs: Folders of runs. If empty, the best runs of each engine below the root are used.
         root: Folder of all runs; receives the page.
     """
-    (sweeps, losses, searches, folders), skipped = (_read(runs), {}) if runs else _newest(root)
+    found, skipped = (_read(runs), {}) if runs else _newest(root)
+    sweeps, losses, searches, folders, estimates, drills = found
     if not is_quiet:
         _print_skipped(skipped)
-    if not sweeps or not losses:
-        missing = " and ".join(
-            ["`quorumeter sweep`"] * (not sweeps) + ["`quorumeter chaos`"] * (not losses)
-        )
+    if not sweeps and not estimates:
         raise UsageError(
-            f"Advice requires a latency measurement and a failover test. Run {missing} first, or "
-            "pass the folders of existing runs."
+            "Advice requires the cost of each k, which chaos runs and drills do not measure. Run "
+            "`quorumeter sweep` or `quorumeter estimate` first, or pass the folder of such a run."
         )
-    advice = advise(sweeps, losses, conditions, searches, folders)
+    advice = advise(
+        sweeps, losses, conditions, searches, folders, estimates=estimates, drills=drills
+    )
     own_command = join(["quorumeter", *sys.argv[1:]])
     advice = replace(advice, commands=[*advice.commands, own_command])
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
@@ -134,16 +148,18 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
 
     Of chaos runs, the newest result at each k is used.
     """
-    sweeps, searches, losses, obstacles = _read_all(root)
+    costs, searches, losses, drills, obstacles = _read_all(root)
+    used_costs = _best_costs(costs, {summary.engine for summary in losses.values()}, obstacles)
+    origins = {name: origin_of(cost) for name, cost in used_costs.items()}
+    references = {name: clusters_of_cost(cost) for name, cost in used_costs.items()}
+    used_sweeps, estimates = _by_type(used_costs)
 
-    used_sweeps: dict[str, Run] = {}
-    for path, sweep in sweeps.items():
-        obstacles[path] = (
-            _why_incomplete(sweep)
-            or _why_other_workload(sweep, used_sweeps)
-            or _keep_newest(used_sweeps, name_of(sweep), sweep)
+    used_drills: list[Drill] = []
+    for path, drill in drills.items():
+        obstacles[path] = _why_other_cluster(drill, origins, references, used_drills) or (
+            "it saw no outage" * (not drill.summary.outages and not drill.summary.lost)
         )
-    references = {name: clusters_of_benchmark(sweep) for name, sweep in used_sweeps.items()}
+        used_drills += [drill] * (not obstacles[path])
 
     used_searches: dict[str, SearchRun] = {}
     for path, search in searches.items():
@@ -152,6 +168,7 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
             or "its workload has reads" * _has_reads(search)
             or _why_other_workload(search.run, used_sweeps)
             or _why_unfit(clusters_of_benchmark(search.run), references, ("--followers",))
+            or _why_other_origin(origin_of(search.run), origins)
             or _keep_newest(used_searches, name_of(search.run), search)
         )
 
@@ -171,20 +188,117 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
             ]
             obstacles[path] = min(reasons, default="no fault was completed")
     chosen_losses = [*used_losses.values()]
-    if losses and not chosen_losses:
+    if (
+        losses
+        and not chosen_losses
+        and not used_drills
+        and not any(origin.url for origin in origins.values())
+    ):
         # Joining it explains best why no chaos run fits.
         path, newest = next(iter(losses.items()))
         chosen_losses, obstacles[path] = [newest], ""
 
     folders = {summary.run: _shell_path(path) for path, summary in losses.items()}
     runs = Runs(
-        [*used_sweeps.values()][::-1], chosen_losses, [*used_searches.values()][::-1], folders
+        [*used_sweeps.values()][::-1],
+        chosen_losses,
+        [*used_searches.values()][::-1],
+        folders,
+        estimates,
+        used_drills[::-1],
     )
     return runs, {_shell_path(path): why for path, why in obstacles.items() if why}
 
 
+def _best_costs(
+    costs: Mapping[Path, Run | EstimateRun], with_chaos: Collection[str], obstacles: dict[Path, str]
+) -> dict[str, Run | EstimateRun]:
+    """Return the best sweep or estimate of each engine, and record why the others are skipped.
+
+    It is one of the cluster that was measured last. An existing cluster takes precedence.
+    """
+    obstacles |= {
+        path: _why_incomplete(run)
+        for path, run in costs.items()
+        if not isinstance(run, EstimateRun)
+    }
+    usable = {path: run for path, run in costs.items() if not obstacles[path]}
+    has_existing = any(origin_of(run).url for run in usable.values())
+    best: dict[str, Run | EstimateRun] = {}
+    for path, run in sorted(usable.items(), key=lambda item: not origin_of(item[1]).url):
+        origin = origin_of(run)
+        if has_existing and not origin.url and origin.engine not in with_chaos:
+            obstacles[path] = "it ran on a local cluster"
+            continue
+        rival = best.setdefault(origin.engine, run)
+        is_alike = not origin.difference(origin_of(rival)) and not mismatches(
+            clusters_of_cost(run), clusters_of_cost(rival)
+        )
+        if is_alike and _quality(run) > _quality(rival):
+            best[origin.engine] = run
+    for path, run in usable.items():
+        if not obstacles[path] and (winner := best[origin_of(run).engine]) is not run:
+            obstacles[path] = _why_outranked(run, winner)
+    return best
+
+
+def _quality(run: Run | EstimateRun) -> tuple[bool, int]:
+    """Return whether a run has the cost of every k, and how near its load is to the application."""
+    if isinstance(run, EstimateRun):
+        return True, 1
+    manifest, cells = run.manifest, configurations_of(run.rows, run.manifest.ack)
+    costs = [cell.cost_ms and cell.cost_ms.p50 is not None for cell in cells if cell.k > cells[0].k]
+    is_whole = bool(costs) and all(costs) and not doubt_about_wait(run.rows)
+    return is_whole, 2 * bool(manifest.custom and not manifest.custom.is_built_in)
+
+
+def _why_outranked(run: Run | EstimateRun, winner: Run | EstimateRun) -> str:
+    name = origin_of(winner).run
+    return (
+        origin_of(run).difference(origin_of(winner))
+        or f"{name} is more complete" * (_quality(run)[0] < _quality(winner)[0])
+        or f"{name} measured your own workload" * (_quality(run) < _quality(winner))
+        or SUPERSEDED
+    )
+
+
+def _by_type(costs: Mapping[str, Run | EstimateRun]) -> tuple[dict[str, Run], list[EstimateRun]]:
+    sweeps = {name: run for name, run in costs.items() if not isinstance(run, EstimateRun)}
+    return sweeps, [run for run in costs.values() if isinstance(run, EstimateRun)]
+
+
+def _why_other_origin(origin: Origin, origins: Mapping[str, Origin]) -> str:
+    """Return a clause if a run and the cost of its engine are of different existing clusters."""
+    other = origins.get(origin.engine, origin)
+    return origin.difference(other) if origin.url and other.url else ""
+
+
+def _why_other_cluster(
+    drill: Drill,
+    origins: Mapping[str, Origin],
+    references: Mapping[str, RunClusters],
+    newer: Sequence[Drill],
+) -> str:
+    """Return why a drill does not belong to the cost of its engine; else ""."""
+    origin = drill.origin
+    if origin.engine not in origins:
+        return f"there is no sweep or estimate of {origin.engine}"
+    if origins[origin.engine].url:
+        return _why_other_origin(origin, origins)
+    # A local sweep can stand in for one cluster of its own size.
+    if origin.revealed.followers not in {None, references[origin.engine].specs[0].followers}:
+        return f"its number of followers differs from that of {origins[origin.engine].run}"
+    return _why_other_origin(origin, {other.origin.engine: other.origin for other in newer})
+
+
+def _read_drill(path: Path) -> Drill:
+    drill = drill_records.read(path)
+    return Drill(drill.manifest, drill_results.summarise(drill))
+
+
 def _read_all(root: Path) -> StoredRuns:
-    sweeps: dict[Path, Run] = {}
+    costs: dict[Path, Run | EstimateRun] = {}
+    drills: dict[Path, Drill] = {}
     searches: dict[Path, SearchRun] = {}
     losses: dict[Path, ChaosSummary] = {}
     manifests = sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name)
@@ -198,13 +312,15 @@ def _read_all(root: Path) -> StoredRuns:
         try:
             if path.parent.name == folder.CHAOS:
                 losses[path] = summarise(chaos_results.read(path))
-            elif run_type == folder.SWEEP:
-                sweeps[path] = read_run(path)
+            elif run_type in COST_READERS:
+                costs[path] = COST_READERS[run_type](path)
+            elif run_type == folder.DRILL:
+                drills[path] = _read_drill(path)
             elif run_type == folder.SATURATE:
                 searches[path] = read_search(path)
-        except UnreadableRunError as problem:
+        except UsageError as problem:
             obstacles[path] = f"it cannot be read ({str(problem).removesuffix('.')})"
-    return StoredRuns(sweeps, searches, losses, obstacles)
+    return StoredRuns(costs, searches, losses, drills, obstacles)
 
 
 def _keep_newest(newest: dict[Key, Value], key: Key, value: Value) -> str:
@@ -255,7 +371,8 @@ def _why_other_workload(run: Run, sweeps: Mapping[str, Run]) -> str:
 
 
 def _read(runs: Sequence[Path]) -> Runs:
-    sweeps: dict[str, Run] = {}
+    costs: dict[str, Run | EstimateRun] = {}
+    drills: dict[Path, Drill] = {}
     losses: list[ChaosSummary] = []
     searches: dict[str, SearchRun] = {}
     folders: dict[str, str] = {}
@@ -266,12 +383,14 @@ def _read(runs: Sequence[Path]) -> Runs:
             _check_no_overlap(summary, losses, path)
             losses.append(summary)
             folders[summary.run] = _shell_path(path)
-        elif run_type == folder.SWEEP:
-            sweep = read_run(path)
-            if sweeps.setdefault(name_of(sweep), sweep) is not sweep:
+        elif run_type in COST_READERS:
+            cost = COST_READERS[run_type](path)
+            if costs.setdefault(name := origin_of(cost).engine, cost) is not cost:
                 raise UsageError(
-                    f"{path} is a second sweep of {name_of(sweep)}. Pass only one per engine."
+                    f"{path} is a second sweep or estimate of {name}. Pass only one per engine."
                 )
+        elif run_type == folder.DRILL:
+            drills[path.resolve()] = _read_drill(path)
         elif run_type == folder.SATURATE:
             search = read_search(path)
             if _has_reads(search):
@@ -286,15 +405,30 @@ def _read(runs: Sequence[Path]) -> Runs:
                 )
         else:
             raise UsageError(
-                f"{path} is a {run_type} run. Pass only runs of sweep, chaos and saturate."
+                f"{path} is a {run_type} run. Pass only runs of sweep, estimate, drill, chaos "
+                "and saturate."
             )
-    for search in searches.values():
-        if why := _why_other_workload(search.run, sweeps):
+    sweeps, estimates = _by_type(costs)
+    _check_costs_fit(costs, searches.values(), drills)
+    return Runs(
+        [*sweeps.values()], losses, [*searches.values()], folders, estimates, [*drills.values()]
+    )
+
+
+def _check_costs_fit(
+    costs: Mapping[str, Run | EstimateRun],
+    searches: Iterable[SearchRun],
+    drills: Mapping[Path, Drill],
+) -> None:
+    for path, drill in drills.items():
+        if (name := drill.origin.engine) not in costs:
+            raise UsageError(f"{path} is a drill. Also pass a sweep or an estimate of {name}.")
+    for search in searches:
+        if why := _why_other_workload(search.run, _by_type(costs)[0]):
             raise UsageError(
                 f"The saturate run {search.run.manifest.run} cannot be combined with the sweep: "
                 f"{why}. Repeat one of them with the workload of the other."
             )
-    return Runs([*sweeps.values()], losses, [*searches.values()], folders)
 
 
 def _check_no_overlap(new: ChaosSummary, earlier: Sequence[ChaosSummary], path: Path) -> None:

@@ -40,6 +40,9 @@ def main_cost(option: Option, advice: Advice) -> Cost:
 
 
 def cost_of(option: Option, advice: Advice, statistic: str, request: str = "") -> Cost:
+    if option.estimated:
+        wait_ms = option.estimated.wait_ms.get(statistic)
+        return Cost() if wait_ms is None else Cost(Estimate(wait_ms, None))
     baseline = next((other for other in advice.options_of(option.engine) if other.price), option)
     result, base = (
         price.operations.get(request) if price and request else price

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from orchestration.commands.estimate.report import EstimateRun
 from orchestration.errors import UsageError
 from orchestration.findings.wording import workload
 from orchestration.report.markup import literal
@@ -69,6 +70,12 @@ def clusters_of_benchmark(run: Run) -> RunClusters:
     # An existing cluster can report a level that no option selects, such as "mixed".
     specs = (replace(spec, ack=cast("Ack", ack)) for ack in acks_of(run))
     return RunClusters(run.manifest.run, tuple(map(_with_default_settings, specs)))
+
+
+def clusters_of_cost(run: Run | EstimateRun) -> RunClusters:
+    if isinstance(run, EstimateRun):
+        return RunClusters(run.run, (replace(run.clusters[0], ack=cast("Ack", run.estimate.ack)),))
+    return clusters_of_benchmark(run)
 
 
 def clusters_of_chaos(summary: ChaosSummary) -> RunClusters:

@@ -8,7 +8,13 @@ from orchestration.analysis.guarantees import guarantees
 from orchestration.analysis.stats import effect_of
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.advise.cost import cost_of, main_cost, slowest_request
-from orchestration.commands.advise.results import recommended_ack, resume_command
+from orchestration.commands.advise.existing import (
+    conclusive,
+    loss_evidence,
+    lost_writes,
+    seconds_span,
+)
+from orchestration.commands.advise.results import configured_engine, recommended_ack, resume_command
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.runbook import Policy, runbook_of
@@ -20,8 +26,9 @@ from orchestration.runs.engines import recorded_engine
 from orchestration.text import count, fixed, ms, series
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
+    from orchestration.commands.advise.existing import DrillOutcome
     from orchestration.commands.advise.results import Advice, Option
     from orchestration.engines.runbook import Runbook, Step
 
@@ -32,7 +39,7 @@ UNKNOWN_COST = "The added latency is not known. It requires a reliable sweep of 
 
 def policy_of(option: Option, advice: Advice) -> Policy:
     """Return the policy of the runs, raised to the engine's default if that is stronger."""
-    engine = recorded_engine(option.engine)
+    engine, cluster = recorded_engine(option.engine), advice.existing.get(option.engine)
     nouns = {"leader": engine.leader_noun, "follower": engine.follower_noun}
 
     def in_own_words(name: str) -> str:
@@ -44,24 +51,22 @@ def policy_of(option: Option, advice: Advice) -> Policy:
     # Zones are known only for the servers of local runs, which cannot be matched to the real ones.
     seen_names = () if zones else advice.follower_names.get(option.engine, ())
     return Policy(
-        engine=engine,
+        engine=configured_engine(option.engine, cluster),
         k=option.k,
         followers=option.followers,
-        ack=recommended_ack(engine, _measured_ack(option), option.k, option.followers),
+        ack=recommended_ack(engine, option.ack, option.k, option.followers),
         settings=engine.parse_settings(advice.settings.get(option.engine, ())),
         names=seen_names or tuple(map(in_own_words, ["leader", *numbered])),
         has_real_names=bool(seen_names),
         left_out=advice.left_out_names.get(option.engine, ()),
         zones={in_own_words(name): zone for name, zone in zones.items()},
+        is_existing=cluster is not None,
+        is_by_priority=cluster is not None and cluster.is_by_priority,
     )
 
 
-def _measured_ack(option: Option) -> str:
-    return option.price.ack if option.price else ""
-
-
 def is_measured_weaker(option: Option, advice: Advice) -> bool:
-    return _measured_ack(option) != policy_of(option, advice).ack
+    return option.ack != policy_of(option, advice).ack
 
 
 # --- the answer -----------------------------------------------------------------------------------
@@ -74,11 +79,11 @@ def replication(policy: Policy) -> str:
 
 
 def results(option: Option, advice: Advice) -> list[Result]:
-    policy = policy_of(option, advice)
+    policy, cluster = policy_of(option, advice), advice.existing.get(option.engine)
     lines = {
         "Cost": _cost(option, advice, policy) if option.k else ["None."],
         "Benefit" if option.k else "Data loss": _benefit(option, advice, policy),
-        "Downtime": _downtime(option, policy),
+        "Downtime": _own_downtime(cluster.drills) if cluster else _downtime(option, policy),
         "New risk": [runbook_of(policy).too_few, *_blocking_zones(policy)] if option.k else [],
     }
     suffix = f" on {option.engine}" * advice.has_several_engines
@@ -96,6 +101,8 @@ def _option_with_same_latency(option: Option, advice: Advice, policy: Policy) ->
 
 def is_cost_known(option: Option, advice: Advice) -> bool:
     same = _option_with_same_latency(option, advice, policy_of(option, advice))
+    if same and same.estimated:
+        return same.added_ms is not None
     if not (same and same.price and same.price.cost_ms):
         return not option.k
     return None not in {option.added_ms, same.added_ms} and not main_cost(same, advice).mark
@@ -104,12 +111,15 @@ def is_cost_known(option: Option, advice: Advice) -> bool:
 def _cost(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     same = _option_with_same_latency(option, advice, policy)
     added, total_ms, _ = main_cost(same or option, advice)
-    if same and same.price and same.price.cost_ms and added and is_cost_known(option, advice):
+    if same and same.estimated and added:
+        yield f"Median {ms(added.value, sign=True)} per commit, estimated from live traffic."
+    elif same and same.price and same.price.cost_ms and added and is_cost_known(option, advice):
         request, base = slowest_request(advice, option.engine), same.price.cost_ms.against
         yield (
             f"{code(shortened(request)) if request else 'Median latency'} "
             + ms(added.value, sign=True)
             + (f" ({ms(total_ms)} in total)" if total_ms else "")
+            + " in the sweep"
             + f" compared with k={base}" * (base > 0)
             + f", as at k={same.k}" * (same is not option)
             + "."
@@ -123,17 +133,52 @@ def _cost(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
 
 def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     first = advice.options_of(option.engine)[0]
+    unprotected = loss_evidence(first.drills) if first.k == 0 < option.k else []
+    chaos_base = (
+        first.goods if first.goods and first.goods.losing and first.k == 0 < option.k else None
+    )
+    if drills := loss_evidence(option.drills):
+        yield f"{_lost_in(drills)}."
+    elif option.k and not option.goods:
+        yield f"Acknowledged writes survive the {policy.engine.leader_noun}'s failure (not tested)."
+    if lost_writes(unprotected):
+        yield f"With asynchronous replication, {_lost_in(unprotected)}."
     if option.goods:
-        yield f"Test failovers that lost data: {failovers_with_loss(option.goods)}" + (
-            f" (asynchronous: {failovers_with_loss(first.goods)})."
-            if first.goods and first.goods.losing and first.k == 0 < option.k
-            else "." + " Asynchronous replication risks data loss." * (option.k > 0)
+        yield (
+            f"{'Local' if policy.is_existing else 'Test'} failovers that lost data: "
+            + failovers_with_loss(option.goods)
+            + (f" (asynchronous: {failovers_with_loss(chaos_base)})." if chaos_base else ".")
         )
+    if option.k and not lost_writes(unprotected) and not (option.goods and chaos_base):
+        yield "Asynchronous replication risks data loss."
     if not option.k:
         yield "Any failover can lose acknowledged writes."
     elif not policy.wait.among and (home := guarantees(policy.layout, policy.k).leader_zone):
         verb = "are copied outside" if home.keeps_writes else "can still be lost with"
         yield f"Writes {verb} zone {literal(home.zone)}."
+
+
+def _lost_in(drills: Sequence[DrillOutcome]) -> str:
+    lost = lost_writes(drills)
+    return f"{count(len(drills), 'drill')} lost {count(lost, 'write') if lost else 'no writes'}"
+
+
+def _own_downtime(all_drills: Sequence[DrillOutcome]) -> Iterator[str]:
+    """Use only drills, because a local cluster has other timeouts, proxies and clients."""
+    drills = [drill for drill in conclusive(all_drills) if drill.downtimes_s]
+    if drills:
+        database = seconds_span([time_s for drill in drills for time_s in drill.downtimes_s])
+        times_s = [
+            drill.application.downtime_s
+            for drill in drills
+            if drill.application and drill.is_recovered
+        ]
+        application = f" and {seconds_span(times_s)} for the application" if times_s else ""
+        yield f"{database} for the database{application} ({count(len(drills), 'drill')})."
+    else:
+        yield "Not measured on your cluster."
+    if stuck := sum(not drill.is_recovered for drill in all_drills):
+        yield f"The application did not recover in {count(stuck, 'drill')}."
 
 
 def _downtime(option: Option, policy: Policy) -> Iterator[str]:
@@ -176,7 +221,10 @@ def sections(option: Option, advice: Advice) -> tuple[list[Section], list[Sectio
         steps("Rollback", runbook.rollback),
         prose("Row locks", _row_limit(option, advice, policy)),
         prose("Data loss (RPO)", *[_guarantees(policy), runbook.conditions] * (policy.k > 0)),
-        prose("Downtime (RTO)", [_availability(policy), *runbook.downtime_notes]),
+        prose(
+            "Downtime (RTO)",
+            [_availability(policy), *runbook.downtime_notes * (not policy.is_existing)],
+        ),
     ], [
         steps("Failover", runbook.failover, is_numbered=len(runbook.failover) > 1),
         steps("Measured with weaker durability", _weaker_runs(option, advice, policy, runbook)),
@@ -269,7 +317,12 @@ def _can_resume_after_zone_failure(policy: Policy, leader: str) -> bool:
 
 
 def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[str]:
-    faults = option.goods.outages if option.goods else {}
+    if loss_evidence(option.drills):
+        yield "The drills apply only to the failures that you caused."
+    if not option.goods:
+        yield "`quorumeter chaos` tests many crashes and network partitions on a local cluster."
+        return
+    faults = option.goods.outages
     tested = advice.fault_settings.get(option.engine, ())
     follower = recorded_engine(option.engine).follower_noun
     others = {
@@ -288,7 +341,7 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
         *runbook.untested,
     ]
     yield f"The runs did not cover {'; '.join(gaps)}."
-    yield "Failovers were tested on one machine, with single writes and injected link delays."
+    yield "`chaos` ran on one machine, with single writes and injected link delays."
     if option.k and not is_bound_tight(option):
         yield f"To test more failovers, run {resume_command(option.folder, 60)}."
 

@@ -8,6 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 from orchestration.commands.advise import memo
 from orchestration.commands.advise.cost import DISTORTED, NOISY, cost_of, main_cost, slowest_request
+from orchestration.commands.advise.existing import (
+    ANY_DRILL,
+    conclusive,
+    loss_evidence,
+    lost_writes,
+    seconds_span,
+)
 from orchestration.commands.advise.results import (
     LOSS_EVENTS,
     MET,
@@ -42,7 +49,7 @@ from orchestration.report.markup import literal
 from orchestration.report.media import render_markdown
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import ABSENT, estimated, exact, fixed, latency_decimals, series
+from orchestration.text import ABSENT, count, estimated, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -64,6 +71,7 @@ MARKS: Final = {
         "The sweep was distorted.", "Its report says how, and what to do.", DISTORTED
     ),
 }
+MARGIN = "± is the 95% confidence margin."
 EVIDENCE = (
     '± is the 95% confidence margin, and "at most" the 95% upper bound. A promotion is forced if '
     "no reachable node is guaranteed to have every acknowledged write."
@@ -92,6 +100,7 @@ def document(advice: Advice, footnote: str) -> Document:
         ),
         table=evidence,
         warnings=[*_warnings(advice)],
+        next_command=_drill_command(advice),
         blocks=[
             *(section for shown, _ in memos for section in shown if section.passages),
             Prose(heading="Other values of k", paragraphs=_reasons(advice) if chosen else []),
@@ -119,8 +128,23 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from map(Caution, advice.warnings)
     if any(memo.is_measured_weaker(option, advice) for option in advice.chosen_options):
         yield Caution("The runs used a weaker `--ack` than recommended, so the cost can be higher.")
+    if not all(option.is_tested for option in advice.chosen_options):
+        yield Caution(
+            "No failover was tested at this k, so the advice relies on its guarantees.",
+            "Apply it in staging, and cause a failover during a drill."
+            * bool(_drill_command(advice)),
+        )
     if not advice.chosen:
         yield from map(Caution, _reasons(advice))
+
+
+def _drill_command(advice: Advice) -> str | None:
+    """Return the command that tests a recommended k, if no run has."""
+    for option in advice.chosen_options:
+        if not option.is_tested and recorded_engine(option.engine).probe:
+            cluster = advice.existing.get(option.engine)
+            return cluster.drill_command if cluster else ANY_DRILL
+    return None
 
 
 def _cautions(costs: Sequence[Cost]) -> list[Caution]:
@@ -136,6 +160,10 @@ def _judgement(advice: Advice) -> Judgement:
     chosen = advice.chosen_options
     if not all(memo.is_cost_known(option, advice) for option in chosen):
         return Judgement("Result", "cost not known", "doubtful")
+    if not all(option.is_tested for option in chosen):
+        return Judgement("Result", "no failover tested", "doubtful")
+    if any(lost_writes(option.drills) for option in chosen if option.k):
+        return Judgement("Result", "a drill lost data", "bad")
     if advice.conditions.requirements or all(map(memo.is_bound_tight, chosen)):
         return Judgement("Result", "recommended", "good")
     return Judgement("Result", "few failovers tested", "doubtful")
@@ -161,20 +189,21 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
             f"ms added to\n{literal(_metric(advice))}",
             [main_cost(option, advice) for option in options],
         ),
-        Column(
-            "failovers with\ndata loss",
-            [_lost(option) for option in options],
-            short=[_losing(option) for option in options],
-        ),
-        Column("forced\npromotions", [_forced(option) for option in options], rank=2),
+        *_drill_columns(options),
+        *_chaos_columns(options, "local " * bool(advice.existing)),
         _answers(options)
         if conditions.requirements or advice.rate_needed
         else _assessments(options),
     ]
+    has_chaos, local = any(option.goods for option in options), "local " * bool(advice.existing)
+    caption = EVIDENCE if has_chaos else MARGIN * any(option.price for option in options)
     failovers = [
         key,
-        words("writes lost", [_writes_lost(option) for option in options]),
-        words("write downtime", [_downtime(option) for option in options]),
+        *[
+            words(f"{local}writes lost", [_writes_lost(option) for option in options]),
+            words(f"{local}write downtime", [_downtime(option) for option in options]),
+        ]
+        * has_chaos,
         Column(
             "max followers down",
             [
@@ -194,14 +223,43 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         *_rates(options, advice.rate_unit),
     ]
     return (
-        Table(columns=evidence, caption=EVIDENCE, look="main"),
-        Table(heading="Failovers at each k", columns=failovers, caption=FAILOVERS, look="words"),
+        Table(columns=evidence, caption=caption, look="main"),
+        Table(
+            heading="Failovers at each k",
+            columns=failovers,
+            caption=FAILOVERS * has_chaos,
+            look="words",
+        ),
         Table(
             heading="Performance at each k",
             columns=performance,
             caption=" ".join(map(str, _cautions(p99))),
         ),
     )
+
+
+def _chaos_columns(options: Sequence[Option], prefix: str) -> list[Column]:
+    return [
+        Column(
+            f"{prefix}failovers with\ndata loss",
+            [_lost(option) for option in options],
+            short=[_losing(option) for option in options],
+        ),
+        Column("forced\npromotions", [_forced(option) for option in options], rank=2),
+    ] * any(option.goods for option in options)
+
+
+def _drill_columns(options: Sequence[Option]) -> list[Column]:
+    losses, downtimes = [], []
+    for option in options:
+        drills = loss_evidence(option.drills)
+        times_s = [time_s for drill in conclusive(option.drills) for time_s in drill.downtimes_s]
+        losses.append(f"{lost_writes(drills):,}" if drills else ABSENT)
+        downtimes.append(seconds_span(times_s) if times_s else ABSENT)
+    return [
+        Column("writes lost\nin drills", losses),
+        Column("database\ndowntime", downtimes, rank=2),
+    ] * any(option.drills for option in options)
 
 
 def _answers(options: Sequence[Option]) -> Column:
@@ -212,7 +270,10 @@ def _answers(options: Sequence[Option]) -> Column:
 
 
 def _assessments(options: Sequence[Option]) -> Column:
-    texts = [ASSESSMENTS[option.answer] if option.goods else NOT_TESTED for option in options]
+    texts = [
+        ASSESSMENTS[option.answer] if option.is_tested or option.answer == MISSED else NOT_TESTED
+        for option in options
+    ]
     tones = {ASSESSMENTS[answer]: tone for answer, tone in TONES.items()}
     return words("assessment", texts, tones=tones, rank=1)
 
@@ -350,7 +411,7 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
         loss.set(title="Failovers with\ndata loss", xlim=(0, 1.7), xticks=[])
         loss.invert_yaxis()
         for row, option in enumerate(options):
-            _draw_loss(loss, row, option)
+            _draw_loss(loss, row, option, "local\n" * (option.engine in advice.existing))
             if option in advice.chosen_options:
                 latency.get_yticklabels()[row].set(weight="bold", color=BLUE, size=15)
         for axes in (latency, loss):
@@ -359,13 +420,19 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
     return figure
 
 
-def _draw_loss(axes: Axes, row: int, option: Option) -> None:
-    losing = forced = 0.0
-    if (outcome := option.goods) and outcome.faults:
+def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
+    losing, forced, label = 0.0, 0.0, _losing(option)
+    if drills := loss_evidence(option.drills):
+        # Writes can also be lost in a restart, which is not a failover.
+        failed = sum(max(drill.losing_failovers, bool(drill.lost)) for drill in drills)
+        total = sum(max(drill.failovers, 1) for drill in drills)
+        losing, label = failed / total, f"{failed} of {total}\nin {count(len(drills), 'drill')}"
+    elif (outcome := option.goods) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
+        label = prefix + label
     axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))
     bar = axes.barh(row, losing, height=0.6, color=VERMILLION)
-    axes.bar_label(bar, [_losing(option)], padding=4, size=13)
+    axes.bar_label(bar, [label], padding=4, size=13)
 
 
 # --------------------------------------------------------------------------------------------------

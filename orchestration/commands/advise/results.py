@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import statistics
 from dataclasses import astuple, dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -17,14 +17,26 @@ from orchestration import shell
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import CONFIDENCE, least_share
+from orchestration.analysis.wait import MS_PER_S
+from orchestration.commands.advise.existing import (
+    DrillOutcome,
+    Estimated,
+    ExistingCluster,
+    drill_warnings,
+    existing_cluster,
+    loss_evidence,
+    lost_writes,
+    origin_of,
+)
 from orchestration.commands.advise.joining import (
     acks_of,
     clusters_of_benchmark,
     clusters_of_chaos,
+    clusters_of_cost,
     join,
     workload_difference,
 )
-from orchestration.commands.chaos.results import QuorumOutcome
+from orchestration.commands.chaos.results import QuorumOutcome, further_failures
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.saturate.results import SearchOutcome, describe_search_limit, summarise
 from orchestration.config import requirements as requirements_grammar
@@ -48,10 +60,12 @@ from orchestration.text import count, estimated, exact, fixed, latency_decimals,
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from orchestration.commands.advise.existing import Drill
     from orchestration.commands.chaos.results import ChaosSummary
+    from orchestration.commands.estimate.report import EstimateRun
     from orchestration.commands.saturate.results import QuorumResult, SearchRun
     from orchestration.engines.engine import Engine
-    from orchestration.runs.records import Run
+    from orchestration.runs.records import Run, RunHeader
 
     EngineQuorum = tuple[str, int]
 
@@ -134,6 +148,18 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     answers: list[str] = []
     why: list[str] = []
     folder: str = ""
+    estimated: Estimated | None = None
+    drills: list[DrillOutcome] = []
+
+    @property
+    def ack(self) -> str:
+        """The acknowledgment level at which the cost was measured; empty if it was not."""
+        cost = self.price or self.estimated
+        return cost.ack if cost else ""
+
+    @property
+    def is_tested(self) -> bool:
+        return bool(self.goods or loss_evidence(self.drills))
 
     @property
     def answer(self) -> str:
@@ -165,6 +191,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     left_out_names: dict[str, tuple[str, ...]] = {}
     repeat_commands: dict[str, dict[str, list[str]]] = {}
     workloads: dict[str, OwnWorkload] = {}
+    existing: dict[str, ExistingCluster] = {}
 
     def options_of(self, engine: str) -> list[Option]:
         return [option for option in self.options if option.engine == engine]
@@ -196,7 +223,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 # --------------------------------------------------------------------------------------------------
-# Joins sweep, chaos and saturate runs by write quorum; pure.
+# Joins runs by write quorum; pure.
 
 USUAL_RULES = {"quorum", OWN_RULE}
 
@@ -207,18 +234,28 @@ def advise(
     conditions: Conditions,
     searches: Sequence[SearchRun] = (),
     folders: Mapping[str, str] = {},
+    *,
+    estimates: Sequence[EstimateRun] = (),
+    drills: Sequence[Drill] = (),
 ) -> Advice:
     """Join the runs by engine and write quorum, and check each k against the requirements.
 
     Args:
         folders: the folder of each chaos run, quoted for a shell, by the name of the run.
+        estimates: of engines that have no sweep.
+        drills: of engines that have a sweep or an estimate.
 
     Raises:
         UsageError: Runs of one engine differ in followers or acknowledgments.
     """
     timed = [*sweeps, *(search.run for search in searches)]
+    costs: list[Run | EstimateRun] = [*sweeps, *estimates]
     clusters, mismatches = join(
-        [*map(clusters_of_benchmark, timed), *map(clusters_of_chaos, losses)]
+        [
+            *map(clusters_of_cost, costs),
+            *(clusters_of_benchmark(search.run) for search in searches),
+            *map(clusters_of_chaos, losses),
+        ]
     )
     acks = {engine: str(spec.ack) for engine, spec in clusters.items()}
     latencies = _latencies(sweeps, acks)
@@ -240,35 +277,54 @@ def advise(
         if run.manifest.custom
     }
     doubts = {name_of(run): doubt_about_wait(run.rows) for run in sweeps}
-    options = [
-        check_requirements(
-            _option(
-                at,
-                clusters[at[0]].followers,
-                latencies.get(at, (None, None)),
-                tested.get(at, (None, "")),
-                sustained.get(at),
-                conditions,
-            ),
+    existing, cautions = _existing_clusters(costs, drills, losses)
+    waits = _estimated_waits(estimates, acks)
+    drilled = {
+        (name, drill.k)
+        for name, cluster in existing.items()
+        for drill in cluster.drills
+        if drill.k is not None and drill.k <= clusters[name].followers
+    }
+    options = []
+    for at in sorted({*latencies, *tested, *sustained, *waits, *drilled}):
+        name, k = at
+        cluster, wait = existing.get(name), waits.get(at)
+        option = _option(
+            at,
+            clusters[name].followers,
+            latencies.get(at, (None, wait.wait_ms["p50"] if wait else None)),
+            tested.get(at, (None, "")),
+            sustained.get(at),
             conditions,
-            is_searched=at[0] in searched,
-            doubt=doubts.get(at[0]),
-            zones=zones.get(at[0], {}),
-            rate_unit=_rate_unit(workloads.get(at[0])),
         )
-        for at in sorted(latencies.keys() | tested.keys() | sustained.keys())
+        drills_at_k = [drill for drill in (cluster.drills if cluster else ()) if drill.k == k]
+        circumstances = Circumstances(
+            zones=zones.get(name, {}),
+            rate_unit=_rate_unit(workloads.get(name)),
+            doubt=doubts.get(name),
+            cluster=cluster,
+            is_searched=name in searched,
+            why_test=_why_test(name, cluster, losses),
+        )
+        option = replace(option, estimated=wait, drills=drills_at_k)
+        options.append(check_requirements(option, conditions, circumstances))
+    others: list[ChaosSummary | RunHeader] = [
+        *losses,
+        *estimates,
+        *(drill.manifest for drill in drills),
     ]
-    commands = [*map(_command_of, timed), *(summary.command for summary in losses)]
+    commands = [*map(_command_of, timed), *(run.command for run in others)]
+    cautions += [literal(warning) for run in estimates for warning in run.estimate.warnings]
     chosen: dict[str, int] = {}
     for option in options:
         if option.answer == MET:
             chosen.setdefault(option.engine, option.k)
     return Advice(
-        runs=list(
-            dict.fromkeys([run.manifest.run for run in timed] + [summary.run for summary in losses])
-        ),
+        runs=list(dict.fromkeys([run.manifest.run for run in timed] + [run.run for run in others])),
         warnings=list(
-            dict.fromkeys([*_fault_warnings(losses), *mismatches, *_unlike_costs(sweeps)])
+            dict.fromkeys(
+                [*cautions, *_fault_warnings(losses), *mismatches, *_unlike_costs(sweeps)]
+            )
         ),
         conditions=conditions,
         options=options,
@@ -285,7 +341,50 @@ def advise(
         },
         repeat_commands=_repeat_commands(sweeps, losses, acks),
         workloads=workloads,
+        existing=existing,
     )
+
+
+def _existing_clusters(
+    costs: Sequence[Run | EstimateRun], drills: Sequence[Drill], losses: Sequence[ChaosSummary]
+) -> tuple[dict[str, ExistingCluster], list[str]]:
+    """Return the user's cluster of each engine that has one, and warnings about its drills."""
+    clusters: dict[str, ExistingCluster] = {}
+    warnings: list[str] = []
+    for cost in costs:
+        origin = origin_of(cost)
+        of_engine = [drill for drill in drills if drill.origin.engine == origin.engine]
+        # The results of `chaos --attach` are no simulation, and need no drill beside them.
+        has_chaos = any(run.engine == origin.engine and run.cluster.attached for run in losses)
+        if of_engine or (origin.url and not has_chaos):
+            clusters[origin.engine] = existing_cluster(cost, of_engine)
+            warnings += drill_warnings(origin, of_engine)
+    return clusters, warnings
+
+
+def _estimated_waits(
+    estimates: Sequence[EstimateRun], acks: Mapping[str, str]
+) -> dict[EngineQuorum, Estimated]:
+    waits = {}
+    for run in estimates:
+        name, ack, quorums = origin_of(run).engine, run.estimate.ack, run.estimate.quorums
+        if ack == acks[name]:
+            waits[name, 0] = Estimated(ack, dict.fromkeys(quorums[0].wait_ms, 0.0))
+            waits |= {(name, wait.k): Estimated(ack, wait.wait_ms, wait.hangs) for wait in quorums}
+    return waits
+
+
+def _why_test(name: str, cluster: ExistingCluster | None, losses: Sequence[ChaosSummary]) -> str:
+    """Return why a k needs a failover test of its own; empty if its guarantees are enough."""
+    if cluster and any(drill.lost and drill.k for drill in cluster.drills):
+        return f"a drill lost writes despite synchronous replication; {RUN_DRILL}"
+    return NOT_TESTED * any(summary.engine == name or not cluster for summary in losses)
+
+
+def configured_engine(name: str, cluster: ExistingCluster | None) -> Engine:
+    """Return the engine whose settings apply: that of the cluster's manager, if there is one."""
+    manager = recorded_engine(cluster.manager if cluster and cluster.manager else name)
+    return manager if manager.agent_of == name else recorded_engine(name)
 
 
 def _rate_unit(own: OwnWorkload | None) -> str:
@@ -371,8 +470,7 @@ def unusual_options(losses: ChaosSummary) -> str:
     Zone failures are not unusual: a user who names zones wants them considered.
     """
     rule = "" if losses.rule in USUAL_RULES else f"--rule {losses.rule}"
-    has_zones = any("zone" in outcome.outages for outcome in losses.goods)
-    follower_failures = "--follower-failures" * bool(losses.most_taken and not has_zones)
+    follower_failures = "--follower-failures" * bool(losses.follower_failures)
     faults = {fault for outcome in losses.goods for fault in outcome.outages}
     no_failover = f"--faults {SILENT_FOLLOWER}" * (faults == {SILENT_FOLLOWER})
     return " ".join(
@@ -488,49 +586,59 @@ def _option(
 # failovers without data loss show that; a run has 10 by default.
 MAX_LOSS_PROBABILITY: Final = 0.3
 NOT_TESTED = "failovers were not tested; run `quorumeter chaos` with this k"
+RUN_DRILL = "run `quorumeter drill` with this k"
 NOT_MEASURED = "not measured; run `quorumeter sweep`"
 NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
+LOST_IN_DRILL = "a drill lost acknowledged writes"
 AT_K0 = "at k=0 any failover can lose data, depending on replication lag"
 BELOW_MAJORITY = (
     "less than a majority, which is the engine's default; an election can roll such writes back"
 )
 
 
-def check_requirements(
-    option: Option,
-    conditions: Conditions,
-    *,
-    is_searched: bool,
-    zones: Mapping[str, str],
-    rate_unit: str = "writes/s",
-    doubt: Doubt | None = None,
-) -> Option:
+class Circumstances(NamedTuple):
+    """What the runs of an engine show about all of its write quorums.
+
+    Attributes:
+        why_test: why a k without a failover test cannot be recommended; empty if it can.
+    """
+
+    zones: Mapping[str, str]
+    rate_unit: str
+    doubt: Doubt | None
+    cluster: ExistingCluster | None
+    is_searched: bool
+    why_test: str
+
+
+def check_requirements(option: Option, conditions: Conditions, known: Circumstances) -> Option:
     """Return the option with an answer to each requirement, and the reasons.
 
     If the engine has a saturate run, the user's own write rate is also a requirement.
     """
     answers = [
-        _check_requirement(requirement, option, conditions)
+        _check_requirement(requirement, option, conditions, known)
         for requirement in conditions.requirements
     ]
     if not conditions.requirements:
-        answers = [_check_data_loss(option, zones)]
-    if (rate := conditions.writes_per_s) and is_searched:
-        answers.append(
-            _check_rate(Requirement(RATE, ">=", rate, f"your {exact(rate)} {rate_unit}"), option)
-        )
+        answers = [_check_data_loss(option, known)]
+    if (rate := conditions.writes_per_s) and known.is_searched:
+        text = f"your {exact(rate)} {known.rate_unit}"
+        answers.append(_check_rate(Requirement(RATE, ">=", rate, text), option))
     engine = recorded_engine(option.engine)
     if engine.needs_majority and option.k < _majority(option.followers):
         answers.append((MISSED, BELOW_MAJORITY))
-    if doubt and option.k:
-        answers.append((UNKNOWN, f"{WAIT_DOUBTS[doubt]}; {CHECK_WAIT}"))
+    if known.doubt and option.k:
+        answers.append((UNKNOWN, f"{WAIT_DOUBTS[known.doubt]}; {CHECK_WAIT}"))
+    if option.estimated and option.estimated.hangs:
+        answers.append((MISSED, "commits would block, because too few acknowledgments arrive"))
     if all(answer == MET for answer, _ in answers):
         # A recommendation needs both: what k costs, and what it protects.
-        answers += [
-            (UNKNOWN, why)
-            for evidence, why in ((option.price, NOT_MEASURED), (option.goods, NOT_TESTED))
-            if evidence is None
-        ]
+        evidence = (
+            (option.price or option.estimated, NOT_MEASURED),
+            (option.is_tested, known.why_test),
+        )
+        answers += [(UNKNOWN, why) for is_known, why in evidence if why and not is_known]
     return replace(
         option,
         answers=[answer for answer, _ in answers],
@@ -538,7 +646,7 @@ def check_requirements(
     )
 
 
-def leaving_zone(engine: str, zones: Mapping[str, str], ack: str) -> int:
+def leaving_zone(engine: Engine, zones: Mapping[str, str], ack: str) -> int:
     """Return the least k at which a follower outside the leader's zone acknowledges each write.
 
     Return 0 if there is none, if the engine has no such k, or if it can name such a follower.
@@ -546,39 +654,44 @@ def leaving_zone(engine: str, zones: Mapping[str, str], ack: str) -> int:
     Args:
         zones: of each node, by its name.
     """
-    store, others = (
-        recorded_engine(engine),
-        [zone for name, zone in zones.items() if name != "leader"],
-    )
+    others = [zone for name, zone in zones.items() if name != "leader"]
     layout = Layout(others, zones.get("leader", ""))
     failures = ((k, guarantees(layout, k).leader_zone) for k in range(1, len(others) + 1))
     k = next((k for k, failure in failures if failure and failure.keeps_writes), 0)
-    return k if k in store.quorums(len(others), [ack]) and not store.takes_names else 0
+    return k if k in engine.quorums(len(others), [ack]) and not engine.takes_names else 0
 
 
-def _check_data_loss(option: Option, zones: Mapping[str, str]) -> tuple[str, str]:
+def _check_data_loss(option: Option, known: Circumstances) -> tuple[str, str]:
     """Check the default requirement: the failure of the leader must not lose acknowledged writes.
 
     The same goes for its zone, even if the test lost nothing, because other followers may lag.
     """
-    k, outcome = option.k, option.goods
-    if outcome is None or not outcome.faults:
-        return UNKNOWN, NOT_TESTED
-    if 0 < k < leaving_zone(option.engine, zones, option.price.ack if option.price else ""):
+    k, outcome, zones = option.k, option.goods, known.zones
+    if lost_writes(option.drills):
+        return MISSED, LOST_IN_DRILL
+    if known.why_test and not (loss_evidence(option.drills) or (outcome and outcome.faults)):
+        return UNKNOWN, known.why_test
+    if 0 < k < leaving_zone(configured_engine(option.engine, known.cluster), zones, option.ack):
         return MISSED, (
             f"all copies of a write can be in zone {literal(zones['leader'])}, so a failure of "
             "that zone can lose it"
         )
-    if outcome.losing or outcome.lost:
+    if outcome and (outcome.losing or outcome.lost):
         return MISSED, "acknowledged writes were lost"
     if k == 0:
-        return UNKNOWN, f"no write was lost in testing, but {AT_K0}"
+        return UNKNOWN, "no write was lost in testing, but " * option.is_tested + AT_K0
+    return _check_chaos(option, outcome) if outcome and outcome.faults else (MET, "")
+
+
+def _check_chaos(option: Option, outcome: QuorumOutcome) -> tuple[str, str]:
+    """Check a chaos run without data loss. Unless a drill agrees, it needs enough failovers."""
     verdict, why = (
         ("valid", []) if _has_only_stale_reads(outcome) else (outcome.verdict, outcome.why)
     )
     answer = {"valid": MET, "violated": MISSED}.get(verdict, UNKNOWN)
     if (
         answer == MET
+        and not loss_evidence(option.drills)
         and (missing := _faults_needed(MAX_LOSS_PROBABILITY, 1.0) - outcome.faults) > 0
     ):
         return UNKNOWN, (
@@ -596,11 +709,13 @@ def _has_only_stale_reads(outcome: QuorumOutcome) -> bool:
 
 
 def _check_requirement(
-    requirement: Requirement, option: Option, conditions: Conditions
+    requirement: Requirement, option: Option, conditions: Conditions, known: Circumstances
 ) -> tuple[str, str]:
     """Whether a requirement is met, and why not; unknown if the limit is within the interval."""
     if requirement.quantity == RATE:
         return _check_rate(requirement, option)
+    if decided := _check_without_chaos(requirement, option, known):
+        return decided[0], f"{requirement.text}: {decided[1]}"
     latency, outcome, events = option.price, option.goods, option.loss_events
     if requirement.is_latency:
         estimate = (
@@ -628,6 +743,30 @@ def _check_requirement(
     if requirement.quantity == OUTAGE and math.isinf(high):
         why = f"{requirement.text}: writes did not resume without an operator"
     return answer, why + hint * (answer == UNKNOWN)
+
+
+def _check_without_chaos(
+    requirement: Requirement, option: Option, known: Circumstances
+) -> tuple[str, str] | None:
+    """Return the answer to a requirement on failovers, unless a chaos run is to decide it."""
+    if requirement.quantity in {LOSS_EVENTS, FURTHER_LOSSES} and lost_writes(option.drills):
+        return MISSED, LOST_IN_DRILL
+    if requirement.quantity == FURTHER_LOSSES and not option.goods:
+        further = further_failures(option.followers, option.k)
+        return _answer(requirement, further, further), f"the guarantee is {further}"
+    if requirement.quantity != OUTAGE or not known.cluster:
+        return None
+    if drills := [drill for drill in option.drills if drill.downtimes_s]:
+        longest_s = max(drill.longest_downtime_s for drill in drills)
+        is_whole = all(drill.is_recovered and not drill.doubts for drill in drills)
+        answer = _answer(
+            requirement, MS_PER_S * longest_s, MS_PER_S * longest_s if is_whole else math.inf
+        )
+        return (
+            answer,
+            f"the downtime in a drill was {'at least ' * (not is_whole)}{longest_s:.1f} s",
+        )
+    return UNKNOWN, f"not measured on your cluster; {RUN_DRILL}"
 
 
 def _check_rate(requirement: Requirement, option: Option) -> tuple[str, str]:

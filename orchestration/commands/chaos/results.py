@@ -328,6 +328,7 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     delay_ms: tuple[float, float]
     seed: int
     most_taken: int = 0
+    follower_failures: int = 0
     is_loss_expected: bool = False
     settings: tuple[str, ...] = ()
     zones: dict[str, str] = {}
@@ -370,6 +371,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         delay_ms=plan.delay_ms,
         seed=plan.seed,
         most_taken=plan.most_taken,
+        follower_failures=plan.further,
         is_loss_expected=_is_loss_expected(outcomes, plan),
         settings=plan.cluster.assignments,
         zones=zones_of_nodes(plan.cluster.link_per_follower),
@@ -437,7 +439,7 @@ def _outcome_at(
         reads=sum(part.reads for part in parts),
         stale=sum(stale) if stale else None,
         followers_may_fail=guarantees(plan.layout, k).failures_without_blocking,
-        further_losses=_further_failures(plan.cluster.followers, k),
+        further_losses=further_failures(plan.cluster.followers, k),
         losses_without_force=plan.engine.failures_without_force(plan.cluster.followers, k),
         lost_by_fault={
             fault: sorted(len(round_.lost) for round_ in losing if round_.fault == fault)
@@ -612,6 +614,6 @@ def downtimes_in_words(outcome: QuorumOutcome, engine: Engine) -> str:
     return "; ".join(downtimes) or ABSENT
 
 
-def _further_failures(followers: int, k: int) -> int:
+def further_failures(followers: int, k: int) -> int:
     """How many followers can fail together with the leader without data loss; 0 at k=0, too."""
     return max(guarantees(Layout([""] * followers), k).failures_without_loss - 1, 0)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
 import math
-from dataclasses import dataclass
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -14,26 +14,29 @@ from rich.text import Text
 
 from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
+from orchestration.commands.estimate.report import RUN_TYPE, EstimateRun, document
 from orchestration.commands.estimate.results import GRACE_S, Activity, prices, waits
 from orchestration.config.limits import WATCHED
+from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.spec import Attached, ClusterSpec
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import new_histogram
-from orchestration.report.document import Caution, Column, Document, Result, Table, words
-from orchestration.report.markup import literal
 from orchestration.report.media import print_document
 from orchestration.runner.clusters import password_of
-from orchestration.runs.folder import to_json
+from orchestration.runner.index import write_index
+from orchestration.runner.lifecycle import ActiveRun, now
+from orchestration.runner.output import PAGE
+from orchestration.runs.folder import ESTIMATE, timestamp, to_json
 from orchestration.system.terminal import make_console, print_json, print_note
-from orchestration.text import count, exact, fixed, latency_decimals, series
+from orchestration.text import exact, series
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from rich.console import Console
 
-    from orchestration.commands.estimate.results import Prices, Wait
+    from orchestration.commands.estimate.results import Prices
     from orchestration.engines.engine import Engine
     from orchestration.engines.observer import Observer, ReplicationState
 
@@ -41,7 +44,7 @@ if TYPE_CHECKING:
 DURATION_MARGIN = 1.2
 
 
-@dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Invocation:
     """The user's arguments, for suggesting the same command with another duration.
 
@@ -52,6 +55,7 @@ class Invocation:
     ack: str | None = None
     password_file: Path | None = None
     is_json: bool = False
+    out: Path | None = None
 
     def with_duration(self, duration_s: float) -> str:
         arguments = ["quorumeter", "estimate", self.url, "--duration", f"{math.ceil(duration_s)}s"]
@@ -59,6 +63,8 @@ class Invocation:
             arguments += ["--ack", self.ack]
         if self.password_file:
             arguments += ["--password-file", str(self.password_file)]
+        if self.out:
+            arguments += ["--out", str(self.out)]
         if self.is_json:
             arguments.append("--json")
         return shell.join(arguments)
@@ -72,13 +78,14 @@ def run(
     duration_s: float,
     password_file: Path | None,
     is_json: bool,
+    out: Path | None,
 ) -> int:
     """Print the state of the primary at an address, watch it, and print the cost of each k."""
     spec = ClusterSpec(engine=engine.name, location=Attached(url))
     context = ClusterContext(secret=password_of(spec, password_file))
     primary: Observer = import_module(engine.observer).create_observer(engine, spec, context)
     console = make_console(stderr=is_json)
-    invocation = Invocation(url, ack, password_file, is_json)
+    invocation = Invocation(url, ack, password_file, is_json, out)
     try:
         state = primary.state()
         _show_state(console, state, primary.leader_url)
@@ -86,13 +93,23 @@ def run(
         estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, invocation)
     finally:
         primary.stop()
+    observed = EstimateRun(
+        run=ESTIMATE,
+        clusters=(dataclasses.replace(spec, followers=len(estimate.standbys)),),
+        revealed=state.revealed,
+        estimate=estimate,
+        quorum_in_force=state.quorum_in_force,
+        assumed=state.settings_for(estimate.ack),
+        notes=state.notes(),
+    )
     if is_json:
         print_json(to_json(estimate).decode())
     else:
-        print_document(console, document(estimate, state))
+        print_document(console, document(observed, estimate))
         if estimate.flushes < SAMPLES_NEEDED["p99"]:
             advice = _longer_run(invocation, estimate.flushes, estimate.measured_s, "p99")
             console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
+    _save(observed, out or DEFAULT_OUT)
     return 0
 
 
@@ -159,41 +176,16 @@ def _watch(
     return replace(estimate, leader_url=primary.leader_url, state=msgspec.to_builtins(state)), state
 
 
-def document(estimate: Prices, state: ReplicationState) -> Document:
-    rows: list[tuple[str, Wait, str]] = [
-        (
-            f"k={quorum.k}{' (current)' * (quorum.k == state.quorum_in_force)}",
-            quorum,
-            f"{literal(quorum.last)} ({quorum.last_share:.0%})",
+def _save(run: EstimateRun, root: Path) -> None:
+    """Store the run for `advise`. Scripts expect ``latest`` to stay, and may lack write access."""
+    try:
+        stored = ActiveRun.create(
+            root, run_type=ESTIMATE, clusters=run.clusters, details=msgspec.to_builtins(run)
         )
-        for quorum in estimate.quorums
-    ]
-    rows += [(f"only {literal(standby.name)}", standby, "") for standby in estimate.standbys]
-    decimals = latency_decimals(wait.wait_ms["p50"] for _, wait, _ in rows)
-    latencies = (
-        Column(
-            f"added\n{name} (ms)",
-            [
-                "blocks" if wait.hangs else fixed(wait.wait_ms[name], decimals)
-                for _, wait, _ in rows
-            ],
-        )
-        for name in ("p50", "p99")
-    )
-    behind = count(estimate.quorums[0].waiting_most, "commit")
-    return Document(
-        name="estimate",
-        sentence=literal(estimate.sentence),
-        results=[
-            Result("Assumes", f"{state.settings_for(estimate.ack)}."),
-            Result("Lag", f"Up to {behind}. An asynchronous failover can lose far more."),
-        ],
-        table=Table(
-            columns=[
-                words("waiting for", [name for name, _, _ in rows]),
-                *latencies,
-                words("usually last", [last for _, _, last in rows], rank=1),
-            ]
-        ),
-        warnings=[Caution(text) for text in (*state.notes(), *estimate.warnings)],
-    )
+        stored.record(status="complete", finished_at=timestamp(now()))
+        RUN_TYPE.write(stored.folder.path)
+    except OSError as problem:
+        print_note(f"The estimate was not saved in {root} ({problem.strerror}). Use --out DIR.")
+        return
+    write_index(stored.folder.root)
+    print_note(f"Report: {stored.folder.path / PAGE}")

@@ -24,7 +24,11 @@ EDIT = "Save this to a file, and run `patronictl edit-config --apply FILE`."
 
 def parameters(policy: Policy) -> dict[str, Any]:
     """The part of the dynamic configuration that decides what commits wait for."""
-    mode, is_strict = MODES[policy.setting("synchronous_mode")] if policy.k else (False, False)
+    name = policy.setting("synchronous_mode")
+    if policy.is_existing:
+        # Only in strict mode is every acknowledged commit on a standby.
+        name = "strict" if policy.is_by_priority else "quorum-strict"
+    mode, is_strict = MODES[name] if policy.k else (False, False)
     return {
         "synchronous_mode": mode,
         "synchronous_mode_strict": is_strict,
@@ -42,11 +46,14 @@ def runbook(policy: Policy) -> Runbook:
     state = "quorum" if is_quorum else "sync"
     expected = f"At least {policy.k} of the rows must have `sync_state` = `{state}`."
     if settings["synchronous_mode_strict"]:
-        lowering = "Patroni lowers k to the number of standbys that are left, but not below 1."
-        too_few = (
-            f"{if_too_few(policy)}, commits block. Patroni then lowers k to the number of "
-            "remaining standbys, but not below 1, so commits continue only if a standby is left."
+        lowering = (
+            "Patroni lowers k to the number of standbys that are left, but not below 1. Without "
+            "`synchronous_mode_strict`, commits would continue on the primary alone, and could "
+            "be lost."
         )
+        too_few = "If no standby is reachable, commits block until one returns."
+        if policy.k > 1 or not is_quorum:
+            too_few += " If a synchronous standby fails, they can pause until Patroni reacts."
     else:
         lowering = (
             "Patroni lowers k to the number of standbys that are left. With none left, commits "

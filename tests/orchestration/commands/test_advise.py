@@ -675,9 +675,16 @@ def test_zones_that_only_chaos_names_count():
 
 def test_without_a_decision_there_is_no_setting():
     """The page names the run that is missing."""
-    for advised in (advice(faults=3), advise([measured()], [], Conditions(**KNOWN))):
-        assert "Configuration" not in memo_of(advised).sections
-        assert "`quorumeter chaos" in render_markdown(document(advised, ""), has_charts=False)
+    advised = advice(faults=3)
+    assert "Configuration" not in memo_of(advised).sections
+    assert "`quorumeter chaos" in render_markdown(document(advised, ""), has_charts=False)
+
+
+def test_without_a_failover_test_the_guarantees_decide():
+    advised = advise([measured()], [], Conditions(**KNOWN))
+    page = document(advised, "")
+    assert (advised.chosen, page.judgements[0].tone) == ({"kv": 1}, "doubtful")
+    assert (len(page.warnings), page.next_command) == (1, 'quorumeter drill "$URL"')
 
 
 def test_narrow_terminal_has_each_row_on_one_line():

@@ -109,9 +109,11 @@ def test_sweep_headline(cases):
 def test_memo(cases):
     for case in cases:
         name, k = case.engine.name, case.k
-        option = SimpleNamespace(engine=name, k=k, followers=len(case.links), price=None)
+        option = SimpleNamespace(engine=name, k=k, followers=len(case.links), ack="")
         zones = {name: zones_of_nodes(case.links)}
-        advice = SimpleNamespace(zones=zones, follower_names={}, settings={}, left_out_names={})
+        advice = SimpleNamespace(
+            zones=zones, follower_names={}, settings={}, left_out_names={}, existing={}
+        )
         policy = memo.policy_of(option, advice)
         _, *followers = policy.zones
         layout = Layout(

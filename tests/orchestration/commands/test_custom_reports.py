@@ -369,9 +369,7 @@ def test_advice_does_not_join_the_costs_of_different_workloads(tmp_path):
     runs, skipped = advise_command._newest(tmp_path)
     assert [run.manifest.custom.name for run in runs.sweeps] == ["checkout.py"]
     assert runs.searches == []
-    assert ["it measured the built-in workload writes" in why for why in skipped.values()] == [
-        True
-    ] * 2
+    assert ["workload" in why for why in skipped.values()] == [True, True]
     conditions = Conditions(failures_per_year=2.0, writes_per_s=None, requirements=())
     with pytest.raises(UsageError, match="cannot be combined with the sweep"):
         advise_command.run([custom, search], tmp_path, conditions, is_quiet=True, is_json=False)

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import numpy as np
@@ -19,7 +20,7 @@ from hypothesis import strategies as st
 
 from orchestration.cli.main import run
 from orchestration.commands.estimate import command, results
-from orchestration.commands.estimate.command import document
+from orchestration.commands.estimate.report import document
 from orchestration.commands.estimate.results import Activity, Waits, prices, waits
 from orchestration.engines import faults
 from orchestration.engines.polling import wait_until
@@ -31,6 +32,11 @@ from tests.orchestration.clusters import cluster_of, described
 
 UNKNOWN = Activity(commits_per_s=0.0)
 RECORDED = Path(__file__).parent / "looks"
+
+
+@pytest.fixture(autouse=True)
+def in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
 
 
 def recorded(name):
@@ -163,8 +169,8 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
     assert [quorum.hangs for quorum in estimated_waits.quorums] == [False, True]
     assert estimated_waits.quorums[1].wait_ms["p50"] is None
     assert re.search(r"k=1.* 2\.0 ms.*k=2.* gone", estimated_waits.sentence)
-    state = State(synchronous_standby_names="", synchronous_commit="on", standbys=[])
-    page = document(estimated_waits, state)
+    stored = SimpleNamespace(run="", quorum_in_force=0, assumed="", notes=[])
+    page = document(stored, estimated_waits)
     assert page.table.columns[1].texts == ["2.0", "blocks"] * 2  # each k, then each standby
     nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
@@ -337,6 +343,28 @@ def test_answer_is_short(cluster, monkeypatch, capfd):
     _state, answer = capfd.readouterr().out.split("\n\n", 1)
     prose = [line for line in answer.splitlines() if not line.startswith(" ")]
     assert 0 < len(" ".join(prose).split()) <= 80
+
+
+@pytest.mark.usefixtures("writer")
+def test_run_is_saved_without_replacing_the_latest(estimate, capfd):
+    code, printed, _ = estimate()
+    (folder,) = Path("reports", "estimate").iterdir()
+    assert (code, json.loads((folder / "summary.json").read_bytes())) == (0, printed)
+    assert not Path("reports", "latest").exists()
+    assert not any(SECRET.encode() in path.read_bytes() for path in folder.iterdir())
+    assert run(["report", str(folder), "--json"]) == 0
+    assert json.loads(capfd.readouterr().out) == printed
+    assert run(["runs", "--json"]) == 0
+    (listed,) = json.loads(capfd.readouterr().out)["runs"]
+    assert (listed["kind"], listed["verdict"], listed["has_page"]) == ("estimate", "valid", True)
+    assert run(["compare", str(folder), str(folder)]) == 64
+
+
+@pytest.mark.usefixtures("writer")
+def test_folder_that_cannot_be_written_costs_only_the_saved_run(estimate):
+    Path("reports").touch()
+    code, printed, stderr = estimate()
+    assert (code, len(printed["quorums"]), "--out" in stderr) == (0, FOLLOWERS, True)
 
 
 def test_estimate_requires_commits(estimate):

@@ -1,0 +1,313 @@
+"""`quorumeter advise` on the sweeps, estimates and drills of a user's own cluster."""
+
+import itertools
+import json
+import re
+import shlex
+from typing import NamedTuple
+
+import msgspec
+import numpy as np
+import pytest
+import yaml
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from orchestration.cli.main import run
+from orchestration.commands.advise.command import _read_drill
+from orchestration.commands.advise.existing import Drill
+from orchestration.commands.advise.results import Conditions, advise, parse, unusual_options
+from orchestration.commands.chaos.results import summarise
+from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.estimate.results import Activity, Waits, prices
+from orchestration.config.links import parse_links
+from orchestration.engines.spec import Attached, ClusterSpec, Local
+from orchestration.runs.records import read_run
+from tests.orchestration.commands.drill.scripted import Incident, Simulation
+from tests.orchestration.commands.test_advise import KNOWN, run_with_losses, write_losses
+from tests.orchestration.commands.test_chaos import changed_plan
+from tests.orchestration.engines.runbooks.memos import Memo, memo_of
+from tests.orchestration.report import simulated, simulated_custom
+
+URL = "postgresql://app@db.example/shop"
+OURS = {"cluster_id": "7", "manager": "patroni", "followers": 2}
+POSTGRES = {"engine": "postgres", "followers": 2, "ack": "fsync"}
+BUSY = {"stamp": "machine-bound", "reason": "no free core"}
+
+
+class Answer(NamedTuple):
+    code: int
+    advice: dict
+    memo: Memo
+    skipped: set[str]
+
+    @property
+    def k(self):
+        return self.advice["chosen"].get("postgres")
+
+
+class Reports:
+    """A folder of runs, each of which is newer than the one before."""
+
+    def __init__(self, root):
+        self.root, self._numbers = root, itertools.count(10)
+
+    def _name(self, kind):
+        return f"{kind}/{next(self._numbers)}"
+
+    def sweep(
+        self, custom=simulated_custom.LOCUSTFILE, *, url=URL, busy_k=None, row=(), **revealed
+    ):
+        name = self._name("sweep")
+        spec = ClusterSpec(**POSTGRES, location=Attached(url) if url else Local())
+        rows = [
+            trial | dict(row) | (BUSY if trial["k"] == busy_k else {})
+            for trial in simulated_custom.sweep()
+        ]
+        manifest = simulated_custom.manifest(custom) | POSTGRES
+        manifest |= {"run": name, "clusters": [msgspec.to_builtins(spec)]}
+        manifest["revealed"] = OURS | revealed if url else {}
+        simulated.write_run(self.root / name, rows, **manifest)
+        return name
+
+    def estimate(self, *, hanging=(False, False), **revealed):
+        name = self._name("estimate")
+        observed = Waits(
+            10.0, np.linspace(0, 10, 200), np.tile([[0.002], [0.005]], 200), [*hanging]
+        )
+        spec = ClusterSpec(engine="postgres", followers=2, location=Attached(URL))
+        manifest = {
+            "kind": "estimate",
+            "run": name,
+            "clusters": [spec],
+            "revealed": OURS | revealed,
+            "estimate": prices(observed, ["s1", "s2"], "fsync", Activity(20.0)),
+            "quorum_in_force": 0,
+            "assumed": "synchronous_commit = on",
+            "notes": [],
+        }
+        (self.root / name).mkdir(parents=True)
+        (self.root / name / "manifest.json").write_bytes(msgspec.json.encode(manifest))
+        return name
+
+    def drill(self, k, down_s=21, lost_s=0, *, is_final=True, **revealed):
+        name = self._name("drill")
+        incidents = [Incident(phases=(("refused", down_s),), lost_s=lost_s)] * bool(down_s)
+        revealed = OURS | {"quorum": k} | revealed
+        Simulation(incidents).save(self.root / name, run=name, revealed=revealed, is_final=is_final)
+        return name
+
+    def chaos(self):
+        name = self._name("chaos")
+        write_losses(self.root / name, 60, **POSTGRES)
+        return name
+
+
+@pytest.fixture
+def reports(tmp_path):
+    return Reports(tmp_path)
+
+
+@pytest.fixture
+def answer(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def answer(*arguments):
+        code = run(["advise", "--out", ".", "--json", *arguments])
+        out, err = capsys.readouterr()
+        memo = Memo((tmp_path / "advice" / "summary.md").read_text("utf-8"))
+        return Answer(code, json.loads(out), memo, {*re.findall(r"Skipped (\w+.\d+)", err)})
+
+    return answer
+
+
+def numbers(text):
+    return [float(number) for number in re.findall(r"\d+(?:\.\d+)?", text)]
+
+
+def test_memo_has_the_figures_of_the_sweep_and_the_drills(reports, answer):
+    names = [
+        reports.sweep(),
+        reports.drill(0, 21, lost_s=2),
+        reports.drill(1, 25),
+        reports.drill(1, 23),
+    ]
+    code, advice, memo, skipped = answer()
+    assert (code, advice["chosen"], advice["runs"]) == (0, {"postgres": 1}, names)
+    assert (skipped, advice["warnings"]) == (set(), [])
+    assert [*memo.results] == ["Cost", "Benefit", "Downtime", "New risk"]
+    assert "`POST /checkout` +20.0 ms" in memo.results["Cost"]
+    assert numbers(memo.results["Benefit"]) == [2, 1, 40]
+    assert numbers(memo.results["Downtime"]) == pytest.approx([21, 25, 3], abs=0.2)
+    assert [option["answers"] for option in advice["options"]] == [["missed"], ["met"], ["met"]]
+
+
+def test_local_failovers_are_never_the_users_downtime(reports, answer):
+    reports.sweep()
+    reports.chaos()
+    local = answer()
+    assert (local.k, numbers(local.memo.results["Downtime"])) == (1, [])
+    assert answer("--require", "outage<30s").code == 2
+    reports.drill(1, 21)
+    both = answer()
+    assert numbers(both.memo.results["Downtime"]) == pytest.approx([21, 1], abs=0.2)
+    assert numbers(both.memo.results["Benefit"]) == [1, 0, 60]
+    assert answer("--require", "outage<30s").k == 1
+    assert answer("--require", "outage<5s").advice["options"][1]["answers"] == ["missed"]
+
+
+@pytest.mark.parametrize(
+    ("is_recovered", "limit", "expected"),
+    [(True, 40, "met"), (True, 30, "missed"), (False, 40, "unknown"), (False, 30, "missed")],
+)
+def test_applications_downtime_counts(reports, is_recovered, limit, expected):
+    sweep = read_run(reports.root / reports.sweep())
+    manifest, summary = _read_drill(reports.root / reports.drill(1, 21))
+    application = ApplicationResult(downtime_s=32.4, is_recovered=is_recovered, errors=25)
+    drills = [Drill(manifest, replace(summary, application=application))]
+    required = Conditions(**KNOWN | {"requirements": parse(f"outage<{limit}s", "--require")})
+    assert advise([sweep], [], required, drills=drills).options[1].answer == expected
+    downtime = memo_of(advise([sweep], [], Conditions(**KNOWN), drills=drills)).results["Downtime"]
+    assert (32.4 in numbers(downtime), "not recover" in downtime) == (
+        is_recovered,
+        not is_recovered,
+    )
+
+
+def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer, tmp_path):
+    locustfile = tmp_path / "my shop.py"
+    locustfile.write_text(
+        "from locust import HttpUser, task\nclass A(HttpUser):\n  @task\n  def a(self): pass\n"
+    )
+    url = "postgresql://app@127.0.0.1:1/shop"
+    reports.sweep(simulated_custom.LOCUSTFILE | {"path": str(locustfile)}, url=url)
+    untested = answer()
+    assert (untested.code, untested.k, numbers(untested.memo.results["Downtime"])) == (0, 1, [])
+    (command,) = re.findall(
+        r"^quorumeter drill .*", (tmp_path / "advice/summary.md").read_text("utf-8"), re.MULTILINE
+    )
+    words = shlex.split(command)
+    assert words[2:5] == [url, "-f", str(locustfile)]
+
+
+def test_estimate_gives_the_cost(reports, answer):
+    reports.estimate()
+    code, advice, memo, _ = answer()
+    assert (code, advice["chosen"]) == (0, {"postgres": 1})
+    assert [option["added_ms"] for option in advice["options"]] == pytest.approx(
+        [0, 2, 5], rel=0.01
+    )
+    assert numbers(memo.results["Cost"]) == [2.0]
+    assert answer("--require", "further_losses>=1").k == 2
+    assert answer("--require", "p99<1s").code == 2, "an estimate has no total latency"
+    reports.estimate(hanging=(False, True))
+    assert answer("--require", "further_losses>=1").code == 99
+
+
+@pytest.mark.parametrize(("is_by_priority", "mode"), [(False, "quorum"), (True, True)])
+def test_patroni_gets_its_own_setting_in_the_measured_mode(reports, answer, is_by_priority, mode):
+    setting = {"k": 1, "followers": ["s1"], "is_by_priority": is_by_priority}
+    reports.sweep(row={"quorum_setting": setting})
+    memo = answer().memo
+    applied = yaml.safe_load(*memo.code("Configuration"))
+    assert (applied["synchronous_mode"], applied["synchronous_mode_strict"]) == (mode, True)
+    assert not any(word in "".join(memo.sections.values()) for word in ("ALTER SYSTEM", "ttl"))
+    reports.sweep(manager="")
+    assert "ALTER SYSTEM" in answer().memo["Configuration"]
+
+
+def test_loss_at_the_recommended_k_is_never_hidden(reports, answer):
+    reports.sweep()
+    lossy = reports.drill(1, lost_s=1)
+    reports.drill(1)
+    assert answer()[0] == 2, "the guarantee of k=2 is no longer enough"
+    required = answer("--require", "outage<30s")
+    assert (required.k, numbers(required.memo.results["Benefit"])) == (1, [2, 20])
+    assert lossy in required.advice["warnings"][0]
+    reports.drill(2)
+    assert answer().k == 2
+
+
+def test_drills_of_other_clusters_are_skipped_or_named(reports, answer):
+    sweep, other, calm = reports.sweep(), reports.drill(1, cluster_id="8"), reports.drill(1, 0)
+    plain = answer()
+    assert (plain.advice["runs"], plain.skipped) == ([sweep], {other, calm})
+    (warning,) = answer(sweep, other, other).advice["warnings"]
+    assert all(name in warning for name in (sweep, other))
+    assert run(["advise", other]) == 64
+
+
+def test_address_decides_if_a_server_reveals_no_identity(reports, answer):
+    old = reports.drill(None, cluster_id="")
+    reports.sweep(url=URL.replace("app@", "monitor@"))
+    joined = answer()
+    assert numbers(joined.memo.results["Downtime"]) == pytest.approx([21, 1], abs=0.2)
+    assert numbers(joined.memo.results["Benefit"]) == [], "its k is not known"
+    reports.sweep(url=URL.replace("db.", "other."), cluster_id="8")
+    assert old in answer().skipped
+
+
+def test_local_sweep_stands_in_for_one_cluster_with_a_warning(reports, answer):
+    sweep, older = reports.sweep(url=""), reports.drill(1, cluster_id="8")
+    newer, larger = reports.drill(1), reports.drill(1, cluster_id="9", followers=3)
+    _, advice, memo, skipped = answer()
+    assert (advice["runs"], skipped) == ([sweep, newer], {older, larger})
+    assert len(advice["warnings"]) == 1
+    assert "synchronous_mode" in memo["Configuration"]
+
+
+def test_best_cost_of_the_latest_cluster_is_used(reports, answer):
+    synthetic = reports.sweep(simulated_custom.PGBENCH)
+    assert answer().advice["runs"] == [synthetic]
+    estimate, newer = reports.estimate(), reports.sweep(simulated_custom.PGBENCH)
+    assert answer().advice["runs"] == [estimate]
+    own, partial, local = reports.sweep(), reports.sweep(busy_k=1), reports.sweep(url="")
+    simulated.write_run(reports.root / "writes" / "99", simulated.sweep([0, 1]))
+    best = answer()
+    assert best.advice["runs"] == [own]
+    assert best.skipped == {synthetic, estimate, newer, partial, local, "writes/99"}
+    elsewhere = reports.estimate(cluster_id="8")
+    assert answer().advice["runs"] == [elsewhere]
+
+
+def test_damaged_runs_are_skipped(reports, answer):
+    reports.sweep()
+    damaged = {reports.drill(1), reports.estimate()}
+    for name in damaged:
+        (reports.root / name / "manifest.json").write_text(json.dumps({"kind": name.split("/")[0]}))
+    assert answer().skipped == damaged
+
+
+@pytest.fixture(scope="module")
+def sweep_and_drill(tmp_path_factory):
+    reports = Reports(tmp_path_factory.mktemp("reports"))
+    return read_run(reports.root / reports.sweep()), _read_drill(reports.root / reports.drill(1))
+
+
+@settings(max_examples=40, deadline=None)
+@given(st.lists(st.tuples(st.integers(0, 2), st.booleans(), st.booleans()), max_size=4))
+def test_choice_follows_a_simple_model(sweep_and_drill, cases):
+    """Any loss rules out its k. After a synchronous loss, only a conclusive drill supports a k."""
+    sweep, (manifest, summary) = sweep_and_drill
+    drills = [
+        Drill(
+            replace(manifest, revealed=replace(manifest.revealed, quorum=k)),
+            replace(summary, lost=5 * has_lost, doubts=["the drill ended early"] * is_doubtful),
+        )
+        for k, has_lost, is_doubtful in cases
+    ]
+    losing = {k for k, has_lost, _ in cases if has_lost}
+    supported = {k for k, _, is_doubtful in cases if not is_doubtful} if losing - {0} else {1, 2}
+    advice = advise([sweep], [], Conditions(**KNOWN), drills=drills)
+    assert advice.chosen.get("postgres") == min(supported - losing - {0}, default=None)
+
+
+def test_zone_faults_are_usual_even_if_the_run_ended_before_the_first():
+    chaos = run_with_losses(1, links=parse_links("a=1,b=2,b=2,c=3,c=3", "--delay"))
+    for further, unusual in ((0, ""), (1, "--follower-failures")):
+        chaos.manifest.plan = changed_plan(
+            chaos.manifest.plan, faults=("crash", "zone"), further=further
+        )
+        summary = summarise(chaos)
+        assert (summary.most_taken, unusual_options(summary)) == (further + 1, unusual)
