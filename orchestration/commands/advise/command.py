@@ -33,10 +33,9 @@ from orchestration.commands.drill import results as drill_results
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.estimate.report import read as read_estimate
 from orchestration.commands.saturate.report import read as read_search
+from orchestration.commands.sweep import results as sweep_results
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.findings.configurations import configurations_of
-from orchestration.findings.waiting import doubt_about_wait
 from orchestration.runner.output import OutputOptions, report_page
 from orchestration.runs import folder
 from orchestration.runs.records import read_run
@@ -243,12 +242,13 @@ def _best_costs(
 
 
 def _quality(run: Run | EstimateRun) -> tuple[bool, int]:
-    """Return whether a run has the cost of every k, and how near its load is to the application."""
+    """Return whether a run has a clear cost of every k, and how realistic its load is."""
     if isinstance(run, EstimateRun):
         return True, 1
-    manifest, cells = run.manifest, configurations_of(run.rows, run.manifest.ack)
+    manifest, summary = run.manifest, sweep_results.summarise(run)
+    cells = summary.cells
     costs = [cell.cost_ms and cell.cost_ms.p50 is not None for cell in cells if cell.k > cells[0].k]
-    is_whole = bool(costs) and all(costs) and not doubt_about_wait(run.rows)
+    is_whole = bool(costs) and all(costs) and not summary.doubt
     return is_whole, 2 * bool(manifest.custom and not manifest.custom.is_built_in)
 
 
@@ -423,11 +423,14 @@ def _check_costs_fit(
     for path, drill in drills.items():
         if (name := drill.origin.engine) not in costs:
             raise UsageError(f"{path} is a drill. Also pass a sweep or an estimate of {name}.")
+    origins = {name: origin_of(cost) for name, cost in costs.items()}
     for search in searches:
-        if why := _why_other_workload(search.run, _by_type(costs)[0]):
+        if why := _why_other_workload(search.run, _by_type(costs)[0]) or _why_other_origin(
+            origin_of(search.run), origins
+        ):
             raise UsageError(
                 f"The saturate run {search.run.manifest.run} cannot be combined with the sweep: "
-                f"{why}. Repeat one of them with the workload of the other."
+                f"{why}. Repeat one of them with the workload and the cluster of the other."
             )
 
 

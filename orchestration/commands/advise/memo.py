@@ -138,11 +138,11 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
         first.goods if first.goods and first.goods.losing and first.k == 0 < option.k else None
     )
     if drills := loss_evidence(option.drills):
-        yield f"{_lost_in(drills)}."
+        yield f"This setting {_lost_in(drills)}."
     elif option.k and not option.goods:
         yield f"Acknowledged writes survive the {policy.engine.leader_noun}'s failure (not tested)."
     if lost_writes(unprotected):
-        yield f"With asynchronous replication, {_lost_in(unprotected)}."
+        yield f"Asynchronous replication {_lost_in(unprotected)}."
     if option.goods:
         yield (
             f"{'Local' if policy.is_existing else 'Test'} failovers that lost data: "
@@ -160,7 +160,7 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
 
 def _lost_in(drills: Sequence[DrillOutcome]) -> str:
     lost = lost_writes(drills)
-    return f"{count(len(drills), 'drill')} lost {count(lost, 'write') if lost else 'no writes'}"
+    return f"lost {count(lost, 'write') if lost else 'no writes'} in {count(len(drills), 'drill')}"
 
 
 def _own_downtime(all_drills: Sequence[DrillOutcome]) -> Iterator[str]:
@@ -270,7 +270,9 @@ def _guarantees(policy: Policy) -> Iterator[str]:
     if not policy.zones:
         yield (
             f"The runs named no zones. If a {follower} shares the {leader}'s zone, both can fail "
-            "together; name the zones in `--delay` to take that into account."
+            "together"
+            + "; name the zones in `--delay` to take that into account" * (not policy.is_existing)
+            + "."
         )
         return
     present, *followers = policy.zones

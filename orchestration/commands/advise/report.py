@@ -134,6 +134,8 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
             "Apply it in staging, and cause a failover during a drill."
             * bool(_drill_command(advice)),
         )
+    if advice.existing and not any(option.k for option in advice.options):
+        yield Caution("Only k=0 was measured.", "Sweep other values, or use `estimate`.")
     if not advice.chosen:
         yield from map(Caution, _reasons(advice))
 

@@ -590,7 +590,8 @@ RUN_DRILL = "run `quorumeter drill` with this k"
 NOT_MEASURED = "not measured; run `quorumeter sweep`"
 NOT_SEARCHED = "not measured; run `quorumeter saturate` with this k"
 LOST_IN_DRILL = "a drill lost acknowledged writes"
-AT_K0 = "at k=0 any failover can lose data, depending on replication lag"
+K0_RISK = "any failover can lose data, depending on replication lag"
+AT_K0 = f"at k=0 {K0_RISK}"
 BELOW_MAJORITY = (
     "less than a majority, which is the engine's default; an election can roll such writes back"
 )
@@ -679,7 +680,10 @@ def _check_data_loss(option: Option, known: Circumstances) -> tuple[str, str]:
     if outcome and (outcome.losing or outcome.lost):
         return MISSED, "acknowledged writes were lost"
     if k == 0:
-        return UNKNOWN, "no write was lost in testing, but " * option.is_tested + AT_K0
+        return (
+            UNKNOWN,
+            f"no write was lost in testing, but {AT_K0}" if option.is_tested else K0_RISK,
+        )
     return _check_chaos(option, outcome) if outcome and outcome.faults else (MET, "")
 
 

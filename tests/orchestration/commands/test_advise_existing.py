@@ -138,7 +138,7 @@ def test_memo_has_the_figures_of_the_sweep_and_the_drills(reports, answer):
     assert (skipped, advice["warnings"]) == (set(), [])
     assert [*memo.results] == ["Cost", "Benefit", "Downtime", "New risk"]
     assert "`POST /checkout` +20.0 ms" in memo.results["Cost"]
-    assert numbers(memo.results["Benefit"]) == [2, 1, 40]
+    assert numbers(memo.results["Benefit"]) == [2, 40, 1]
     assert numbers(memo.results["Downtime"]) == pytest.approx([21, 25, 3], abs=0.2)
     assert [option["answers"] for option in advice["options"]] == [["missed"], ["met"], ["met"]]
 
@@ -223,7 +223,7 @@ def test_loss_at_the_recommended_k_is_never_hidden(reports, answer):
     reports.drill(1)
     assert answer()[0] == 2, "the guarantee of k=2 is no longer enough"
     required = answer("--require", "outage<30s")
-    assert (required.k, numbers(required.memo.results["Benefit"])) == (1, [2, 20])
+    assert (required.k, numbers(required.memo.results["Benefit"])) == (1, [20, 2])
     assert lossy in required.advice["warnings"][0]
     reports.drill(2)
     assert answer().k == 2
