@@ -174,7 +174,8 @@ def _own_downtime(all_drills: Sequence[DrillOutcome]) -> Iterator[str]:
             if drill.application and drill.is_recovered
         ]
         application = f" and {seconds_span(times_s)} for the application" if times_s else ""
-        yield f"{database} for the database{application} ({count(len(drills), 'drill')})."
+        source = count(len(drills), "drill")
+        yield f"In a failover, {database} for the database{application} ({source})."
     else:
         yield "Not measured on your cluster."
     if stuck := sum(not drill.is_recovered for drill in all_drills):
