@@ -21,6 +21,7 @@ _FREE_TEXT_OPTIONS = frozenset(
         "--pgbench",
         "--locust-options",
         "--pgbench-options",
+        "--set-quorum",
     }
 )
 
@@ -40,6 +41,16 @@ def quote(word: object) -> str:
 
 def join(words: Iterable[object]) -> str:
     return " ".join(map(quote, words))
+
+
+def with_variables(command: str, variables: Mapping[str, str], folder: object) -> str:
+    """Return a line that runs a shell command in a folder, with variables that need no quotes."""
+    assignments = [f"{name}={value}" for name, value in variables.items()]
+    if os.name == "nt":
+        steps = [f"cd /d {quote(folder)}", *(f'set "{pair}"' for pair in assignments)]
+        return " && ".join([*steps, f'cmd /s /c "{command}"'])
+    # A new shell, so that the variables apply to all parts of the command, and to $NAME in it.
+    return f"cd {quote(folder)} && {join([*assignments, 'sh', '-c', command])}"
 
 
 def to_words(options: Mapping[str, object]) -> list[str]:

@@ -241,6 +241,14 @@ EXISTING_CLUSTER = (
         "as postgresql://user@host/db. The command sends writes to the cluster and may change "
         "its write quorum. It restores the settings afterward.",
     ),
+    Option(
+        "--set-quorum",
+        "quorum_command",
+        metavar="COMMAND",
+        help="Shell command that sets k to $QUORUMETER_K, if a manager such as Patroni owns the "
+        "setting. Quorumeter waits until the server shows that k, and restores the original k in "
+        "the same way. For PostgreSQL, MySQL and MariaDB.",
+    ),
     password,
     confirmed,
     Option(

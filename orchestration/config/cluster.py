@@ -56,6 +56,7 @@ class ClusterRequest:
     attach_url: str | None = None
     follower_urls: tuple[str, ...] = ()
     replica_names: tuple[str, ...] = ()
+    quorum_command: str | None = None
     password_file: Path | None = None
     is_confirmed: bool = False
 
@@ -65,6 +66,13 @@ class ClusterRequest:
             raise UsageError(
                 f"--engine {self.engine} conflicts with --in {self.place}, because it is short for "
                 f"--engine kv --in {self.engine}. Omit one of the two options."
+            )
+        if self.quorum_command is not None and not self.quorum_command.strip():
+            raise UsageError("--set-quorum is empty. Pass a shell command that sets k.")
+        if self.quorum_command and self.settings:
+            raise UsageError(
+                "--set cannot be used with --set-quorum, because the command decides how k is "
+                "set. Omit --set."
             )
         if self.attach_url is None:
             return
@@ -205,11 +213,15 @@ class ClusterRequest:
         )
         if self.attach_url is not None:
             url = self.attach_url.rstrip("/")
-            spec = replace(spec, location=Attached(url, self.follower_urls, self.replica_names))
-        elif self.replica_names:
+            location = Attached(
+                url, self.follower_urls, self.replica_names, self.quorum_command or ""
+            )
+            spec = replace(spec, location=location)
+        elif self.replica_names or self.quorum_command:
+            option = "--replica" if self.replica_names else "--set-quorum"
             raise UsageError(
-                "--replica applies only to an existing cluster. Pass its URL with --attach, or "
-                "omit --replica."
+                f"{option} applies only to an existing cluster. Pass its URL with --attach, or "
+                f"omit {option}."
             )
         else:
             delay_ms = (engine.delay_ms and default_delay_ms) or engine.delay_ms or NO_DELAY_MS

@@ -20,6 +20,7 @@ def cluster_options(spec: ClusterSpec, engine: Engine, acks: Sequence[str]) -> d
             "--attach": spec.attached.url,
             "--follower": spec.attached.follower_urls,
             "--replica": spec.attached.replica_names,
+            "--set-quorum": spec.attached.quorum_command,
         }
     is_sized = engine.axis == "size"
     has_other_ack = spec.place == "local" and any(ack in [*engine.acks][1:] for ack in acks)

@@ -154,6 +154,14 @@ class DescribesQuorum(Protocol):
 
 
 @runtime_checkable
+class ShowsQuorum(Protocol):
+    """An existing cluster whose k is a server setting, which ``--set-quorum`` can change."""
+
+    def configured_quorum(self) -> int:
+        """Return the k in the leader's settings, even if fewer followers are connected."""
+
+
+@runtime_checkable
 class RevealsItself(Protocol):
     """An existing cluster, whose runs `advise` can match with its drills."""
 

@@ -3,7 +3,8 @@
 Nodes normally exit with the process that started them, but not if they are frozen, and on some
 systems not at all. An existing cluster keeps its partitions and its changed settings. `recover`
 undoes the faults before every command. Settings are restored by the next command that attaches to
-the same cluster, because that can require a password. `abandoned_tables` lists what drills left.
+the same cluster, because that can require a password. A user's own command is only shown, and never
+run from here. `abandoned_tables` lists what drills left.
 """
 
 import hashlib
@@ -58,6 +59,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
         nodes: the processes to stop.
         partitioned: by name, the URLs of the nodes that may have to be reconnected.
         engine: the engine of these nodes.
+        reminder: what the next command prints, if only the user can restore the settings.
     """
 
     owner: ProcessMark
@@ -65,11 +67,13 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     nodes: list[ProcessMark] = []
     partitioned: dict[str, str] = {}
     engine: str = ""
+    reminder: str = ""
 
 
-def record_settings(cluster: str, settings: Mapping[str, str]) -> None:
+def record_settings(cluster: str, settings: Mapping[str, str], reminder: str = "") -> None:
     """Save a cluster's settings before any of them is changed."""
-    _write(_path_of(cluster), Entry(owner=processes.mark(os.getpid()), settings=dict(settings)))
+    owner = processes.mark(os.getpid())
+    _write(path_of(cluster), Entry(owner=owner, settings=dict(settings), reminder=reminder))
 
 
 def recorded_settings(cluster: str) -> dict[str, str] | None:
@@ -78,7 +82,7 @@ def recorded_settings(cluster: str) -> dict[str, str] | None:
     Raises:
         ClusterError: Another process is still using the cluster.
     """
-    entry = _read(_path_of(cluster)) or _read(released.settings_path(state_folder(), cluster))
+    entry = _read(path_of(cluster)) or _read(released.settings_path(state_folder(), cluster))
     if entry is not None and processes.is_another(entry.owner):
         raise ClusterError(
             f"Another quorumeter command (process {entry.owner.pid}) is using this cluster. "
@@ -88,7 +92,7 @@ def recorded_settings(cluster: str) -> dict[str, str] | None:
 
 
 def forget_settings(cluster: str) -> None:
-    for path in (_path_of(cluster), released.settings_path(state_folder(), cluster)):
+    for path in (path_of(cluster), released.settings_path(state_folder(), cluster)):
         with suppress(OSError):
             path.unlink()
 
@@ -103,11 +107,11 @@ def record_nodes(engine: str, nodes: Iterable[Node]) -> None:
             entry.nodes.append(node.process)
             if node.pid_file is not None and (server := node.server):
                 entry.nodes.append(server)
-    _write(_path_of(f"process {os.getpid()}"), entry)
+    _write(path_of(f"process {os.getpid()}"), entry)
 
 
 def forget_nodes() -> None:
-    _path_of(f"process {os.getpid()}").unlink(missing_ok=True)
+    path_of(f"process {os.getpid()}").unlink(missing_ok=True)
 
 
 def record_table(table: DrillTable) -> None:
@@ -163,7 +167,12 @@ def recover() -> list[str]:
     messages: list[str] = []
     for path in [*state_folder().glob("cleanup-*.json"), *released.fault_paths(state_folder())]:
         entry = _read(path)
-        if entry is None or entry.settings is not None or processes.find_own(entry.owner):
+        if entry is None or processes.find_own(entry.owner):
+            continue
+        if entry.reminder:
+            messages.append(entry.reminder)
+            _write(path, msgspec.structs.replace(entry, reminder=""))
+        if entry.settings is not None:
             continue
         if stopped := _stop(entry.nodes):
             messages.append(
@@ -172,7 +181,7 @@ def recover() -> list[str]:
         unreachable = _reconnect(entry, messages)
         path.unlink(missing_ok=True)
         if unreachable:
-            rest = _path_of(f"process {entry.owner.pid} {entry.owner.started}")
+            rest = path_of(f"process {entry.owner.pid} {entry.owner.started}")
             _write(rest, Entry(owner=entry.owner, partitioned=unreachable, engine=entry.engine))
             messages.append(f"If these nodes no longer exist, delete {rest}.")
     return messages
@@ -221,6 +230,6 @@ def _write(path: Path, entry: Entry) -> None:
     replace_file(path, msgspec.json.encode(entry))
 
 
-def _path_of(subject: str) -> Path:
+def path_of(subject: str) -> Path:
     digest = hashlib.sha256(subject.encode(errors="replace")).hexdigest()[:16]
     return state_folder() / f"cleanup-{digest}.json"

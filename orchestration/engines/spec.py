@@ -63,6 +63,7 @@ class Attached(msgspec.Struct, frozen=True, tag_field="place", tag="attached"):
         url: the address of the cluster, without a password.
         follower_urls: the URLs at which this machine reaches the followers.
         replica_names: the followers that count toward k; if empty, all that can be promoted.
+        quorum_command: the user's shell command that sets k; if empty, Quorumeter sets it.
     """
 
     place: ClassVar[Place] = "attached"
@@ -70,6 +71,7 @@ class Attached(msgspec.Struct, frozen=True, tag_field="place", tag="attached"):
     url: str
     follower_urls: tuple[str, ...] = ()
     replica_names: tuple[str, ...] = ()
+    quorum_command: str = ""
 
 
 Location = Local | Compose | Attached

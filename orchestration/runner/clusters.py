@@ -17,7 +17,7 @@ from orchestration.config.links import followers_of
 from orchestration.config.target import PASSWORD_VARIABLE, engines_of
 from orchestration.engines.background import lookup
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.capabilities import WarnsOwner, positions_of
+from orchestration.engines.capabilities import ShowsQuorum, WarnsOwner, positions_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.engines.protocol import Cluster
@@ -45,10 +45,28 @@ def resolve_cluster(
     if spec.attached is None:
         return ResolvedCluster(spec)
     with inspect_cluster(spec, _context_of(spec, request)) as cluster:
+        if request.quorum_command and not isinstance(cluster, ShowsQuorum):
+            raise UsageError(f"--set-quorum cannot be used, because {_who_sets_k(spec)}. Omit it.")
         quorum = cluster.quorum()
+        wants_other_k = quorum.is_fixed and request.quorums not in {None, str(quorum.k)}
+        if wants_other_k and isinstance(cluster, AttachedCluster) and cluster.how_to_vary():
+            raise UsageError(
+                f"This cluster has k={quorum.k}, and the run cannot change it because "
+                f"{cluster.why_fixed()}. {cluster.how_to_vary()} Omit --k to measure only "
+                f"k={quorum.k}."
+            )
     spec = replace(spec, followers=followers_of(spec.links, quorum.followers, 0))
     is_fixed = quorum.is_fixed or find(spec.engine).axis == "size"
     return ResolvedCluster(spec, quorum.k if is_fixed else None)
+
+
+def _who_sets_k(spec: ClusterSpec) -> str:
+    engine = find(spec.engine)
+    if engine.axis == "size":
+        return f"{engine.name} always waits for a majority of its members"
+    if engine.quorum_is_of == "client":
+        return f"k is not a server setting of {engine.name}: each client sends it with its writes"
+    return "Quorumeter sets k on this cluster itself"
 
 
 def identify_cluster(
@@ -66,7 +84,7 @@ def identify_cluster(
 
 def _check_describes(request: ClusterRequest, running: ClusterSpec) -> None:
     """Refuse options that contradict the background cluster, which a run cannot reconfigure."""
-    local = replace(request, attach_url=None, replica_names=())
+    local = replace(request, attach_url=None, replica_names=(), quorum_command=None)
     if option := "--replica" if request.replica_names else differing_option(local, running):
         raise UsageError(
             f"The URL of --attach belongs to the background cluster of {running.engine}, and "

@@ -14,6 +14,7 @@ from orchestration.compat import renamed
 from orchestration.config.scenario import (
     BURN_IN,
 )
+from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.capabilities import (
     DescribesQuorum,
     ReportsWaits,
@@ -263,6 +264,8 @@ class Measurement:
         except LoadgenError as error:
             self.progress.say(str(error))
             result, failure = empty_result(), error.reason
+        if isinstance(cluster, AttachedCluster):
+            cluster.check_quorum_unchanged()
         # The lower quartile: load lengthens many round trips, and a few are reported far too short.
         known_ms = sorted(filter(None, round_trips_ms))
         fields = {

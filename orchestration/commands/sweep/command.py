@@ -256,6 +256,10 @@ def open_run(path: Path, *, is_confirmed: bool = False) -> Benchmark:
     cores = check_machine(scenario, forks=request.worker_options is None)
     if scenario.custom is not None and scenario.cluster.attached is not None:
         confirm(workload_warning(scenario.custom.name), is_confirmed=is_confirmed)
+    if (attached := scenario.cluster.attached) and attached.quorum_command:
+        confirm(
+            f"The run sets each k by running: {attached.quorum_command}", is_confirmed=is_confirmed
+        )
     rows = stored.rows[:-1] if _is_last_distorted(stored) else stored.rows
     _keep_lines(run.folder.rows, len(rows))
     _keep_lines(run.folder.set_aside, len(stored.set_aside))

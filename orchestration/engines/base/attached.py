@@ -8,7 +8,8 @@ from typing import ClassVar, NamedTuple
 from orchestration.compat import journal as released
 from orchestration.engines import journal
 from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.capabilities import positions_of
+from orchestration.engines.base.quorum_command import QuorumCommand, refuse_unrestored
+from orchestration.engines.capabilities import ShowsQuorum, positions_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine
@@ -62,6 +63,7 @@ class AttachedCluster(BaseCluster):
         self._original_setting: dict[str, str] | None = None
         self._last_status: ClusterStatus | None = None
         self._counted: list[str] | None = None
+        self._quorum_command: QuorumCommand | None = None
 
     # --- what an engine defines ------------------------------------------------------------------
 
@@ -174,6 +176,22 @@ class AttachedCluster(BaseCluster):
         if reason:
             raise ClusterError(f"Cannot measure {self.leader_url}: {reason}.")
 
+    def is_quorum_fixed(self) -> bool:
+        return not self.location.quorum_command and bool(self.why_fixed())
+
+    def may_edit_setting(self) -> bool:
+        """Whether Quorumeter changes the server's setting for k itself."""
+        return not self.location.quorum_command and not self.quorum().is_fixed
+
+    def how_to_vary(self) -> str:
+        """Return the ways to compare several k if a manager owns the setting; otherwise ""."""
+        if not self.revealed().manager:
+            return ""
+        return (
+            "To compare several k, pass --set-quorum with a command that makes the manager change "
+            "k, or use `quorumeter estimate`, which changes nothing."
+        )
+
     def counted(self) -> list[str]:
         """The names of the replicas that count toward k. They do not change after `start`.
 
@@ -233,17 +251,23 @@ class AttachedCluster(BaseCluster):
     def _changes(self, quorum: Quorum) -> str:
         if quorum.is_fixed:
             why = self.why_fixed()
-            return f"The write quorum stays at k={quorum.k} because {why}." if why else ""
+            stays = f"The write quorum stays at k={quorum.k} because {why}. {self.how_to_vary()}"
+            return stays.rstrip() if why else ""
         # After a killed run the server may still have our value. The journal has the owner's.
         changed = [*(self._noted() or self.setting()).items()][: self.settings_of_k]
-        if not changed:
-            return ""
         now = " and ".join(f"{name} = {value!r}" for name, value in changed)
+        if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
+            refuse_unrestored(self, self.journal_key)
+            now = f"k={self.configured_quorum()}. It sets each k by running: {command}"
+        elif now:
+            now += "."
+        else:
+            return ""
         noun = self.engine.follower_noun
         return (
             "The run changes the write quorum for all clients of this cluster. At k=0, their "
             f"commits wait for no {noun}. At a larger k, their commits block while fewer than "
-            f"k {plural(noun)} are connected. Afterward, the run restores {now}."
+            f"k {plural(noun)} are connected. Afterward, the run restores {now}"
         )
 
     def start(self) -> None:
@@ -262,6 +286,9 @@ class AttachedCluster(BaseCluster):
                 "no record of an earlier run with this URL. If you do not need that data, "
                 f"remove it with: {self.by_hand({})}"
             )
+        if (command := self.location.quorum_command) and isinstance(self, ShowsQuorum):
+            refuse_unrestored(self, self.journal_key)
+            self._quorum_command = QuorumCommand(command, self, self.context, self.journal_key)
         self._record_setting(dict(self.setting()))
         self.make_place()
 
@@ -271,13 +298,25 @@ class AttachedCluster(BaseCluster):
         Raises:
             ClusterError: Something is left; the message says what to do.
         """
-        if self._original_setting is not None:
-            self._leave(self._original_setting)
-            self._original_setting = None
+        command, self._quorum_command = self._quorum_command, None
+        problems = []
+        try:
+            if command:  # first, because a manager can be reachable when this server is not
+                command.restore()
+        except ClusterError as problem:
+            problems.append(str(problem))
+        try:
+            if self._original_setting is not None:
+                self._leave(self._original_setting)
+                self._original_setting = None
+        except ClusterError as problem:
+            problems.append(str(problem))
+        if problems:
+            raise ClusterError("\n".join(problems))
         self._counted = None
 
     def set_quorum(self, k: int) -> None:
-        """Refuse a k that differs from the deployment's if that cannot be changed."""
+        """Refuse a k that the deployment cannot have, and run the user's command, if any."""
         quorum = self.quorum()
         if quorum.is_fixed and k != quorum.k:
             raise bad_value("k", k, f"{quorum.k}, because k cannot be changed on this cluster")
@@ -288,6 +327,13 @@ class AttachedCluster(BaseCluster):
                 f"only {count(quorum.followers, f'connected {noun}')} counting toward k. "
                 f"Reconnect the other {plural(noun)}, then resume the run."
             )
+        if self._quorum_command:
+            self._quorum_command.set(k)
+
+    def check_quorum_unchanged(self) -> None:
+        """Raise `ClusterError` if a manager has changed k since `set_quorum`."""
+        if self._quorum_command:
+            self._quorum_command.check_unchanged()
 
     def status(self) -> ClusterStatus:
         self._last_status = observe(self, self._last_status)

@@ -170,8 +170,7 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
                 f"--engine {actual.name}."
             )
         self._refuse_other_topologies()
-        # The product of a count and a switch, or the switch alone.
-        k, replicas = math.prod(self._settings_now().values()), int(self._semi_sync()["clients"])
+        k, replicas = self.configured_quorum(), int(self._semi_sync()["clients"])
         self._refuse_replica(has_replicas=replicas > 0)
         if not replicas:
             variable = dialect_of(self.engine).replica
@@ -180,7 +179,11 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
                 f"to measure. If its replicas are asynchronous, set {variable}_enabled = 1 on "
                 "each, and restart its replication I/O thread."
             )
-        return Quorum(min(k, replicas), replicas, is_fixed=bool(self.why_fixed()))
+        return Quorum(min(k, replicas), replicas, is_fixed=self.is_quorum_fixed())
+
+    def configured_quorum(self) -> int:
+        # The product of a count and a switch, or the switch alone.
+        return math.prod(self._settings_now().values())
 
     def revealed(self) -> Revealed:
         return reveal(lambda query: self._ask(self.leader_url, query))
@@ -217,11 +220,11 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        if not self.quorum().is_fixed:
+        if self.may_edit_setting():
             self.apply_quorum(k)
 
     def setting(self) -> Mapping[str, str]:
-        settings = {} if self.quorum().is_fixed else self._settings_now()
+        settings = self._settings_now() if self.may_edit_setting() else {}
         return {name: str(value) for name, value in settings.items()}
 
     def restore(self, setting: Mapping[str, str]) -> None:

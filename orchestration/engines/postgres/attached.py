@@ -53,12 +53,15 @@ NOT_WRITABLE = {
         "the role {user} is not allowed to read the settings. Run GRANT pg_monitor TO {user}"
     ),
 }
-# SQL conditions under which a run does not change k, each with the reason. Patroni, for example,
-# chooses the next primary by what it wrote into the setting.
-WHY_FIXED = {
+NOT_WAITING = {
     "(SELECT reset_val FROM pg_settings WHERE name = 'synchronous_commit') IN ('off', 'local')": (
         "synchronous_commit is off or local for the role {user}"
     ),
+}
+# SQL conditions under which a run does not change k, each with the reason. Patroni, for example,
+# chooses the next primary by what it wrote into the setting.
+WHY_FIXED = {
+    **NOT_WAITING,
     MANAGERS["patroni"]: "Patroni manages {setting}",
     MANAGERS["cloudnativepg"]: "CloudNativePG manages {setting}",
     MANAGERS["pg_auto_failover"]: "pg_auto_failover manages {setting}",
@@ -269,9 +272,15 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
     def quorum(self) -> Quorum:
         """How many standbys this user's commits wait for, and how many are connected."""
         self.refuse(NOT_READABLE | NOT_WRITABLE)
+        if self.location.quorum_command and (reason := self._first_true(NOT_WAITING)):
+            self.refuse_for(f"{reason}, so no k would take effect. Set it to on")
         standbys, setting = len(self._counted_standbys()), self.quorum_setting()
         k = min(setting.k, standbys) if setting else 0
-        return Quorum(k, standbys, is_fixed=bool(self.why_fixed()))
+        return Quorum(k, standbys, is_fixed=self.is_quorum_fixed())
+
+    def configured_quorum(self) -> int:
+        self.refuse(NOT_READABLE)  # after a failover, this server's setting means nothing
+        return quorum_of(self._value()[0])
 
     def replication(self) -> State:
         """The settings of this user's sessions, and who receives the WAL."""
@@ -338,13 +347,13 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
-        if not self.quorum().is_fixed:
+        if self.may_edit_setting():
             method = self.spec.settings.get("synchronous_standbys", "ANY")
             self.apply_quorum(runbook.standby_names(method, k, [*self.counted(), MARK]))
 
     def setting(self) -> Mapping[str, str]:
         """``synchronous_standby_names`` as the owner has it, and the file that sets it."""
-        if self.quorum().is_fixed:
+        if not self.may_edit_setting():
             return {}
         value, file = self._value()
         if MARK in listed_names(value):

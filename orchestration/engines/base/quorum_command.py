@@ -1,0 +1,177 @@
+"""Changes k with the user's own command, for a cluster whose manager owns the setting."""
+
+import os
+import re
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from orchestration import shell
+from orchestration.engines import journal
+from orchestration.engines.capabilities import ShowsQuorum, quorum_setting_of
+from orchestration.engines.context import ClusterContext
+from orchestration.errors import ClusterError
+from orchestration.load.contract.passwords import mask_urls
+from orchestration.system import user_command
+from orchestration.text import exact
+
+COMMAND_TIMEOUT_S = 120.0
+EFFECT_TIMEOUT_S = 60.0
+# A manager can pass through other lists of followers on its way to the final one.
+STABLE_S: Final = 0.5
+POLL_S: Final = 0.05
+SHOWN_LINES: Final = 5
+SHOWN_CHARACTERS: Final = 1_000
+# The command inherits the manager's credentials as well as the database's, and may print them.
+SECRET_NAME: Final = re.compile("PASSWORD|_PWD|SECRET|TOKEN")
+
+
+class QuorumCommand:
+    """The command of ``--set-quorum``. Only the server's own setting proves that it has worked.
+
+    Creating it records the server's k in the journal, as the one to restore.
+
+    Args:
+        key: identifies the cluster in the journal.
+    """
+
+    def __init__(
+        self, command: str, cluster: ShowsQuorum, context: ClusterContext, key: str
+    ) -> None:
+        self._command, self._cluster, self._context, self._key = command, cluster, context, key
+        self._original = self._requested = cluster.configured_quorum()
+        self._by_hand = shell.with_variables(command, self._variables(self._original), Path.cwd())
+        journal.record_settings(
+            _journal_key(key),
+            {"k": str(self._original), "by_hand": self._by_hand},
+            reminder=f"A run on {key} ended before it restored k={self._original}. Unless you "
+            f"have restored it since, run: {self._by_hand}",
+        )
+
+    def set(self, k: int) -> None:
+        """Return once the server shows k.
+
+        Raises:
+            ClusterError: The command failed, hung or had no effect.
+        """
+        # After a failed command, the manager may still be about to apply another k.
+        if k == self._requested == self._shown():
+            return
+        self._requested = -1
+        output = self._run(k)
+        if not _holds_within(EFFECT_TIMEOUT_S, lambda: self._has_settled(k)):
+            raise ClusterError(
+                f"The --set-quorum command succeeded for k={k}, but that k was not in effect after "
+                f"{exact(EFFECT_TIMEOUT_S)} s. Check that it changes this cluster, and that the "
+                f"manager can use enough followers.{output}"
+            )
+        self._requested = k
+
+    def check_unchanged(self) -> None:
+        """Raise `ClusterError` if k is no longer the one that was set."""
+        if (shown := self._shown()) not in {None, self._requested}:
+            raise ClusterError(
+                f"The write quorum changed from k={self._requested} to k={shown} during a trial, "
+                "which is therefore discarded. A manager may lower k when a follower fails. Check "
+                "the cluster, then repeat or resume the run."
+            )
+
+    def restore(self) -> None:
+        """Set the original k.
+
+        Raises:
+            ClusterError: The server does not show it; the message has the command to run.
+        """
+        k = self._original
+        if self._requested != k:
+            self._context.say(f"Restoring k={k} with the --set-quorum command.")
+        try:
+            self.set(k)
+        except ClusterError as problem:
+            if (shown := self._shown()) != k:
+                now = "cannot report its k" if shown is None else f"shows k={shown}"
+                raise ClusterError(
+                    f"The original k={k} may not be in effect: the server {now}. {problem}\n"
+                    f"To restore it, run: {self._by_hand}"
+                ) from problem
+            self._context.say(
+                f"The command failed, but the server shows the original k={k}. If the manager "
+                f"still applies another k, run: {self._by_hand}"
+            )
+        journal.forget_settings(_journal_key(self._key))
+
+    def _variables(self, k: int) -> dict[str, str]:
+        return {"QUORUMETER_K": str(k), "QUORUMETER_ORIGINAL_K": str(self._original)}
+
+    def _shown(self) -> int | None:
+        with suppress(ClusterError):
+            return self._cluster.configured_quorum()
+        return None
+
+    def _has_settled(self, k: int) -> bool:
+        with suppress(ClusterError):
+            setting = quorum_setting_of(self._cluster)
+            time.sleep(STABLE_S)
+            # While the original k is restored, its followers may be down.
+            has_followers = not setting or len(setting.names) >= k or k == self._original
+            is_stable = setting == quorum_setting_of(self._cluster)
+            return has_followers and is_stable and self._shown() == k
+        return False
+
+    def _run(self, k: int) -> str:
+        """Run the command, and return its last lines as the end of an error message."""
+        with tempfile.TemporaryFile("a+b") as output:
+            child = user_command.start(self._command, self._variables(k), output)
+            try:
+                is_in_time = _holds_within(
+                    COMMAND_TIMEOUT_S,
+                    lambda: (
+                        child.poll() is not None
+                        or user_command.size_of(output) > user_command.MAX_OUTPUT_BYTES
+                    ),
+                )
+            finally:
+                if (exit_code := child.poll()) is None:
+                    user_command.stop(child)
+            secrets = [value for name, value in os.environ.items() if SECRET_NAME.search(name)]
+            printed = user_command.end_of(output, [self._context.secret, *secrets])
+        text = mask_urls(printed.decode(errors="replace"))[-SHOWN_CHARACTERS:]
+        lines = text.strip().splitlines()[-SHOWN_LINES:]
+        ending = "\n  ".join([" Its output ends with:", *lines]) + "\n" if lines else ""
+        if exit_code == 0:
+            return ending
+        if exit_code is not None:
+            problem = f"exited with code {exit_code}"
+        elif is_in_time:
+            problem = "was stopped because it printed too much"
+        else:
+            problem = f"was stopped because it ran longer than {exact(COMMAND_TIMEOUT_S)} s"
+        raise ClusterError(f"The --set-quorum command for k={k} {problem}.{ending}")
+
+
+def refuse_unrestored(cluster: ShowsQuorum, key: str) -> None:
+    """Refuse to take the k that a killed run has left for the owner's."""
+    if left := journal.recorded_settings(_journal_key(key)):
+        if (shown := cluster.configured_quorum()) != int(left["k"]):
+            raise ClusterError(
+                f"An earlier run did not restore k={left['k']}, and the server shows k={shown}. To "
+                f"keep k={shown}, delete {journal.path_of(_journal_key(key))}. To restore "
+                f"k={left['k']}, run: {left['by_hand']}"
+            )
+        journal.forget_settings(_journal_key(key))
+
+
+def _journal_key(key: str) -> str:
+    return f"k of {key}"
+
+
+def _holds_within(timeout_s: float, condition: Callable[[], bool]) -> bool:
+    deadline_s = time.monotonic() + timeout_s
+    while not condition():
+        if time.monotonic() > deadline_s:
+            return False
+        time.sleep(POLL_S)
+    return True
