@@ -14,10 +14,14 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from orchestration import shell
+from orchestration.config.cluster import ClusterRequest
 from orchestration.engines import faults, registry
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.base.local import LocalCluster
+from orchestration.engines.context import ClusterContext
 from orchestration.engines.etcd.cluster import OURS, EtcdServers
+from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.mysql.mariadb import number_of
 from orchestration.engines.mysql.mysql import count_of
 from orchestration.engines.postgres.local import PostgresCluster
@@ -30,6 +34,7 @@ from orchestration.errors import ClusterError, RefusedError, UsageError
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import DriverError, client_of
 from orchestration.runner.benchmark import resolve
+from orchestration.runner.clusters import resolve_cluster
 from orchestration.system.network import free_ports
 from orchestration.text import plural
 from tests.cluster.nodes import wait_until
@@ -114,6 +119,33 @@ def attached(theirs, url="", **more):
 def settings_of(cluster):
     """Return the state that must be the same before and after."""
     return dict(cluster.setting()), cluster.has_place()
+
+
+SET_QUORUM = """
+import os, sys
+from tests.orchestration.clusters import cluster_of
+cluster = cluster_of(sys.argv[1], url=sys.argv[2], secret=sys.argv[3])
+cluster.set_quorum(int(os.environ["QUORUMETER_K"]))
+open(sys.argv[4], "a").write(os.environ["QUORUMETER_K"])
+"""
+
+
+def test_users_command_sets_k_only_where_it_is_a_server_setting(theirs, tmp_path, monkeypatch):
+    name, url, calls = theirs.engine.name, theirs.leader_url, tmp_path / "calls"
+    monkeypatch.setenv("QUORUMETER_PASSWORD", SECRET)
+    command = shell.join([sys.executable, "-c", SET_QUORUM, name, url, SECRET, calls])
+    request = ClusterRequest(engine=name, attach_url=url, quorum_command=command)
+    if name not in {"postgres", "mariadb", "mysql"}:
+        with pytest.raises(UsageError, match="--set-quorum"):
+            resolve_cluster(request)
+        return
+    with open_cluster(resolve_cluster(request).spec, ClusterContext(secret=SECRET)) as cluster:
+        for k in (1, 0, 0):
+            cluster.set_quorum(k)
+            assert cluster.revealed().quorum == k
+    assert calls.read_text() == "01"
+    assert cluster.revealed().quorum == 1
+    theirs.set_quorum(1)  # the command has rewritten PostgreSQL's list of names
 
 
 def test_deployment_is_left_as_it_was_found(theirs):
