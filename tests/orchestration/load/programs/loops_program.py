@@ -16,10 +16,10 @@ from gevent.event import Event
 from orchestration.load.client import NS_PER_S, Exchange, Request, now_ns
 from orchestration.load.contract.plan import LoadPlan, Share
 from orchestration.load.contract.workload import arrival_offsets_ns
+from orchestration.load.driver_clients import GreenletClient
 from orchestration.load.drivers.base import Driver, DriverError, UnderAcknowledgedError, Write
 from orchestration.load.loops import ClosedLoop, OpenLoop
 from orchestration.load.recorder import Recorder
-from orchestration.load.sockets import GreenletClient
 from orchestration.load.waiting import WaitingClients
 
 if TYPE_CHECKING:

@@ -13,6 +13,7 @@ from typing import Any
 import gevent
 
 from orchestration.load.client import NS_PER_S, Client, Exchange, Request, Series, now_ns
+from orchestration.load.driver_clients import PollingClient
 from orchestration.load.drivers.base import (
     MAX_POLLED_VALUE,
     PENDING,
@@ -21,7 +22,6 @@ from orchestration.load.drivers.base import (
     Read,
     Write,
 )
-from orchestration.load.sockets import PollingClient
 
 POOL = 2
 
