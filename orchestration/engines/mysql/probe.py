@@ -30,7 +30,12 @@ from orchestration.engines.probe import (
     first_session,
 )
 from orchestration.errors import UsageError
-from orchestration.load.contract.mysql.connector import Connector, error_number, message_of
+from orchestration.load.contract.mysql.connector import (
+    GOING_AWAY,
+    Connector,
+    error_number,
+    message_of,
+)
 from orchestration.load.contract.mysql.url import database_of
 
 Rows = list[tuple[Any, ...]]
@@ -47,8 +52,8 @@ _FLUSH_SETTINGS: Final = "Variable_name IN ('sync_binlog', 'innodb_flush_log_at_
 _NO_SUCH_TABLE: Final = 1_146
 _DENIED: Final = frozenset({1_044, 1_142})
 _READ_ONLY: Final = frozenset({1_290, 1_792, 1_836, 1_874})
-# Galera is not ready, shutdown, killed connection, three network errors, and offline_mode.
-_UNAVAILABLE: Final = frozenset({1_047, 1_053, 1_927, 2_003, 2_006, 2_013, 3_032})
+# Galera is not ready, three network errors, and offline_mode.
+_UNAVAILABLE: Final = GOING_AWAY | {1_047, 2_003, 2_006, 2_013, 3_032}
 
 
 class MysqlSession:

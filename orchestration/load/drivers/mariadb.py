@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING, Any
 import pymysql
 from pymysql.constants import COMMAND
 
-from orchestration.load.contract.mysql.connector import Connector, error_number, is_from_server
+from orchestration.load.contract.mysql.connector import (
+    Connector,
+    error_number,
+    is_connection_lost,
+    is_from_server,
+)
 from orchestration.load.contract.mysql.url import server_of
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
@@ -115,9 +120,9 @@ class MariadbDriver(PollableDriver["Connection[Any]"]):
             connection.next_result()
         except pymysql.MySQLError as error:
             detail = str(error)
-            if is_from_server(error):
-                return DriverError(f"mysql_{error_number(error)}", definite=True, detail=detail)
-            raise DriverError("connection_lost", definite=False, detail=detail) from error
+            if is_connection_lost(error):
+                raise DriverError("connection_lost", definite=False, detail=detail) from error
+            return DriverError(f"mysql_{error_number(error)}", definite=True, detail=detail)
         if not isinstance(operation, Read):
             return _COMMITTED
         rows = connection._result.rows  # noqa: SLF001 - as above

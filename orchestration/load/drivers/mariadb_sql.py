@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import pymysql
 
-from orchestration.load.contract.mysql.connector import Connector, error_number, is_from_server
+from orchestration.load.contract.mysql.connector import (
+    Connector,
+    error_number,
+    is_connection_lost,
+    is_from_server,
+)
 from orchestration.load.contract.mysql.url import database_of, server_of
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers import sql
@@ -30,8 +35,6 @@ INVALID = frozenset({
     1_044, 1_046, 1_049, 1_052, 1_054, 1_064, 1_109, 1_136, 1_142, 1_143, 1_146, 1_193, 1_227,
     1_235, 1_305, 1_318, 1_364, 1_370,
 })  # fmt: skip
-# The server shuts down, or has ended the session.
-GOING_AWAY = frozenset({1_053, 1_927, 3_169, 4_031})
 
 
 class MariadbSession(Session):
@@ -107,7 +110,7 @@ def _failure(error: pymysql.MySQLError) -> DriverError:
     number, detail = error_number(error), str(error.args[-1]) if error.args else ""
     if not number and isinstance(error, pymysql.ProgrammingError):
         return InvalidSqlError("invalid_statement", detail)  # PyMySQL has refused it
-    if not is_from_server(error) or number in GOING_AWAY:
+    if is_connection_lost(error):
         return DriverError(sql.CONNECTION_LOST, definite=False, detail=detail)
     if number in INVALID:
         return InvalidSqlError(f"mysql_{number}", detail)

@@ -20,6 +20,8 @@ CONNECT_TIMEOUT_S: Final = 5
 _CLIENT_ERRORS: Final = range(2_000, 3_000)
 _ACCESS_DENIED: Final = 1_045
 _CONNECTION_LOST: Final = frozenset({2_006, 2_013})
+# The server shuts down, or has ended the session, possibly after a commit.
+GOING_AWAY: Final = frozenset({1_053, 1_927, 3_169, 4_031})
 _NO_TLS: Final = 2_026
 _PLUGIN_REFUSED: Final = 2_059
 _TLS_REQUIRED: Final = 3_159
@@ -168,9 +170,14 @@ def message_of(error: Exception) -> str:
 
 
 def is_from_server(error: Exception) -> bool:
-    """Whether the server refused a statement or a login, which then had no effect."""
+    """Whether the server sent the error, and not the client library or the network."""
     number = error_number(error)
     return number != 0 and number not in _CLIENT_ERRORS
+
+
+def is_connection_lost(error: Exception) -> bool:
+    """Whether the session has ended, so that its last statement may have taken effect."""
+    return not is_from_server(error) or error_number(error) in GOING_AWAY
 
 
 def _tls_context(server: Server) -> ssl.SSLContext:

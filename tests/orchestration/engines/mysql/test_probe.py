@@ -4,17 +4,17 @@ import socket
 import struct
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from unittest.mock import Mock
 
+import pymysql
 import pytest
 
 from orchestration.config.target import parse_probe_address
 from orchestration.engines.mysql import MYSQL
 from orchestration.engines.probe import ProbeError, Symptom, probe_class
 from orchestration.errors import UsageError
-from orchestration.load.drivers.base import DriverError, client_of
+from orchestration.load.drivers.base import DriverError, Write, client_of
 from orchestration.system.network import HOST
-
-pytest.importorskip("pymysql")
 
 TABLE = "quorumeter_drill_0123abcd"
 TIMEOUT_S = 20
@@ -88,3 +88,18 @@ def test_stalled_tls_handshake_also_ends_a_login_of_the_load(monkeypatch):
     with server_sending(packet(TLS_GREETING)) as url, pytest.raises(DriverError) as failure:
         client_of("mariadb")(url).followers()
     assert "timed out" in failure.value.detail
+
+
+@pytest.mark.parametrize(
+    ("number", "is_definite"),
+    [(1_053, False), (1_927, False), (3_169, False), (4_031, False), (2_013, False), (1_290, True)],
+)
+def test_write_on_a_session_that_the_server_ends_may_have_committed(number, is_definite):
+    """`chaos` would report a violation if a write that it recorded as failed were present."""
+    connection = Mock(**{"next_result.side_effect": pymysql.OperationalError(number, "text")})
+    driver = client_of("mariadb")(f"mysql://app@{HOST}:1")
+    try:
+        failure = driver._receive(connection, Write("key", "value"))
+    except DriverError as error:
+        failure = error
+    assert failure.definite == is_definite
