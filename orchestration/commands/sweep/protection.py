@@ -39,10 +39,7 @@ def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     # A majority has the write whoever acknowledged it, and an election needs a majority too.
     others = setting.others if setting else run.manifest.left_out_names * (ack != "majority")
     if trial.k and others:
-        durability += (
-            f" {literal(series(others))} can acknowledge a write in place of a "
-            f"{engine.follower_noun} that you would promote."
-        )
+        durability += f" {literal(series(others))} can count toward k, but would not be promoted."
     if trial.is_custom and guaranteed.failures_without_loss:
         durability += " Writes that the workload commits asynchronously are not covered."
     if engine.needs_majority and is_attached(run.manifest):
