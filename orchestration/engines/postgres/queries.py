@@ -20,7 +20,7 @@ from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.address import host_and_port
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.load.contract.postgres import APPLICATION, FREE_CONNECTIONS
+from orchestration.load.contract.postgres import FREE_CONNECTIONS, connection_defaults
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from orchestration.engines.spec import ClusterSpec
 
 
-CONNECT_TIMEOUT_S = 5
 # The ``sync_state`` of standbys in pg_stat_replication, under ANY k (...) and FIRST k (...).
 STANDBY_STATES = {"ANY": ("quorum",), "FIRST": ("sync", "potential")}
 SETTING = runbook.STANDBY_NAMES
@@ -179,12 +178,7 @@ class PostgresServers(BaseCluster):
 def _connect(url: str, secret: str) -> psycopg.Connection[Any]:
     import psycopg.conninfo  # noqa: PLC0415 - slow to import
 
-    defaults: dict[str, Any] = {
-        "connect_timeout": CONNECT_TIMEOUT_S,
-        "fallback_application_name": APPLICATION,
-    }
-    for name in psycopg.conninfo.conninfo_to_dict(url):
-        defaults.pop(name, None)
+    defaults = connection_defaults(psycopg.conninfo.conninfo_to_dict(url))
     return psycopg.connect(url, password=secret or None, autocommit=True, **defaults)
 
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from psycopg.errors import Diagnostic
 
 # Tells the connections of this tool from those of others, unless the URL has an application_name.
 APPLICATION: Final = "quorumeter"
+CONNECT_TIMEOUT_S: Final = 5
 # How many more connections the server accepts from ordinary users.
 FREE_CONNECTIONS: Final = """
 SELECT current_setting('max_connections')::int - sum(numbackends)::int
@@ -18,6 +21,12 @@ FROM pg_stat_database
 """
 # SQLSTATEs of a server that shuts down, and of lost connections: the write may have taken effect.
 GOING_AWAY: Final = ("57P", "08")
+
+
+def connection_defaults(given: Container[str]) -> dict[str, Any]:
+    """The parameters to add to an address that has the given ones."""
+    defaults = {"fallback_application_name": APPLICATION, "connect_timeout": CONNECT_TIMEOUT_S}
+    return {name: value for name, value in defaults.items() if name not in given}
 
 
 def is_canceled_wait(notice: Diagnostic) -> bool:

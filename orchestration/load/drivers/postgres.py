@@ -19,9 +19,10 @@ from psycopg.conninfo import conninfo_to_dict
 
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.postgres import (
-    APPLICATION,
+    CONNECT_TIMEOUT_S,
     FREE_CONNECTIONS,
     GOING_AWAY,
+    connection_defaults,
     is_canceled_wait,
 )
 from orchestration.load.drivers.base import (
@@ -59,22 +60,16 @@ EXAMPLE = "postgresql://user@host:5432/database"
 # A write that waits longer is cancelled: before the client's timeout, so that the warning arrives.
 WAIT_TIMEOUT_MS = 5_000
 CANCEL_POLL_S = 0.1
-CONNECT_TIMEOUT_S = 5
 
 
 class Login:
     def __init__(self, target: str, password: str | None) -> None:
         self.has_warned = False  # since the last operation began
         self.busy_since_s = math.inf
-        defaults: dict[str, Any] = {
-            "fallback_application_name": APPLICATION,
-            "connect_timeout": CONNECT_TIMEOUT_S,
-        }
         parameters = conninfo_to_dict(target)
+        defaults = connection_defaults(parameters)
         if "," in f"{parameters.get('host')}{parameters.get('hostaddr')}":
-            defaults["target_session_attrs"] = "primary"
-        for name in parameters:
-            defaults.pop(name, None)
+            defaults["target_session_attrs"] = parameters.get("target_session_attrs", "primary")
         self.client = psycopg.connect(
             target, password=password, autocommit=True, prepare_threshold=0, **defaults
         )

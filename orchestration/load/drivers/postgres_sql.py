@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from gevent import get_hub
 
-from orchestration.load.contract.postgres import FREE_CONNECTIONS, GOING_AWAY
+from orchestration.load.contract.postgres import CONNECT_TIMEOUT_S, FREE_CONNECTIONS, GOING_AWAY
 from orchestration.load.drivers import postgres, sql
 from orchestration.load.drivers.base import DriverError, UnderAcknowledgedError
 from orchestration.load.drivers.sql import InvalidSqlError, Parameters, Rows, Session
@@ -72,7 +72,7 @@ class PostgresSession(Session):
     def cancel(self) -> None:
         self._is_canceled = True
         with suppress(psycopg.Error):
-            self._client.cancel_safe(timeout=postgres.CONNECT_TIMEOUT_S)
+            self._client.cancel_safe(timeout=CONNECT_TIMEOUT_S)
 
     def fileno(self) -> int:
         if self._client.closed:
