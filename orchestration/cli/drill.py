@@ -4,7 +4,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final
 
 import click
 from click.core import ParameterSource
@@ -13,18 +14,17 @@ from orchestration.cli import cluster_options, options
 from orchestration.cli.command import Option, command
 from orchestration.cli.options import Parsed
 from orchestration.config import limits
-from orchestration.config.request import DEFAULT_OUT
+from orchestration.config.custom_workload import CustomRequest
+from orchestration.config.request import DEFAULT_OUT, LOCUST_USERS
 from orchestration.config.requirements import Requirement, parse_requirements
 from orchestration.config.target import engine_at, parse_probe_address
 from orchestration.config.thresholds import TIME, QuantityUnits
 from orchestration.errors import UsageError
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 _EXAMPLE: Final = "downtime<30s and lost=0"
 _TIME: Final = QuantityUnits("ms", {**TIME.factors, "m": 60_000.0})
 _OF_READER: Final = {"stale": QuantityUnits("%", {"%": 1.0}, 100.0), "visible": _TIME}
+_OF_APPLICATION: Final = {"app_downtime": _TIME, "app_errors": QuantityUnits("", {"": 1.0})}
 _QUANTITIES: Final = {
     "downtime": _TIME,
     "lost": QuantityUnits("", {"": 1.0}),
@@ -35,7 +35,8 @@ _ADDRESS: Final = Parsed("URL", parse_probe_address)
 
 
 def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
-    requirements = (*parse_requirements(text, name, _QUANTITIES | _OF_READER, _EXAMPLE),)
+    quantities = _QUANTITIES | _OF_APPLICATION | _OF_READER
+    requirements = (*parse_requirements(text, name, quantities, _EXAMPLE),)
     for requirement in requirements:
         if requirement.comparison.startswith(">"):
             raise UsageError(f"{name} {requirement.text!r} must be an upper bound. Use < or <=.")
@@ -52,6 +53,9 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
         ),
         'quorumeter drill "$URL" --trigger ./failover.sh --times 5': (
             "Cause five failovers with a script, and wait for recovery after each."
+        ),
+        'quorumeter drill "$URL" -f locustfile.py --host https://staging.example': (
+            "Also measure how long your application is down."
         ),
     },
     groups={
@@ -118,6 +122,24 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
                 "changed.",
             ),
         ),
+        "Application": (
+            Option(
+                "--locustfile",
+                "-f",
+                type=click.Path(path_type=Path),
+                metavar="FILE",
+                help="Run the users of this locustfile, folder or comma-separated list during the "
+                "drill, and measure the downtime of each request.",
+            ),
+            options.host,
+            Option(
+                "--users",
+                "-u",
+                type=Parsed("N", limits.USERS.parse),
+                help=f"Number of Locust users. Default: {LOCUST_USERS}.",
+            ),
+            options.locust_options,
+        ),
         "Database": (
             cluster_options.password,
             Option("--yes", "is_confirmed", is_flag=True, help="Do not ask for confirmation."),
@@ -129,6 +151,8 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
             "downtime": "Duration of the longest outage. Also called rto.",
             "lost": "Number of acknowledged writes that were lost in the whole drill.",
             "rpo": "Longest time span of the writes that one outage lost.",
+            "app_downtime": "Longest downtime of a request of the application (with -f).",
+            "app_errors": "Number of the application's requests that failed (with -f).",
             "stale": "Percentage of reads right after a write that missed it (with --reader).",
             "visible": "Time within which 99% of the writes were visible (with --reader).",
         }
@@ -157,6 +181,9 @@ def drill(
     rpo permits that, and with 99 if another requirement was not met. It exits with code 2 if the
     result is inconclusive: no outage was seen, the trigger failed, or the database did not recover.
     """
+    import msgspec
+
+    from orchestration.commands.drill import application
     from orchestration.commands.drill import command as drill_command
     from orchestration.commands.drill.records import DrillPlan
     from orchestration.runner.output import OutputOptions
@@ -176,6 +203,9 @@ def drill(
         return drill_command.resume(folder, output, password_file, chosen["url"])
     chosen["requirements"] = sum(chosen["requirements"], ())
     _check(**chosen)
+    custom = CustomRequest(
+        **{name: chosen.pop(name) for name in ("locustfile", "host", "locust_options")}
+    )
     chosen |= {
         "times": chosen["times"] or int(bool(chosen["trigger"])),
         "settle_s": chosen["settle_s"] or 10.0,
@@ -185,6 +215,10 @@ def drill(
         table=drill_command.new_table_name(),
         **{name: value for name, value in chosen.items() if value is not None},
     )
+    if custom.locustfile:
+        plan = msgspec.structs.replace(plan, users=plan.users or LOCUST_USERS)
+        workload = application.read_workload(custom.locustfile, custom, plan)
+        plan = msgspec.structs.replace(plan, workload=workload)
     return drill_command.drill(
         plan,
         out or DEFAULT_OUT,
@@ -216,6 +250,12 @@ def _check(
         raise UsageError("--times and --settle apply only to --trigger. Add it, or omit them.")
     if reader_url and engine_at(reader_url).probe != engine_at(url).probe:
         raise UsageError("--reader must be an address of the same database as the URL.")
+    if not others["locustfile"] and any(map(others.get, ("host", "users", "locust_options"))):
+        raise UsageError(
+            "--host, --users and --locust-options apply only to -f. Add it, or omit them."
+        )
     for requirement in requirements:
         if requirement.quantity in _OF_READER and not reader_url:
             raise UsageError(f"--require {requirement.text!r} can be tested only with --reader.")
+        if requirement.quantity in _OF_APPLICATION and not others["locustfile"]:
+            raise UsageError(f"--require {requirement.text!r} can be tested only with -f.")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import math
+import re
 import time
 from dataclasses import replace
 from functools import wraps
@@ -34,20 +35,24 @@ if TYPE_CHECKING:
 # How often the observer wakes up. How late it does so is the lag of the event loop.
 PROBE_NS = 10 * NS_PER_MS
 FIRST_HTTP_ERROR = 400
-# When each HTTP request in flight began, by the greenlet that sends it.
-_in_flight_ns: dict[Greenlet, int] = {}
+# The start, the method and the name of each HTTP request in flight, by the greenlet that sends it.
+in_flight: dict[Greenlet, tuple[int, str, object]] = {}
+_ORIGIN = re.compile(r"^\w+://[^/]*")
 
 
 def track_requests(send: Callable[..., Any]) -> Callable[..., Any]:
     """Wraps a client's method, because Locust has no event for the start of a request."""
 
     @wraps(send)
-    def tracked(*args: Any, **kwargs: Any) -> Any:
-        _in_flight_ns[gevent.getcurrent()] = now_ns()
+    def tracked(
+        session: Any, method: str, url: object, name: object = None, *args: Any, **kwargs: Any
+    ) -> Any:
+        label = name or getattr(session, "request_name", None) or _ORIGIN.sub("", str(url))
+        in_flight[gevent.getcurrent()] = now_ns(), method, label
         try:
-            return send(*args, **kwargs)
+            return send(session, method, url, name, *args, **kwargs)
         finally:
-            _in_flight_ns.pop(gevent.getcurrent(), None)
+            in_flight.pop(gevent.getcurrent(), None)
 
     return tracked
 
@@ -170,14 +175,14 @@ class Observer:
         return is_drained or now_ns() >= self._end_ns + CLIENT_TIMEOUT_S * NS_PER_S
 
     def _unanswered(self) -> int:
-        return sum(start_ns < self._end_ns for start_ns in _in_flight_ns.values())
+        return sum(start_ns < self._end_ns for start_ns, _, _ in in_flight.values())
 
     def _awaited(self) -> list[Greenlet]:
         return [user for user in self._users if user not in self._past_window]
 
     def _end_second(self) -> None:
-        in_flight = sum(not _is_sleeping(user) for user in self._awaited())
-        self._on_second(*self._recorder.take_second(now_ns(), in_flight))
+        waiting = sum(not _is_sleeping(user) for user in self._awaited())
+        self._on_second(*self._recorder.take_second(now_ns(), waiting))
 
 
 def _is_sleeping(user: Any) -> bool:

@@ -5,6 +5,8 @@
 from __future__ import annotations
 
 import gc
+import os
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from locust import User
@@ -14,14 +16,15 @@ from locust.exception import InterruptTaskSet, RescheduleTask
 
 from orchestration.load import cluster_page
 from orchestration.load.contract.live import Offered, Steering
+from orchestration.load.contract.request_log import ORIGIN_VARIABLE
 from orchestration.load.coordination import FAILED_EXIT_CODE, Coordinator
 from orchestration.load.observer import Observer, error_code, request_name, track_requests
 from orchestration.load.options import plan_from
+from orchestration.load.request_logger import RequestLogger
 from orchestration.load.source_lines import describe, location
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from pathlib import Path
 
     from locust.env import Environment
     from locust.event import Events
@@ -47,6 +50,7 @@ class ObserverHooks:
         self._environment: Any = None
         self._coordinator: Coordinator
         self._observer: Observer | None = None
+        self._logger: RequestLogger | None = None
         self._is_running = self._has_succeeded = False
         self._last_failure = self._problem = ""
 
@@ -71,6 +75,9 @@ class ObserverHooks:
         self._coordinator = Coordinator(environment, self._end_run)
         if web_ui is not None:
             cluster_page.serve(web_ui, self._steer)
+        if origin_ns := os.environ.pop(ORIGIN_VARIABLE, ""):
+            folder = Path(self._settings["results_dir"])
+            self._logger = RequestLogger(folder, int(origin_ns), self._environment.runner.quit)
         gc.collect()
 
     def _on_test_start(self, **_: object) -> None:
@@ -123,8 +130,11 @@ class ObserverHooks:
             return
         else:
             self._has_succeeded = True
-        if self._observer is not None:
-            self._observer.record(label, response_time or 0.0, error)
+        self._record(label, response_time or 0.0, error)
+
+    def _record(self, name: str, response_ms: float, error: str | None) -> None:
+        for recorder in filter(None, (self._observer, self._logger)):
+            recorder.record(name, response_ms, error)
 
     def _on_user_error(self, user_instance: object, exception: Exception, **_: object) -> None:
         if isinstance(exception, InterruptTaskSet | RescheduleTask):
@@ -134,9 +144,9 @@ class ObserverHooks:
             self._abort(
                 f"A user failed in on_start, so the load is incomplete. {self._last_failure}"
             )
-        elif self._observer is not None:
+        else:
             code = f"{type(exception).__name__} at {location(exception, self._path)}"
-            self._observer.record(TASK_EXCEPTIONS, 0.0, code)
+            self._record(TASK_EXCEPTIONS, 0.0, code)
 
     def _on_second(self, row: TimelineRow, ended: Mapping[str, Ended]) -> None:
         if share := self._coordinator.share:

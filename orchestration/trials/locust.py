@@ -187,7 +187,7 @@ class LocustRun:
         url: the leader's address, in the form that the engine's client accepts. For plain Locust
             users it is the application's address, or empty.
         folder: for logs and results of this trial; it is created.
-        plan: the load; it must have an end.
+        plan: the load; for `run_locust` it must have an end.
         engine: the name of the engine's client, a module of ``orchestration.load.drivers``.
         users: clients of a closed loop; an open loop has one per process instead.
         processes: how many Locust processes share the load; on Windows only 1.
@@ -275,10 +275,10 @@ def run_locust(
         running.stop()
         if workers is not None:
             workers.end()
-        _mask_files(folder)
+        mask_files(folder)
     progress.report()
     outcome = describe_exit(locust.pid, locust.wait())
-    cause = "".join(f": {text}" for text in _REFUSAL.findall(processes.tail(log_path))[-1:])
+    cause = logged_cause(log_path)
     try:
         result = read_trial(folder, locust_run.processes)
     except ResultsError as error:
@@ -290,7 +290,12 @@ def run_locust(
     return result
 
 
-def _mask_files(folder: Path) -> None:
+def logged_cause(log_path: Path) -> str:
+    """A colon and the reason for which a load process gave up; "" if it logged none."""
+    return "".join(f": {text}" for text in _REFUSAL.findall(processes.tail(log_path))[-1:])
+
+
+def mask_files(folder: Path) -> None:
     """Mask secrets in Locust's own log and statistics, which quote the URLs of requests."""
     for path in folder.glob("locust*"):
         # In the HTML page the data follows a program, which must not be changed.

@@ -30,12 +30,13 @@ def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figur
     with charts.style():
         subtitle = f"The drill began at {run.manifest.began_at:%Y-%m-%d %H:%M:%S %z}."
         figure = charts.new_figure(TIMELINE, subtitle, footnote, charts.MAIN_SIZE_INCHES)
-        axes = figure.add_axes((0.12, 0.2, 0.85, 0.52))
+        app = summary.application
+        axes = figure.add_axes((0.12, 0.48, 0.85, 0.24) if app else (0.12, 0.2, 0.85, 0.52))
         # With this transform, y is a fraction of the plot's height.
         edge: dict[str, Any] = {"transform": axes.get_xaxis_transform(), "clip_on": False}
         acknowledged = rates(timeline.acknowledged)
         axes.stairs(acknowledged, edges, color=charts.BLUE, lw=1.6, label="acknowledged", zorder=3)
-        if any(timeline.failed):
+        if any(timeline.failed) or (app and any(app.failed)):
             axes.stairs(rates(timeline.failed), edges, color=charts.GREY, label="failed or unknown")
         if summary.lost:
             lost = rates(timeline.lost)
@@ -64,6 +65,16 @@ def draw_timeline(run: DrillRun, summary: DrillSummary, footnote: str) -> "Figur
         figure.legend(
             loc="lower left", bbox_to_anchor=(0.01, 0.74), ncols=3, fontsize=11, frameon=False
         )
+        if app:
+            below = figure.add_axes((0.12, 0.2, 0.85, 0.24), sharex=axes)
+            below.stairs(rates(app.succeeded), edges, color=charts.BLUE, lw=1.6, zorder=3)
+            below.stairs(rates(app.failed), edges, color=charts.GREY)
+            for outage in outages:
+                span = outage.start_s / unit_s, outage.end_s / unit_s
+                below.axvspan(*span, color=charts.PALE, lw=0, zorder=0)
+            below.set(xlabel=axes.get_xlabel(), ylabel="Application\nrequests/s", ylim=(0, None))
+            axes.set(xlabel="", ylabel="Database\nwrites/s")
+            axes.tick_params(labelbottom=False)
     return figure
 
 

@@ -38,7 +38,7 @@ from orchestration.runs.folder import COPY_MARK, DRILL, LATEST_NAME
 from orchestration.shell import quote
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.terminal import make_console, print_problem
-from orchestration.text import exact
+from orchestration.text import count, exact
 
 S_PER_HOUR: Final = 3_600
 # A command that only looks for abandoned tables holds each lock for a moment.
@@ -212,11 +212,16 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     units = {"h": S_PER_HOUR, "min": 60, "s": 1}
     unit = next((name for name, length_s in units.items() if not plan.duration_s % length_s), "s")
     times = f"{plan.times} times" if plan.times > 1 else "once"
+    load = (
+        f"It also runs {count(plan.users, 'user')} of {plan.workload.name}. "
+        if plan.workload
+        else ""
+    )
     return (
         f"This drill creates {probe.place} at {probe.url}, and removes it afterward. It sends "
         f"{exact(plan.rate_per_s)} writes/s on up to {MAX_POOL} connections, and keeps opening "
         f"new ones, for up to {exact(plan.duration_s / units[unit])} {unit}. Each hour adds about "
-        f"{growth} to the database, and {history} to the local history. "
+        f"{growth} to the database, and {history} to the local history. {load}"
     ) + (
         f"It runs this command {times}: {plan.trigger}"
         if plan.trigger
@@ -337,6 +342,7 @@ def _write_until_done(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> 
 
 def _wait_for_end(monitor: Monitor, plan: DrillPlan, guard: SignalGuard) -> None:
     try:
+        monitor.warm_up()
         if plan.trigger:
             monitor.run_rounds()
         else:

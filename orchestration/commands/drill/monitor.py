@@ -1,7 +1,6 @@
 """A running drill: its clients, a check after each outage, and the live view."""
 
 import math
-import sys
 import textwrap
 import time
 from collections.abc import Callable
@@ -15,14 +14,17 @@ from rich.live import Live
 from rich.text import Text
 
 from orchestration.commands.drill import table
+from orchestration.commands.drill.application import BASELINE_NS, Application
 from orchestration.commands.drill.reader import Reader
 from orchestration.commands.drill.records import NS_PER_S, Check, DrillRun, size
+from orchestration.commands.drill.recovery import LEAD_NS
 from orchestration.commands.drill.sentences import SYMPTOMS, seconds, short_name
 from orchestration.commands.drill.trigger import output_of, run_trigger
 from orchestration.commands.drill.writers import MAX_POOL, Writers
 from orchestration.config.target import mask_passwords
 from orchestration.engines.probe import Probe, ProbeError, Symptom
 from orchestration.errors import QuorumeterError
+from orchestration.load.contract.request_log import clock_ns
 from orchestration.runner.progress import REFRESH_PER_S
 from orchestration.text import count, exact
 
@@ -38,24 +40,13 @@ SHOWN_OUTAGES: Final = 5
 SHOWN_ERROR_CHARACTERS: Final = 90
 
 
-def _clock_ns() -> int:
-    """A clock that keeps running while the machine sleeps, as `perf_counter` does on Windows."""
-    if sys.platform == "linux":
-        now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
-    elif sys.platform == "darwin":
-        now_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
-    else:
-        now_ns = time.perf_counter_ns()
-    return now_ns
-
-
 class Monitor:
     """The clients run while this is entered. Checks and messages happen only within `wait`."""
 
     def __init__(self, run: DrillRun, probe: Probe, reader: Probe | None, console: Console) -> None:
         self._run, self._plan, self._probe = run, run.manifest.plan, probe
         self._reader_probe, self._console = reader, console
-        self._origin_ns = _clock_ns()
+        self._origin_ns = clock_ns()
         self._check: Future[Check] | None = None
         # The end of the last outage for which a check was started, and for which one succeeded.
         self._checking_ns = self._checked_ns = 0
@@ -64,6 +55,9 @@ class Monitor:
         self._said: set[object] = set()
         self._window_start = 0.0, 0  # a time, and the number of acknowledged writes then
         self._lost: int | None = None
+        self._application: Application | None = None
+        # When the wait for the application ends. It is not renewed until the application recovers.
+        self._patience_ns: int | None = None
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -74,6 +68,9 @@ class Monitor:
             self._writers = Writers(self._probe, self._run, self.now_ns, on_ack)
             stack.callback(self._writers.stop)
             self._tracker = self._writers.tracker
+            if self._plan.workload:
+                self._application = Application(self._run, self._origin_ns, self._tracker.outages)
+                stack.callback(self._application.stop)
             # `is_terminal` is also true for a log file in CI with FORCE_COLOR.
             if self._console.is_terminal and self._console.file.isatty():
                 view = Live(
@@ -90,7 +87,7 @@ class Monitor:
         self._stack.close()
 
     def now_ns(self) -> int:
-        return _clock_ns() - self._origin_ns
+        return clock_ns() - self._origin_ns
 
     def say(self, text: str) -> None:
         self._console.print(f"{self._clock_time(self.now_ns())}  {text}", soft_wrap=True)
@@ -114,7 +111,32 @@ class Monitor:
                 f"Waiting up to {math.ceil(left_s)} s for writes to resume, to measure the whole "
                 "outage. Press Ctrl-C to stop waiting."
             )
-        self.wait(self._has_recovered, left_s)
+        if self.wait(self._has_recovered, left_s):
+            self._wait_for_application(" Press Ctrl-C to stop waiting.")
+
+    def warm_up(self) -> None:
+        """Wait until the application's usual behavior is known, if there is an application."""
+        if self._application:
+            self.say(f"Starting {count(self._plan.users, 'user')} of the application.")
+            problem = "The application did not respond"
+            self._expect(self._application.is_ready, problem, BASELINE_NS / NS_PER_S)
+
+    def _wait_for_application(self, hint: str = "") -> None:
+        """An application that does not recover in time is a result, and no error."""
+        if not (application := self._application) or not self._tracker.outages:
+            return
+
+        def is_settled() -> bool:
+            return application.is_settled(self._tracker.last_ack_ns - LEAD_NS)
+
+        self._patience_ns = self._patience_ns or self.now_ns() + round(
+            self._plan.timeout_s * NS_PER_S
+        )
+        left_s = min((self._patience_ns - self.now_ns()) / NS_PER_S, self._left_s())
+        if not is_settled() and left_s > 0:
+            self.say(f"Waiting up to {math.ceil(left_s)} s for the application to recover.{hint}")
+        if self.wait(is_settled, left_s):
+            self._patience_ns = None
 
     def run_rounds(self) -> None:
         """Run the trigger as often as planned, and wait each time for an outage and its end."""
@@ -140,6 +162,7 @@ class Monitor:
             f"In round {number}, the database did not recover",
             settle_s,
         )
+        self._wait_for_application()
 
     def _expect(
         self, condition: Callable[[], bool], problem: str, extra_s: float = 0.0, details: str = ""
@@ -183,6 +206,8 @@ class Monitor:
     def _follow(self) -> None:
         if crash := self._writers.crash or (self._reader and self._reader.crash):
             raise crash
+        if self._application:
+            self._application.check_running()
         outages = self._writers.outages
         if sum(len(outage.gaps) for outage in outages) > MAX_OUTAGES:
             raise QuorumeterError(f"The drill stopped at its limit of {MAX_OUTAGES:,} outages.")

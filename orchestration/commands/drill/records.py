@@ -14,17 +14,20 @@ from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 
+from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.requirements import Requirement
 from orchestration.config.thresholds import COMPARISONS
 from orchestration.engines.probe import TABLE_PREFIX, Replication, Symptom
 from orchestration.engines.revealed import Revealed
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Operation
+from orchestration.load.contract import request_log
 from orchestration.runs.folder import DRILL
 from orchestration.runs.records import RunHeader, read_manifest
 
 HISTORY_FILE: Final = "history.jsonl"
 EVENTS_FILE: Final = "events.jsonl"
+APPLICATION_FOLDER: Final = "application"
 HISTORY_BYTES_PER_WRITE: Final = 200
 NS_PER_S: Final = 10**9
 NS_PER_MS: Final = 10**6
@@ -50,6 +53,8 @@ class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
     times: int = 0
     reader_url: str = ""
     requirements: tuple[Requirement, ...] = ()
+    workload: CustomWorkload | None = None
+    users: int = 0
 
     def __post_init__(self) -> None:
         if any(requirement.comparison not in COMPARISONS for requirement in self.requirements):
@@ -62,7 +67,7 @@ class DrillPlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_about_reads(self) -> bool:
         """Whether the drill has a result even without an outage."""
-        return bool(self.reader_url) and not self.trigger
+        return bool(self.reader_url) and not self.trigger and not self.workload
 
 
 class DrillManifest(RunHeader, kw_only=True):
@@ -170,6 +175,14 @@ class DrillRun(msgspec.Struct, frozen=True):
             previous_ns = attempt.end_ns
             yield attempt
 
+    @property
+    def requests_path(self) -> Path:
+        return self.folder / APPLICATION_FOLDER / request_log.FILE_NAME
+
+    def requests(self) -> Iterator[request_log.Line]:
+        """Yield the log of the application's requests, in the order of time."""
+        return _read_lines(self.requests_path, request_log.Line)
+
     def events(self, event_type: type[Record]) -> Iterator[Record]:
         events = _read_lines(self.folder / EVENTS_FILE, Event)
         return (event for event in events if isinstance(event, event_type))
@@ -216,6 +229,10 @@ def _damaged(path: Path, line_number: int, problem: object) -> UsageError:
         f"{path}, line {line_number} is damaged ({problem}). Restore the file from a copy, or "
         "repair that line."
     )
+
+
+def rounded_s(duration_ns: float) -> float:
+    return round(duration_ns / NS_PER_S, 3)
 
 
 def extend(ranges: Ranges, numbers: Iterable[int]) -> None:

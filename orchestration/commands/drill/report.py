@@ -15,7 +15,7 @@ from orchestration.commands.drill.sentences import (
     seconds,
     short_name,
 )
-from orchestration.commands.drill.summary import DrillSummary, OutageResult
+from orchestration.commands.drill.summary import DrillSummary, OutageResult, RequestResult
 from orchestration.commands.drill.verdict import conclude
 from orchestration.config.limits import format_duration
 from orchestration.report import junit, sections
@@ -45,6 +45,7 @@ _STATUSES: Final[dict[str, tuple[str, Tone]]] = {
     "valid": ("valid", "good"),
     "violated": ("data loss", "bad"),
     "breached": ("breached", "bad"),
+    "broken": ("application not recovered", "bad"),
     "unknown": ("inconclusive", "doubtful"),
 }
 _METHOD: Final = (
@@ -77,6 +78,8 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
     footnote = conditions.replace("\n", " ") + f"\n{summary.run}"
     if verdict != "violated" and summary.result == "breached":
         verdict = "breached"
+    elif verdict == "valid" and summary.application and not summary.application.is_recovered:
+        verdict = "broken"
     chart, *other_charts = _charts(run, summary, footnote)
     doubt = Caution(literal(f"The evidence is incomplete, because {series(summary.doubts)}."))
     return Document(
@@ -85,7 +88,7 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
         sentence=sentences.headline(summary),
         results=[*_results(manifest, summary), *_circumstances(manifest, summary)],
         chart=chart,
-        table=_worst_outages(summary) if summary.outages[1:] else None,
+        table=_main_table(summary),
         warnings=[*sentences.warnings(summary), *([doubt] if summary.doubts else [])],
         blocks=_problems(run, summary),
         details=[
@@ -178,6 +181,37 @@ def _problems(run: DrillRun, summary: DrillSummary) -> list[Block]:
         command = shell.join(["quorumeter", "drill", "--resume", str(run.folder)])
         passages.append(Passage("When the database is available, make the final check:", command))
     return [Section(heading="Problems", passages=passages)] if passages else []
+
+
+def _main_table(summary: DrillSummary) -> Table | None:
+    if summary.application and summary.outages:
+        return _requests(summary.application.requests)
+    return _worst_outages(summary) if summary.outages[1:] else None
+
+
+def _requests(requests: Sequence[RequestResult]) -> Table:
+    shown = requests[:MAX_ROWS]
+    downtimes = [
+        (">" if not request.is_recovered else "" if request.is_frequent else "≥")
+        + f" {seconds(request.downtime_s)}"
+        for request in shown
+    ]
+    untils_s = [request.errors_until_s for request in shown]
+    return Table(
+        look="named",
+        columns=[
+            words(
+                "request" if len(shown) == len(requests) else "worst requests",
+                [literal(request.name) for request in shown],
+                is_key=True,
+            ),
+            Column("down", [text.strip() for text in downtimes]),
+            Column("errors until", [ABSENT if s is None else f"+{seconds(s)}" for s in untils_s]),
+            Column("failed", [f"{request.errors:,}" for request in shown]),
+            Column("slowest", [seconds(request.slowest_s) for request in shown], rank=1),
+        ],
+        caption="Errors are timed from the start of the database's outage. ≥ marks a rare request.",
+    )
 
 
 def _worst_outages(summary: DrillSummary) -> Table:
@@ -274,6 +308,9 @@ def _settings(manifest: DrillManifest) -> ClusterInfo:
             "server": manifest.engine_version,
             "durability": manifest.durability,
             "write_rate": f"{exact(plan.rate_per_s)} per second",
+            "locustfile": plan.workload and plan.workload.path,
+            "application": plan.workload and plan.workload.host,
+            "users": plan.users or None,
             "trigger": plan.trigger,
             "rounds": plan.times or None,
             "settling_time": plan.trigger and format_duration(plan.settle_s),

@@ -5,7 +5,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable
 from datetime import datetime, timedelta
-from itertools import accumulate, islice
+from itertools import accumulate, islice, takewhile
 from typing import Final, NamedTuple
 
 import msgspec
@@ -24,11 +24,14 @@ from orchestration.commands.drill.records import (
     Skip,
     Start,
     contains,
+    rounded_s,
     size,
 )
+from orchestration.commands.drill.recovery import Recovery
 from orchestration.commands.drill.sentences import is_split_brain_open, main_results, warnings
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
+    ApplicationResult,
     DrillSummary,
     OutageResult,
     ReaderResult,
@@ -37,6 +40,7 @@ from orchestration.commands.drill.summary import (
 from orchestration.commands.drill.verdict import judge
 from orchestration.errors import UsageError
 from orchestration.histories.operation import Outcome
+from orchestration.load.contract.request_log import Response
 
 MAX_TIMELINE_POINTS: Final = 600
 TIMELINE_STEP_NS: Final = NS_PER_S // 5
@@ -72,9 +76,9 @@ def summarise(run: DrillRun) -> DrillSummary:
         engine=plan.engine,
         version=manifest.engine_version,
         url=plan.url,
-        duration_s=_rounded_s(end_ns),
-        paused_s=_rounded_s(paused_ns),
-        longest_pause_s=_rounded_s(longest_pause_ns),
+        duration_s=rounded_s(end_ns),
+        paused_s=rounded_s(paused_ns),
+        longest_pause_s=rounded_s(longest_pause_ns),
         is_verified=checks.last.is_final,
         is_check_misdirected=checks.is_misdirected,
         outages=[
@@ -94,6 +98,7 @@ def summarise(run: DrillRun) -> DrillSummary:
             f"{run.folder / HISTORY_FILE} is incomplete: it lacks writes that the drill has "
             "checked. Restore the file to report the drill again."
         )
+    summary.application = _application_result(run, tracker.outages, summary.timeline, end_ns)
     judge(summary, plan)
     summary.sentence = " ".join(
         [f"{name}: {value}." for name, value in main_results(summary, plan).items()]
@@ -102,8 +107,18 @@ def summarise(run: DrillRun) -> DrillSummary:
     return summary
 
 
-def _rounded_s(duration_ns: float) -> float:
-    return round(duration_ns / NS_PER_S, 3)
+def _application_result(
+    run: DrillRun, outages: list[Outage], timeline: Timeline, end_ns: int
+) -> ApplicationResult | None:
+    recovery = Recovery(outages, run.manifest.plan.settle_s)
+    succeeded, failed = [0] * len(timeline.lost), [0] * len(timeline.lost)
+    step_ns = round(timeline.step_s * NS_PER_S)
+    for line in takewhile(lambda line: line.end_ns <= end_ns, run.requests()):
+        recovery.add(line)
+        if isinstance(line, Response):
+            (failed if line.error else succeeded)[line.end_ns // step_ns] += 1
+    result = recovery.result()
+    return result and msgspec.structs.replace(result, succeeded=succeeded, failed=failed)
 
 
 def _outage_result(
@@ -112,14 +127,14 @@ def _outage_result(
     is_checked = last.is_final or last.at_ns > outage.end_ns
     return OutageResult(
         number=number,
-        started_at=began_at + timedelta(seconds=_rounded_s(outage.start_ns)),
-        start_s=_rounded_s(outage.start_ns),
-        end_s=_rounded_s(outage.end_ns),
+        started_at=began_at + timedelta(seconds=rounded_s(outage.start_ns)),
+        start_s=rounded_s(outage.start_ns),
+        end_s=rounded_s(outage.end_ns),
         downtime_s=round(outage.downtime_s, 3),
         is_over=outage.is_over,
         old_server=outage.old_server,
         new_server=successor,
-        split_brain_s=_rounded_s(outage.split_brain_ns),
+        split_brain_s=rounded_s(outage.split_brain_ns),
         lost=0 if is_checked else None,
         committed=0 if is_checked else None,
     )
@@ -163,11 +178,11 @@ def _count_writes(
             loss = losses.setdefault(index, _Loss(survivor_ns, attempt.end_ns))
             result = summary.outages[index]
             result.lost = (result.lost or 0) + 1
-            result.lost_span_s = _rounded_s(attempt.end_ns - loss.first_ns)
+            result.lost_span_s = rounded_s(attempt.end_ns - loss.first_ns)
     summary.acknowledged, summary.lost = sum(timeline.acknowledged), sum(timeline.lost)
     for result, outage in zip(summary.outages, tracker.outages, strict=True):
         durations_ns = symptoms.durations_ns(outage)
-        result.seconds_by_symptom = {name: _rounded_s(ns) for name, ns in durations_ns.items()}
+        result.seconds_by_symptom = {name: rounded_s(ns) for name, ns in durations_ns.items()}
     for index, loss in losses.items():
         result = summary.outages[index]
         # Replication keeps the order of writes, so none has arrived if the first has not.

@@ -9,6 +9,7 @@ from orchestration.commands.drill.delays import LOGINS, OPEN_CONNECTIONS
 from orchestration.commands.drill.records import NS_PER_S, DrillPlan
 from orchestration.commands.drill.summary import (
     UNOBSERVED,
+    ApplicationResult,
     DrillSummary,
     OutageResult,
     ReaderResult,
@@ -17,6 +18,7 @@ from orchestration.commands.drill.summary import (
 from orchestration.commands.drill.writers import MAX_SPLIT_BRAIN_NS
 from orchestration.engines.probe import Symptom
 from orchestration.report.document import Caution
+from orchestration.report.markup import code
 from orchestration.text import ABSENT, count, fixed, ms, share
 
 SYMPTOMS: Final[dict[str, str]] = {
@@ -37,6 +39,8 @@ NAMES: Final = {
     "downtime": DOWNTIME,
     "lost": LOSS,
     "rpo": LOSS,
+    "app_downtime": "App downtime",
+    "app_errors": "App errors",
     "stale": "Stale reads",
     "visible": "Visible after",
 }
@@ -56,7 +60,8 @@ def short_name(server: str, other: str = "") -> str:
 
 def measured_value(test: RequirementResult, summary: DrillSummary) -> str:
     def text(value: float) -> str:
-        texts = {"lost": fixed(value, 0), "stale": share(value / 100), "visible": ms(value)}
+        texts = {"stale": share(value / 100), "visible": ms(value)}
+        texts |= dict.fromkeys(("lost", "app_errors"), fixed(value, 0))
         return texts.get(test.quantity, seconds(value / 1_000))
 
     if test.value is None:
@@ -76,13 +81,16 @@ def is_split_brain_open(outage: OutageResult, duration_s: float) -> bool:
 
 def headline(summary: DrillSummary) -> str:
     outages, reader = summary.outages, summary.reader
+    application = _application_headline(summary)
     if summary.lost:
         lead = (
             "The database lost" if summary.is_verified else "A check during the drill did not find"
         )
-        return f"{lead} {count(summary.lost, 'acknowledged write')}."
+        return f"{lead} {count(summary.lost, 'acknowledged write')}. {application}".rstrip()
     if outages and not outages[-1].is_over:
         return f"Writes had not resumed after {seconds(outages[-1].downtime_s)}."
+    if application:
+        return application + " No writes were lost." * summary.is_verified
     if outages and not summary.doubts:
         longest = "up to " * (len(outages) > 1) + seconds(
             max(outage.downtime_s for outage in outages)
@@ -93,15 +101,41 @@ def headline(summary: DrillSummary) -> str:
         )
     if summary.doubts or not reader:
         return "The drill is inconclusive."
+    return _reader_headline(reader)
+
+
+def _reader_headline(reader: ReaderResult) -> str:
     if reader.p50_ms is None:
         return "The reader never saw most writes."
     return f"The reader saw half of the writes within {ms(reader.p50_ms)}."
+
+
+def _application_headline(summary: DrillSummary) -> str:
+    if not (app := summary.application) or not summary.outages:
+        return ""
+    database_s = max(outage.downtime_s for outage in summary.outages)
+    database = f"the database's {seconds(database_s)}"
+    if not app.is_recovered:
+        return f"The application did not recover from {database} outage."
+    if not app.is_settled:
+        return f"Some requests still failed or hung at the end, after {database} outage."
+    if not app.downtime_s:
+        return f"No request was seen to be down during {database} outage."
+    extra_s = app.downtime_s - database_s
+    relation = f"{seconds(extra_s)} longer than" if extra_s >= 1 else "compared with"
+    longest = "up to " * (len(summary.outages) > 1) + seconds(app.downtime_s)
+    return f"The application was down for {longest}, {relation} {database}."
 
 
 def main_results(summary: DrillSummary, plan: DrillPlan) -> dict[str, str]:
     results = {}
     if summary.outages or summary.lost or summary.doubts or not plan.is_about_reads:
         results = {DOWNTIME: _downtime(summary), LOSS: _loss(summary)}
+    if (app := summary.application) and summary.outages:
+        results |= {
+            NAMES["app_downtime"]: "at least " * (not app.is_recovered) + seconds(app.downtime_s),
+            NAMES["app_errors"]: "at least " * (not app.is_settled) + f"{app.errors:,}",
+        }
     if (reader := summary.reader) and reader.writes:
         p50, p99 = (
             "unknown" if time is None else ms(time) for time in (reader.p50_ms, reader.p99_ms)
@@ -170,8 +204,25 @@ def warnings(summary: DrillSummary) -> Iterator[Caution]:
         yield Caution(
             f"The drill was suspended or starved of CPU time for {seconds(summary.paused_s)}."
         )
+    if summary.application and summary.outages:
+        yield from _application_warnings(summary.application)
     if summary.reader:
         yield from _reader_warnings(summary.reader, summary.failovers)
+
+
+def _application_warnings(app: ApplicationResult) -> Iterator[Caution]:
+    if failing := [request for request in app.requests if request.usual_errors]:
+        others = f" and {count(len(failing) - 1, 'other request')}" * (len(failing) > 1)
+        yield Caution(
+            f"{code(failing[0].name)}{others} already failed before the outage.",
+            "Errors of the same kind count only while a frequent request is down.",
+        )
+    if app.silence_s > app.downtime_s + 1:
+        yield Caution(
+            f"Requests were too rare to show whether the application was down for up to "
+            f"{seconds(app.silence_s)}.",
+            "Raise `--users`.",
+        )
 
 
 def _reader_warnings(reader: ReaderResult, failovers: int) -> Iterator[Caution]:

@@ -55,12 +55,31 @@ class ReaderResult(msgspec.Struct, frozen=True, kw_only=True):
     errors: int
 
 
+class RequestResult(msgspec.Struct, frozen=True, kw_only=True):
+    """What the outages did to the application's requests of one name."""
+
+    name: str
+    downtime_s: float
+    is_recovered: bool
+    errors: int
+    errors_until_s: float | None
+    slowest_s: float
+    is_frequent: bool
+    usual_errors: list[str]
+
+
 class ApplicationResult(msgspec.Struct, frozen=True, kw_only=True):
     """The longest downtime of a locustfile's requests, which is a lower bound unless it ended."""
 
     downtime_s: float
     is_recovered: bool
     errors: int
+    is_settled: bool = True
+    silence_s: float = 0.0
+    ignored_errors: int = 0
+    requests: list[RequestResult] = []
+    succeeded: list[int] = []
+    failed: list[int] = []
 
 
 class RequirementResult(msgspec.Struct, frozen=True, kw_only=True):

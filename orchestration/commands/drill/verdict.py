@@ -72,6 +72,8 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
         if summary.is_check_misdirected
         else "the final check has not been made": not summary.is_verified,
         "the reader measured no write": summary.reader is not None and not summary.reader.writes,
+        "no request of the application succeeded beforehand": plan.workload is not None
+        and summary.application is None,
         "the drill ended early": summary.status != "complete",
     }
     return [reason for reason, applies in reasons.items() if applies]
@@ -82,6 +84,8 @@ def _test(requirement: Requirement, summary: DrillSummary) -> RequirementResult:
         measured = _downtime(summary)
     elif requirement.quantity in {"lost", "rpo"}:
         measured = _loss(requirement.quantity, summary)
+    elif requirement.quantity in {"app_downtime", "app_errors"}:
+        measured = _application(requirement.quantity, summary)
     else:
         measured = _reads(requirement.quantity, summary.reader)
     result: Result = "unknown"
@@ -128,6 +132,18 @@ def _loss(quantity: str, summary: DrillSummary) -> _Measurement | None:
         if None not in limits_s and not summary.unattributed:
             most = round(1_000 * max(filter(None, limits_s), default=0))
     return _Measurement(value, value, most if summary.is_verified else math.inf)
+
+
+def _application(quantity: str, summary: DrillSummary) -> _Measurement | None:
+    if not (app := summary.application) or not summary.outages:
+        return None
+    if quantity == "app_errors":
+        most = app.errors + app.ignored_errors if app.is_settled else math.inf
+        return _Measurement(app.errors, app.errors, most)
+    # Rare requests show only part of the time in which none succeeded.
+    most_s = max(app.downtime_s, app.silence_s) if app.is_recovered else math.inf
+    times_s = (app.downtime_s, max(app.downtime_s - summary.longest_pause_s, 0), most_s)
+    return _Measurement(*(round(1_000 * time_s, 0) for time_s in times_s))
 
 
 def _reads(quantity: str, reader: ReaderResult | None) -> _Measurement | None:
