@@ -133,8 +133,9 @@ class ObserverHooks:
         self._record(label, response_time or 0.0, error)
 
     def _record(self, name: str, response_ms: float, error: str | None) -> None:
-        for recorder in filter(None, (self._observer, self._logger)):
-            recorder.record(name, response_ms, error)
+        for recorder in (self._observer, self._logger):
+            if recorder is not None:
+                recorder.record(name, response_ms, error)
 
     def _on_user_error(self, user_instance: object, exception: Exception, **_: object) -> None:
         if isinstance(exception, InterruptTaskSet | RescheduleTask):

@@ -191,11 +191,6 @@ def _main_table(summary: DrillSummary) -> Table | None:
 
 def _requests(requests: Sequence[RequestResult]) -> Table:
     shown = requests[:MAX_ROWS]
-    downtimes = [
-        (">" if not request.is_recovered else "" if request.is_frequent else "≥")
-        + f" {seconds(request.downtime_s)}"
-        for request in shown
-    ]
     untils_s = [request.errors_until_s for request in shown]
     return Table(
         look="named",
@@ -205,13 +200,20 @@ def _requests(requests: Sequence[RequestResult]) -> Table:
                 [literal(request.name) for request in shown],
                 is_key=True,
             ),
-            Column("down", [text.strip() for text in downtimes]),
+            Column("down", [*map(_request_downtime, shown)]),
             Column("errors until", [ABSENT if s is None else f"+{seconds(s)}" for s in untils_s]),
             Column("failed", [f"{request.errors:,}" for request in shown]),
             Column("slowest", [seconds(request.slowest_s) for request in shown], rank=1),
         ],
-        caption="Errors are timed from the start of the database's outage. ≥ marks a rare request.",
+        caption="Errors are timed from the start of the database's outage.",
     )
+
+
+def _request_downtime(request: RequestResult) -> str:
+    if not request.downtime_s:
+        return ABSENT
+    is_exact = request.is_recovered and request.is_frequent
+    return "> " * (not is_exact) + seconds(request.downtime_s)
 
 
 def _worst_outages(summary: DrillSummary) -> Table:

@@ -72,7 +72,9 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
         if summary.is_check_misdirected
         else "the final check has not been made": not summary.is_verified,
         "the reader measured no write": summary.reader is not None and not summary.reader.writes,
-        "no request of the application succeeded beforehand": plan.workload is not None
+        "no request of the application succeeded beforehand": bool(
+            plan.workload and summary.outages
+        )
         and summary.application is None,
         "the drill ended early": summary.status != "complete",
     }
