@@ -135,7 +135,7 @@ def _warnings(advice: Advice) -> Iterator[Caution]:
             * bool(_drill_command(advice)),
         )
     if advice.existing and not any(option.k for option in advice.options):
-        yield Caution("Only k=0 was measured.", "Sweep other values, or use `estimate`.")
+        yield Caution("Only k=0 was measured.", "Sweep with `--set-quorum`, or use `estimate`.")
     if not advice.chosen:
         yield from map(Caution, _reasons(advice))
 

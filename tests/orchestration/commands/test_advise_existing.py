@@ -189,6 +189,7 @@ def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer,
     )
     words = shlex.split(command)
     assert words[2:5] == [url, "-f", str(locustfile)]
+    assert run([*words[1:], "--dry-run"]) == 0
 
 
 def test_estimate_gives_the_cost(reports, answer):
