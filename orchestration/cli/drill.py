@@ -51,11 +51,8 @@ def _parse_requirements(text: str, name: str) -> tuple[Requirement, ...]:
         "quorumeter drill postgresql://app@db.staging.example/shop": (
             "Write until Ctrl-C, while you cause a failover."
         ),
-        'quorumeter drill "$URL" --trigger ./failover.sh --times 5': (
-            "Cause five failovers with a script, and wait for recovery after each."
-        ),
-        'quorumeter drill "$URL" -f locustfile.py --host https://staging.example': (
-            "Also measure how long your application is down."
+        'quorumeter drill "$URL" --trigger ./failover.sh -f locustfile.py': (
+            "Cause a failover with a script, and also measure your application."
         ),
     },
     groups={
