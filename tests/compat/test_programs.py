@@ -23,7 +23,7 @@ from orchestration.load.contract.results import read_trial
 from orchestration.runner import benchmark
 from tests.compat import fake_pymongo, released_engine
 from tests.orchestration.clusters import described
-from tests.orchestration.commands.test_engines import swept, write_by
+from tests.orchestration.commands.sweep.test_external_engines import swept, write_by
 from tests.orchestration.load import conftest
 
 HERE = Path(__file__).parent

@@ -21,7 +21,7 @@ from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import to_scenario, with_environment
 from orchestration.report import junit
 from orchestration.runs.records import Manifest, Run
-from tests.orchestration.commands.test_advise import run_with_losses
+from tests.orchestration.commands.advise.test_advise import run_with_losses
 from tests.orchestration.report import approval, simulated
 from tests.orchestration.requests import chaos_request, sweep_request
 

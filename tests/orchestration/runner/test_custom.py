@@ -34,7 +34,7 @@ from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import Progress
 from orchestration.runs.reasons import Reason
 from orchestration.trials.locust import LoadgenError, load_plan, secret_variables
-from tests.orchestration.commands.test_sweep import (
+from tests.orchestration.commands.sweep.test_sweep import (
     SCENARIO,
     FakeCluster,
     good_result,

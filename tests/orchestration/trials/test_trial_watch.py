@@ -5,7 +5,7 @@ from dataclasses import replace
 from orchestration.engines.status import Quorum, Written
 from orchestration.trials.machine import TrialWatch
 from orchestration.trials.row import empty_result
-from tests.orchestration.commands.test_sweep import FakeCluster
+from tests.orchestration.commands.sweep.test_sweep import FakeCluster
 
 
 class CountingCluster(FakeCluster):

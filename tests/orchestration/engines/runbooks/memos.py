@@ -13,7 +13,7 @@ from orchestration.commands.advise.report import document, memo_text
 from orchestration.commands.advise.results import Conditions, advise, parse
 from orchestration.commands.chaos.results import summarise
 from orchestration.runs.records import read_run
-from tests.orchestration.commands.test_chaos import changed_plan, cluster, lost_leader, run_of
+from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.report.simulated import sweep, write_run
 
 _BLOCK = re.compile(r"([^\n]+)\n\n( *```\w*\n.*?\n *```)", re.DOTALL)

@@ -14,7 +14,7 @@ from orchestration.commands.chaos.results import HISTORIES, Contradiction, Part,
 from orchestration.histories.files import write_history
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
-from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader, run_of, table_of
+from tests.orchestration.commands.chaos.test_chaos import MS, cluster, lost_leader, run_of, table_of
 from tests.orchestration.histories.small import did
 from tests.orchestration.requests import chaos_request
 

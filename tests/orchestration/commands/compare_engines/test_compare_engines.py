@@ -20,7 +20,7 @@ from orchestration.config.request import SweepRequest
 from orchestration.engines import registry
 from orchestration.engines.etcd import ETCD
 from orchestration.errors import UsageError
-from tests.orchestration.commands.test_comparison_outputs import assert_short
+from tests.orchestration.commands.compare.test_report import assert_short
 from tests.orchestration.report import simulated
 from tests.orchestration.requests import sweep_request
 

@@ -20,13 +20,13 @@ from orchestration.engines.status import ClusterInfo, Quorum
 from orchestration.runner import benchmark
 from orchestration.runs.records import read_run
 from orchestration.system.machine import machine, versions
-from tests.orchestration.commands.test_sweep import good_result
+from tests.orchestration.commands.sweep.test_sweep import good_result
 from tests.orchestration.report import simulated
 from tests.orchestration.stand_ins import group_of
 
 pytestmark = pytest.mark.usefixtures("no_charts")
 
-BEFORE = Path(__file__).parents[1] / "runs" / "before"
+BEFORE = Path(__file__).parents[2] / "runs" / "before"
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from orchestration.commands.saturate import report as saturate_report
 from orchestration.commands.saturate.report import RUN_TYPE as SATURATE
 from orchestration.runs.folder import run_type_name
 from orchestration.runs.records import UnreadableRunError
-from tests.orchestration.commands.test_files import Page
+from tests.orchestration.commands.sweep.test_report_files import Page
 from tests.orchestration.report import media, simulated
 from tests.orchestration.report.media import printed
 from tests.orchestration.report.simulated_search import (
@@ -26,7 +26,7 @@ from tests.orchestration.report.simulated_search import (
     write_run,
 )
 
-EXAMPLE = Path(__file__).parents[3] / "reports" / "example"
+EXAMPLE = Path(__file__).parents[4] / "reports" / "example"
 
 
 @pytest.fixture

@@ -40,7 +40,7 @@ from orchestration.findings.configurations import configurations_of
 from orchestration.report.media import print_document, render_markdown
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
-from tests.orchestration.commands.test_chaos import changed_plan, cluster, lost_leader, run_of
+from tests.orchestration.commands.chaos.test_chaos import changed_plan, cluster, lost_leader, run_of
 from tests.orchestration.engines.runbooks.memos import advice_for, memo_for, memo_of
 from tests.orchestration.report.simulated import sweep, write_run
 from tests.orchestration.report.simulated_search import goal, limited, queue, rows
@@ -479,7 +479,7 @@ def test_newest_search_is_joined_unasked(tmp_path, capsys):
 
 
 def test_shipped_example_is_not_joined_with_runs_of_the_user(tmp_path, capsys):
-    shutil.copytree(Path(__file__).parents[3] / "reports" / "example", tmp_path / "example")
+    shutil.copytree(Path(__file__).parents[4] / "reports" / "example", tmp_path / "example")
     write_run(tmp_path / "writes" / "1", sweep(range(4)), followers=4)
     write_losses(tmp_path / "chaos" / "1", followers=4)
     run([], tmp_path, Conditions(**KNOWN), is_quiet=True, is_json=True)
@@ -720,7 +720,7 @@ def test_blocked_writes_are_not_reported_as_a_downtime():
 
 
 def test_added_p99_is_marked_without_a_valid_p99_of_the_baseline():
-    example = read_run(Path(__file__).parents[3] / "reports" / "example")
+    example = read_run(Path(__file__).parents[4] / "reports" / "example")
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
     assert advise_report.tables(advised)[2].rows[1][1].endswith("*")
 

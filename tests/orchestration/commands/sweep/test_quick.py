@@ -10,8 +10,8 @@ from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import plan
 from orchestration.runs.records import read_run
-from tests.orchestration.commands import test_sweep
-from tests.orchestration.commands.test_sweep import FakeCluster, good_result, rows, run_sweep
+from tests.orchestration.commands.sweep import test_sweep
+from tests.orchestration.commands.sweep.test_sweep import FakeCluster, good_result, rows, run_sweep
 
 SCENARIO = replace(test_sweep.SCENARIO, is_quick=True)
 

@@ -8,8 +8,8 @@ import pytest
 from orchestration.analysis.links import Link, same_links
 from orchestration.commands.sweep.results import summarise
 from orchestration.engines.spec import ClusterSpec
-from tests.orchestration.commands.test_masked import CLOSED, lab, planned
-from tests.orchestration.commands.test_words import stamped
+from tests.orchestration.commands.sweep.test_headline import stamped
+from tests.orchestration.commands.sweep.test_masked_links import CLOSED, lab, planned
 
 LOAD = {"rate_per_s", "rate", "users", "duration_s", "seed"}
 SCENARIO = """

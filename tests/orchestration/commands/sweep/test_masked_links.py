@@ -12,7 +12,7 @@ import pytest
 from orchestration.cli.main import run
 from orchestration.commands.sweep.report import document
 from orchestration.commands.sweep.results import summarise
-from tests.orchestration.commands.test_words import stamped
+from tests.orchestration.commands.sweep.test_headline import stamped
 from tests.orchestration.report import simulated
 from tests.orchestration.report.media import page, printed, text
 

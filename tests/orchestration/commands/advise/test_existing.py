@@ -24,9 +24,9 @@ from orchestration.commands.estimate.results import Activity, Waits, prices
 from orchestration.config.links import parse_links
 from orchestration.engines.spec import Attached, ClusterSpec, Local
 from orchestration.runs.records import read_run
+from tests.orchestration.commands.advise.test_advise import KNOWN, run_with_losses, write_losses
+from tests.orchestration.commands.chaos.test_chaos import changed_plan
 from tests.orchestration.commands.drill.scripted import Incident, Simulation
-from tests.orchestration.commands.test_advise import KNOWN, run_with_losses, write_losses
-from tests.orchestration.commands.test_chaos import changed_plan
 from tests.orchestration.engines.runbooks.memos import Memo, memo_of
 from tests.orchestration.report import simulated, simulated_custom
 

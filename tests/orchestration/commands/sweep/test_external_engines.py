@@ -21,7 +21,7 @@ from orchestration.runner.output import OutputOptions
 from orchestration.runs.records import read_run
 from orchestration.system import processes
 from tests.orchestration.clusters import cluster_of
-from tests.orchestration.commands.test_sweep import good_result
+from tests.orchestration.commands.sweep.test_sweep import good_result
 from tests.orchestration.engines import fake
 
 pytestmark = pytest.mark.usefixtures("no_charts")

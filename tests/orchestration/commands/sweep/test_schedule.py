@@ -20,7 +20,7 @@ from orchestration.engines.replica_check import Parity
 from orchestration.runs.records import TrialRow, read_run
 from orchestration.system.interrupt import Interrupted
 from orchestration.trials.locust import LoadgenError
-from tests.orchestration.commands.test_sweep import (
+from tests.orchestration.commands.sweep.test_sweep import (
     SCENARIO,
     FakeCluster,
     carry_on,

@@ -28,7 +28,7 @@ from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import ExitCode, UsageError
 from orchestration.runs.records import read_run
 from orchestration.text import ABSENT
-from tests.orchestration.commands.test_advise import losses
+from tests.orchestration.commands.advise.test_advise import losses
 from tests.orchestration.report import media, simulated, simulated_custom, simulated_search
 from tests.orchestration.report.simulated_custom import (
     LOCUSTFILE,

@@ -24,8 +24,8 @@ from orchestration.report.document import Curves
 from orchestration.report.media import render_html, render_markdown
 from orchestration.runs.folder import RunFolder
 from orchestration.system.interrupt import SignalGuard
-from tests.orchestration.commands.test_chaos import MS, cluster, lost_leader, run_of, table_of
-from tests.orchestration.commands.test_saturation_outputs import EXAMPLE, assert_short
+from tests.orchestration.commands.chaos.test_chaos import MS, cluster, lost_leader, run_of, table_of
+from tests.orchestration.commands.saturate.test_report import EXAMPLE, assert_short
 from tests.orchestration.histories.small import did
 from tests.orchestration.report import media
 from tests.orchestration.requests import chaos_request
