@@ -4,6 +4,7 @@ import json
 import re
 
 from tests.cluster.tool import assert_told, rows_of, run_folder
+from tests.docs.pages import ROOT
 
 SHORT = ("--trials", "1", "--warmup", "0", "--duration", "700ms", "--no-locust-html")
 SHOP = """
@@ -23,14 +24,8 @@ class Shop(HttpUser):
     def dump(self):
         self.client.get("/dump")
 """
-ERASE = """
-from orchestration.load.drivers.base import Delete
-from orchestration.load.user import KvUser, Request
-
-class Erase(KvUser):
-    def next_request(self):
-        return Request("delete", Delete(self.next_key())) if self.next_is_read() else self.write()
-"""
+WORKLOADS_PAGE = (ROOT / "docs/reference/workloads.md").read_text(encoding="utf-8")
+ERASE = WORKLOADS_PAGE.partition("```python\n")[2].partition("```")[0]
 
 
 def test_workers_run_plain_users_against_a_local_cluster(tool, tmp_path):

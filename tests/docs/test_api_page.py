@@ -26,7 +26,7 @@ def _row(error):
 def test_table_of_calls_has_every_call_that_a_node_answers():
     """A call that is not there is one that nobody finds, one too many is looked for in vain."""
     rows = table_after(API, "The HTTP API")
-    shown = [call for row in rows for call in re.findall(r"`([A-Z]+ [^`]+)`", row[0])]
+    shown = [call for row in rows for call in re.findall(r"`([A-Z]+ [^`]+)`", " ".join(row))]
     paths = create_app(Settings()).openapi()["paths"]
     served = [f"{method.upper()} {path}" for path, calls in paths.items() for method in calls]
     assert sorted(shown) == sorted(served)

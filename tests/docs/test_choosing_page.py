@@ -12,6 +12,7 @@ from tests.orchestration.engines.runbooks.memos import memo_for
 
 PAGE = ROOT / "docs" / "guides" / "choosing-k.md"
 FAILOVERS = PAGE.with_name("failovers.md")
+ADVICE = ROOT / "docs" / "reference" / "advice.md"
 FAILURES = ROOT / "docs" / "reference" / "known-failures.md"
 
 
@@ -52,6 +53,6 @@ def test_table_of_rules_has_every_rule():
     assert {rule for engine in ENGINES.values() for rule in engine.promotes} == {*RULES}
 
 
-def test_page_on_choosing_has_all_that_can_be_required():
+def test_reference_has_all_that_can_be_required():
     """By the names that the option takes."""
-    assert {LOSS_EVENTS, OUTAGE, FURTHER_LOSSES} <= set(inline_code_of(PAGE))
+    assert {LOSS_EVENTS, OUTAGE, FURTHER_LOSSES} <= set(inline_code_of(ADVICE))

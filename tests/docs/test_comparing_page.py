@@ -1,4 +1,4 @@
-"""docs/guides/comparing.md: its fields and verdicts are those of the code."""
+"""The documented fields and verdicts of a comparison are those of the code."""
 
 from typing import get_args
 
@@ -15,6 +15,8 @@ from orchestration.errors import ExitCode
 from tests.docs.pages import ROOT, fields_below, table_after
 
 PAGE = ROOT / "docs" / "guides" / "comparing.md"
+RUN_FILES = ROOT / "docs" / "reference" / "run-files.md"
+HEADING = "Files of compare and calibrate"
 
 
 @pytest.mark.parametrize(
@@ -29,7 +31,7 @@ PAGE = ROOT / "docs" / "guides" / "comparing.md"
 )
 def test_fields_are_those_of_the_files(group, structure, written_too):
     """Each is explained, and no other. A bold row explains a field that has fields of its own."""
-    groups = fields_below(PAGE, "Files")
+    groups = fields_below(RUN_FILES, HEADING)
     wanted = {field.name for field in msgspec.structs.fields(structure)} | written_too
     assert set(groups[group]) <= wanted
     assert wanted <= {*groups[group], *(name.removesuffix("[]") for name in groups)}
@@ -43,7 +45,7 @@ def test_verdicts_are_all_explained():
 
 def test_floor_sources_and_exit_codes_are_those_of_the_code():
     """What a script reads."""
-    rows = {row[0].strip("`"): row[1] for row in table_after(PAGE, "Files")}
+    rows = {row[0].strip("`"): row[1] for row in table_after(RUN_FILES, HEADING)}
     assert all(f"`{source}`" in rows["floor_source"] for source in get_args(stats.FloorSource))
     codes = {int(row[0]) for row in table_after(PAGE, "In CI")}
     assert codes == {ExitCode.OK, ExitCode.UNKNOWN, ExitCode.USAGE, ExitCode.BREACHED}

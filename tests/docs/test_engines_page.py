@@ -12,7 +12,7 @@ from tests.orchestration.engines.owners import RIGHTS
 
 PAGE, CLUSTERS, EXISTING = (
     (ROOT / "docs" / f"{name}.md").read_text(encoding="utf-8")
-    for name in ("reference/engines", "guides/clusters", "guides/existing-cluster")
+    for name in ("reference/engines", "guides/clusters", "reference/existing-clusters")
 )
 
 COMPOSE_FILE = ROOT / "docker-compose.engines.yml"

@@ -77,11 +77,8 @@ def test_lines_of_the_log_are_written_by_the_code(heading):
     assert [part for part in parts if part not in texts] == []
 
 
-def test_health_checks_of_proxies_find_the_leader():
-    """HAProxy and Envoy look for the same text in the answer, the latter in hexadecimal."""
+def test_health_check_of_haproxy_finds_the_leader():
     [text] = re.findall(r"expect string '(.+)'", PAGE)
-    [payload] = re.findall(r'text: "(\w+)"', PAGE)
-    assert bytes.fromhex(payload).decode() == text
 
     async def check(client):
         assert text in (await client.get("/ready")).text

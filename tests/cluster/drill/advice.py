@@ -1,6 +1,6 @@
-"""What docs/guides/drills.md tells a user to run. The tests in this folder run these texts.
+"""What the pages on drills tell a user to run. The tests in this folder run these texts.
 
-tests/docs/test_drills_page.py checks that the guide has each of them.
+tests/docs/test_drills_page.py checks that the pages have each of them.
 """
 
 # The user is `app`, and its database is `shop`.
