@@ -1,7 +1,7 @@
 """What changed between two runs, and by how much identical runs differ.
 
 ``quorumeter compare`` writes ``comparison.json``, and ``quorumeter calibrate`` the noise floors in
-``noise_floor.json``. docs/guides/comparing.md explains each field of both.
+``noise_floor.json``. docs/reference/run-files.md explains each field of both.
 """
 
 from __future__ import annotations

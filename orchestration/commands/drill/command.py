@@ -273,7 +273,7 @@ def _unwritable(probe: Probe, problem: ProbeError) -> ClusterError:
     reason = mask_passwords(problem, probe.secret)
     return ClusterError(
         f"Cannot create, use and remove {probe.place} at {probe.url}: {reason}. Check that writes "
-        "work, and that the user has the privileges in docs/guides/drills.md."
+        "work, and that the user has the privileges in docs/reference/drills.md."
     )
 
 
