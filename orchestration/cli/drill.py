@@ -176,7 +176,8 @@ def drill(
 
     The command exits with code 1 if acknowledged writes were lost, unless a requirement on lost or
     rpo permits that, and with 99 if another requirement was not met. It exits with code 2 if the
-    result is inconclusive: no outage was seen, the trigger failed, or the database did not recover.
+    result is inconclusive: no outage was seen, the trigger failed, or the database or the
+    application did not recover.
     """
     import msgspec
 

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from orchestration import shell
 from orchestration.commands.drill import sentences
-from orchestration.commands.drill.summary import ApplicationResult
+from orchestration.commands.drill.summary import NOT_RECOVERED, ApplicationResult
 from orchestration.commands.estimate.report import EstimateRun
+from orchestration.config.options import workload_options
 from orchestration.report.markup import literal
 from orchestration.text import count, series
 
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run
 
 ANY_DRILL = 'quorumeter drill "$URL"'
+_SCHEME_AND_USER = re.compile(r"^[^/]*//(?:[^/?]*@)?")
 
 
 class Origin(NamedTuple):
@@ -38,7 +41,7 @@ class Origin(NamedTuple):
         if all(ids):
             return f"it ran on another cluster than {other.run}" * (ids[0] != ids[1])
         # Runs often log in as different users.
-        is_same = self.url.rpartition("@")[2] == other.url.rpartition("@")[2]
+        is_same = _SCHEME_AND_USER.sub("", self.url) == _SCHEME_AND_USER.sub("", other.url)
         return "" if is_same else f"it used another address than {other.run}"
 
 
@@ -111,7 +114,7 @@ def existing_cluster(cost: Run | EstimateRun, drills: Sequence[Drill]) -> Existi
     )
     command = ["quorumeter", "drill", origins[0].url]
     if custom and custom.kind == "locust" and custom.host:
-        command += ["-f", custom.path, "--host", custom.host]
+        command += shell.to_words(workload_options(custom) | {"--init": None})
     return ExistingCluster(
         manager=(origin if origin.url else origins[0]).revealed.manager,
         is_by_priority=any(
@@ -134,7 +137,7 @@ def _outcome(drill: Drill) -> DrillOutcome:
         lost=summary.lost,
         downtimes_s=[outage.downtime_s for outage in summary.outages],
         application=summary.application,
-        doubts=summary.doubts,
+        doubts=[doubt for doubt in summary.doubts if doubt != NOT_RECOVERED],
     )
 
 

@@ -63,7 +63,7 @@ if TYPE_CHECKING:
 
 
 TONES: dict[str, Tone] = {MET: "good", MISSED: "bad", UNKNOWN: "doubtful"}
-ASSESSMENTS: Final = {MET: "safe", MISSED: "unsafe", UNKNOWN: "inconclusive"}
+ASSESSMENTS: Final = {MET: "no loss seen", MISSED: "unsafe", UNKNOWN: "inconclusive"}
 NOT_TESTED = "not tested"
 MARKS: Final = {
     NOISY: Caution("The trials are too noisy to tell.", "Sweep with more or longer trials.", NOISY),

@@ -763,12 +763,12 @@ def _check_without_chaos(
     if drills := [drill for drill in option.drills if drill.downtimes_s]:
         longest_s = max(drill.longest_downtime_s for drill in drills)
         is_whole = all(drill.is_recovered and not drill.doubts for drill in drills)
-        answer = _answer(
-            requirement, MS_PER_S * longest_s, MS_PER_S * longest_s if is_whole else math.inf
-        )
+        # Rare requests show only part of the time in which none succeeded.
+        silences_s = [drill.application.silence_s for drill in drills if drill.application]
+        most_s = max([longest_s, *silences_s]) if is_whole else math.inf
         return (
-            answer,
-            f"the downtime in a drill was {'at least ' * (not is_whole)}{longest_s:.1f} s",
+            _answer(requirement, MS_PER_S * longest_s, MS_PER_S * most_s),
+            f"the downtime in a drill was {'at least ' * (most_s > longest_s)}{longest_s:.1f} s",
         )
     return UNKNOWN, f"not measured on your cluster; {RUN_DRILL}"
 

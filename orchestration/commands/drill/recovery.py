@@ -84,12 +84,12 @@ class _Series:
         )
         return gap_ns if gap_ns > MIN_GAP_NS else 0
 
-    def succeed(self, at_ns: int) -> None:
+    def end_gap(self, at_ns: int) -> None:
         if self.gap and (gap_ns := self.gap_ns(at_ns)):
             self.down_ns = max(self.down_ns, gap_ns)
             self.errors += self.gap.usual_errors
             self.ignored_errors -= self.gap.usual_errors
-        self.gap, self.success_ns = None, at_ns
+        self.gap = None
 
 
 class Recovery:
@@ -140,14 +140,19 @@ class Recovery:
             self._success_ns = self._now_ns
 
     def _measure(self, series: _Series, start_ns: int, error: str | None) -> None:
-        now_ns = self._now_ns
+        now_ns, gap = self._now_ns, series.gap
+        index = bisect_right(self._outages, now_ns + LEAD_NS, key=attrgetter("start_ns")) - 1
+        if index and gap and not series.is_frequent:
+            previous, current = self._outages[index - 1 : index + 1]
+            # A rare request that was not sent between two outages may well have worked then.
+            if gap.sent_ns <= previous.end_ns and start_ns >= current.start_ns - LEAD_NS:
+                series.end_gap(now_ns)
         series.slowest_ns = max(series.slowest_ns, now_ns - start_ns)
         is_new_error = bool(error) and error not in series.usual_errors
         if is_new_error or now_ns - start_ns > series.usual_ns + HANG_NS:
             series.add_to_gap(max(start_ns, self._learned_ns), now_ns)
             self._trouble_ns = now_ns
         if is_new_error:
-            index = bisect_right(self._outages, now_ns + LEAD_NS, key=attrgetter("start_ns")) - 1
             series.errors += 1
             series.errors_until_ns = max(
                 series.errors_until_ns or 0, now_ns - self._outages[index].start_ns
@@ -158,7 +163,8 @@ class Recovery:
                 series.add_to_gap(start_ns, now_ns).usual_errors += 1
         elif error is not None:
             self._silence_ns = max(self._silence_ns, now_ns - self._success_ns)
-            series.succeed(now_ns)
+            series.end_gap(now_ns)
+            series.success_ns = now_ns
 
     def result(self) -> ApplicationResult | None:
         """The result so far; None unless a request succeeded before the first outage."""

@@ -15,7 +15,12 @@ from orchestration.commands.drill.sentences import (
     seconds,
     short_name,
 )
-from orchestration.commands.drill.summary import DrillSummary, OutageResult, RequestResult
+from orchestration.commands.drill.summary import (
+    NOT_RECOVERED,
+    DrillSummary,
+    OutageResult,
+    RequestResult,
+)
 from orchestration.commands.drill.verdict import conclude
 from orchestration.config.limits import format_duration
 from orchestration.report import junit, sections
@@ -78,7 +83,7 @@ def document(run: DrillRun, summary: DrillSummary) -> Document:
     footnote = conditions.replace("\n", " ") + f"\n{summary.run}"
     if verdict != "violated" and summary.result == "breached":
         verdict = "breached"
-    elif verdict == "valid" and summary.application and not summary.application.is_recovered:
+    elif verdict == "unknown" and summary.doubts == [NOT_RECOVERED]:
         verdict = "broken"
     chart, *other_charts = _charts(run, summary, footnote)
     doubt = Caution(literal(f"The evidence is incomplete, because {series(summary.doubts)}."))
@@ -191,6 +196,10 @@ def _main_table(summary: DrillSummary) -> Table | None:
 
 def _requests(requests: Sequence[RequestResult]) -> Table:
     shown = requests[:MAX_ROWS]
+    downtimes = [*map(_request_downtime, shown)]
+    caption = "Errors are timed from the start of the database's outage."
+    if any(text.startswith(">") for text in downtimes):
+        caption += " A downtime with > is a lower bound: the request is rare, or did not recover."
     untils_s = [request.errors_until_s for request in shown]
     return Table(
         look="named",
@@ -200,12 +209,12 @@ def _requests(requests: Sequence[RequestResult]) -> Table:
                 [literal(request.name) for request in shown],
                 is_key=True,
             ),
-            Column("down", [*map(_request_downtime, shown)]),
+            Column("down", downtimes),
             Column("errors until", [ABSENT if s is None else f"+{seconds(s)}" for s in untils_s]),
             Column("failed", [f"{request.errors:,}" for request in shown]),
             Column("slowest", [seconds(request.slowest_s) for request in shown], rank=1),
         ],
-        caption="Errors are timed from the start of the database's outage.",
+        caption=caption,
     )
 
 

@@ -10,6 +10,8 @@ from orchestration.commands.drill.records import Round
 SCHEMA: Final = 1
 UNOBSERVED: Final = "unobserved"
 """Takes the place of a symptom for downtime in which no attempt failed or had to wait."""
+NOT_RECOVERED: Final = "the application did not recover"
+"""The only doubt that leaves the results on the database complete."""
 
 Result = Literal["breached", "unknown", "passed"]
 

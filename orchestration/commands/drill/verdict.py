@@ -8,6 +8,7 @@ from orchestration.commands.drill.reader import DRAIN_NS
 from orchestration.commands.drill.records import NS_PER_MS, DrillPlan
 from orchestration.commands.drill.sentences import headline, measured_value
 from orchestration.commands.drill.summary import (
+    NOT_RECOVERED,
     UNOBSERVED,
     DrillSummary,
     ReaderResult,
@@ -65,9 +66,11 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
     """Return a clause for each reason why the drill does not answer its question."""
     if not summary.acknowledged:
         return ["no write was acknowledged"]
+    app, has_resumed = summary.application, all(outage.is_over for outage in summary.outages)
     reasons = {
         "no outage was seen": not summary.outages and not plan.is_about_reads,
-        "the last outage did not end": any(not outage.is_over for outage in summary.outages),
+        "the last outage did not end": not has_resumed,
+        NOT_RECOVERED: has_resumed and app is not None and not app.is_recovered,
         "the final check read a server that had been replaced"
         if summary.is_check_misdirected
         else "the final check has not been made": not summary.is_verified,
@@ -75,7 +78,7 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
         "no request of the application succeeded beforehand": bool(
             plan.workload and summary.outages
         )
-        and summary.application is None,
+        and app is None,
         "the drill ended early": summary.status != "complete",
     }
     return [reason for reason, applies in reasons.items() if applies]

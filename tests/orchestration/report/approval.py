@@ -27,7 +27,7 @@ from orchestration.report import charts
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.records import read_run
-from tests.orchestration.commands.drill.scripted import Incident, Simulation
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
 from tests.orchestration.engines.runbooks.memos import advice_for
 from tests.orchestration.report import simulated, simulated_custom, simulated_search
 
@@ -196,6 +196,14 @@ def _unfinished_drill(folder: Path) -> dict[str, str]:
     reads = {"writes": 100, "stale": 31, "visible_ms": {0: 69, 12: 20, 42: 11}}
     simulation = Simulation([Incident((("refused", 5.0),), "none")], rate=5)
     simulation.save(folder, is_final=False, reads=reads)
+    return _reported(folder)
+
+
+def _application_drill(folder: Path) -> dict[str, str]:
+    """A drill with -f, whose application is down for longer than the database."""
+    simulation = Simulation([Incident(steady_s=15)], rate=1, warmup_s=6)
+    run = simulation.save(folder, require="app_downtime<30s")
+    add_application(run, {"POST /orders": (6, 11), "GET /products/[id]": (6, 9), "GET /": (0, 0)})
     return _reported(folder)
 
 
@@ -380,6 +388,7 @@ RUNS: Mapping[str, Callable[[Path], dict[str, str]]] = {
     "chaos": partial(_recorded, "chaos"),
     "drill": _drill,
     "drill-unfinished": _unfinished_drill,
+    "drill-application": _application_drill,
 }
 
 

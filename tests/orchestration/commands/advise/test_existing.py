@@ -17,16 +17,19 @@ from msgspec.structs import replace
 from orchestration.cli.main import run
 from orchestration.commands.advise.command import _read_drill
 from orchestration.commands.advise.existing import Drill
+from orchestration.commands.advise.report import tables
 from orchestration.commands.advise.results import Conditions, advise, parse, unusual_options
 from orchestration.commands.chaos.results import summarise
+from orchestration.commands.drill import records
 from orchestration.commands.drill.summary import ApplicationResult
 from orchestration.commands.estimate.results import Activity, Waits, prices
 from orchestration.config.links import parse_links
+from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import Attached, ClusterSpec, Local
 from orchestration.runs.records import read_run
 from tests.orchestration.commands.advise.test_advise import KNOWN, run_with_losses, write_losses
 from tests.orchestration.commands.chaos.test_chaos import changed_plan
-from tests.orchestration.commands.drill.scripted import Incident, Simulation
+from tests.orchestration.commands.drill.scripted import Incident, Simulation, add_application
 from tests.orchestration.engines.runbooks.memos import Memo, memo_of
 from tests.orchestration.report import simulated, simulated_custom
 
@@ -175,13 +178,39 @@ def test_applications_downtime_counts(reports, is_recovered, limit, expected):
     )
 
 
+def test_downtime_of_rare_requests_is_only_a_lower_bound(sweep_and_drill):
+    sweep, (manifest, summary) = sweep_and_drill
+    application = ApplicationResult(downtime_s=22, silence_s=45, is_recovered=True, errors=2)
+    drills = [Drill(manifest, replace(summary, application=application))]
+    for limit, expected in ((22, "missed"), (30, "unknown"), (50, "met")):
+        required = Conditions(**KNOWN | {"requirements": parse(f"outage<{limit}s", "--require")})
+        assert advise([sweep], [], required, drills=drills).options[1].answer == expected
+
+
+def test_drill_counts_for_the_database_although_the_application_stayed_down(reports, answer):
+    reports.sweep()
+    add_application(records.read(reports.root / reports.drill(1, 21)), {"GET /": (3, 99)})
+    results = answer().memo.results
+    assert numbers(results["Benefit"]) == [1]
+    assert numbers(results["Downtime"]) == pytest.approx([21, 1, 1], abs=0.2)
+    assert answer("--require", "outage<60s").code == 2
+
+
+def test_one_drill_does_not_make_a_quorum_safe(sweep_and_drill):
+    sweep, drill = sweep_and_drill
+    advice = advise([sweep], [], Conditions(**KNOWN), drills=[drill])
+    assert advice.options[1].answers == ["met"]
+    assert tables(advice)[0].rows[1][-1] == "no loss seen"
+
+
 def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer, tmp_path):
     locustfile = tmp_path / "my shop.py"
     locustfile.write_text(
         "from locust import HttpUser, task\nclass A(HttpUser):\n  @task\n  def a(self): pass\n"
     )
     url = "postgresql://app@127.0.0.1:1/shop"
-    reports.sweep(simulated_custom.LOCUSTFILE | {"path": str(locustfile)}, url=url)
+    workload = {"path": str(locustfile), "arguments": ["--exclude-tags", "payment"]}
+    reports.sweep(simulated_custom.LOCUSTFILE | workload, url=url)
     untested = answer()
     assert (untested.code, untested.k, numbers(untested.memo.results["Downtime"])) == (0, 1, [])
     (command,) = re.findall(
@@ -189,6 +218,7 @@ def test_without_a_failover_test_the_memo_has_the_drill_command(reports, answer,
     )
     words = shlex.split(command)
     assert words[2:5] == [url, "-f", str(locustfile)]
+    assert words[-2:] == ["--locust-options", "--exclude-tags payment"]
     assert run([*words[1:], "--dry-run"]) == 0
 
 
@@ -247,6 +277,19 @@ def test_address_decides_if_a_server_reveals_no_identity(reports, answer):
     assert numbers(joined.memo.results["Benefit"]) == [], "its k is not known"
     reports.sweep(url=URL.replace("db.", "other."), cluster_id="8")
     assert old in answer().skipped
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_same"),
+    [
+        ("db.example/shop", "app@db.example/shop", True),
+        ("a.example/shop?user=app@corp", "b.example/shop?user=app@corp", False),
+    ],
+)
+def test_addresses_are_compared_without_their_logins(sweep_and_drill, first, second, is_same):
+    origin = sweep_and_drill[1].origin._replace(revealed=Revealed())
+    ours, theirs = (origin._replace(url=f"postgresql://{rest}") for rest in (first, second))
+    assert (not ours.difference(theirs)) == is_same
 
 
 def test_local_sweep_stands_in_for_one_cluster_with_a_warning(reports, answer):

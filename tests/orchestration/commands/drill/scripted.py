@@ -5,8 +5,11 @@ import json
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+import msgspec
+
 from orchestration.cli.drill import _parse_requirements
 from orchestration.commands.drill import records
+from orchestration.load.contract.request_log import Response
 
 S = 10**9
 LATENCY_NS = 2_000_000
@@ -210,6 +213,19 @@ class Simulation:
             "reader_url": "" if reads is None else "postgresql://app@replica.example/shop",
         }
         return write_run(folder, self.history(), events, plan, require, **manifest)
+
+
+def add_application(run, down_s, step_s=0.1):
+    """Log a request of each name at each step. It fails between the two times of its name."""
+    end_ns = max(attempt.end_ns for attempt in run.attempts())
+    lines = [
+        Response(name, at_ns - S // 100, at_ns, "http_500" * (ns(from_s) <= at_ns < ns(until_s)))
+        for at_ns in range(ns(step_s), end_ns, ns(step_s))
+        for name, (from_s, until_s) in down_s.items()
+    ]
+    run.requests_path.parent.mkdir()
+    run.requests_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
+    return run
 
 
 def write_run(folder, history, events, plan, require="", **changes):

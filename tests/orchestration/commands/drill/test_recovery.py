@@ -32,8 +32,9 @@ def waiting(name, since_s, until_s):
     return [Waiting(ns(at_s), {name: ns(since_s)}) for at_s in range(since_s, until_s + 1)]
 
 
-def result_of(*lines):
-    recovery = Recovery([Outage([(ns(START_S), ns(RESUMED_S))], "old")], settle_s=5)
+def result_of(*lines, outages_s=((START_S, RESUMED_S),)):
+    outages = [Outage([(ns(start_s), ns(end_s))], "old") for start_s, end_s in outages_s]
+    recovery = Recovery(outages, settle_s=5)
     for line in sorted([*lines, Waiting(ns(END_S), {})], key=lambda line: line.end_ns):
         recovery.add(line)
     return recovery.result()
@@ -68,6 +69,21 @@ def test_rare_request_does_not_inflate_the_downtime(times_s):
     rare = [response("b", at_s, "http_500" * (START_S <= at_s < RESUMED_S)) for at_s in times_s]
     result = result_of(*down("a", RESUMED_S), *rare)
     assert (result.downtime_s, result.is_recovered) == (5.1, True)
+
+
+@pytest.mark.parametrize(
+    ("troubles", "downtime_s"),
+    [
+        ([response("b", at_s, "http_500") for at_s in (11, 14, 61, 63)], 3),
+        ([response("b", at_s, "http_500") for at_s in (11, 40, 63)], 52),
+        (waiting("b", 11, 63), 52),
+    ],
+    ids=["not sent", "failing", "hanging"],
+)
+def test_rare_request_is_down_between_outages_only_if_it_was_seen_to_be(troubles, downtime_s):
+    rare = [response("b", 2), *troubles, response("b", 80)]
+    result = result_of(*steady("a"), *rare, outages_s=[(START_S, RESUMED_S), (60, 65)])
+    assert result.downtime_s == pytest.approx(downtime_s, abs=0.02)
 
 
 @pytest.mark.parametrize("broken_s", [STEP_S, 5])

@@ -55,6 +55,38 @@ def test_ordinary_answer_is_short_and_has_a_table_only_for_several_outages(tmp_p
     assert len(Parsed(page).text.split()) <= 350
 
 
+def with_application(folder, until_s, step_s=0.1, require=""):
+    """The database is down from 6 s to 8 s, and the drill ends at 28 s."""
+    run = Simulation([Incident(steady_s=20)], warmup_s=6).save(folder, require=require)
+    return scripted.add_application(run, {"POST /orders": (6, until_s)}, step_s)
+
+
+@pytest.mark.parametrize(
+    ("until_s", "require", "code", "tone"),
+    [
+        (12, "", 0, "good"),
+        (99, "", 2, "bad"),
+        (99, "lost=0", 2, "bad"),
+        (99, "app_downtime<5s", 99, "bad"),
+    ],
+)
+def test_drill_passes_only_if_the_application_recovers(tmp_path, until_s, require, code, tone):
+    run = with_application(tmp_path, until_s, require=require)
+    assert report.RUN_TYPE.conclude(summarise(run))[0] == code
+    document = document_of(run)
+    assert document.judgements[0].tone == tone
+    if not code:
+        assert len(media.printed(replace(document, table=None), 80).split()) <= 80
+
+
+@pytest.mark.parametrize(
+    ("until_s", "step_s", "is_marked"), [(12, 0.1, False), (12, 1, True), (99, 0.1, True)]
+)
+def test_lower_bound_is_explained_only_where_it_occurs(tmp_path, until_s, step_s, is_marked):
+    table = document_of(with_application(tmp_path, until_s, step_s)).table
+    assert (">" in table.rows[0][1], ">" in table.caption) == (is_marked, is_marked)
+
+
 def test_each_requirement_is_beside_its_value(tmp_path):
     require = "downtime<30s and rpo<9s and lost=0 and stale<1%"
     results = results_of(Simulation([LOSS]).save(tmp_path, require=require, reads={}))
