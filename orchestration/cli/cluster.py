@@ -12,9 +12,8 @@ from orchestration.cli.command import Option, command, warn
 from orchestration.cli.options import URL, Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest, parse_engine
-from orchestration.config.target import engine_of, parse_target
+from orchestration.config.target import engine_at, engine_of, parse_target
 from orchestration.engines import registry
-from orchestration.engines.engine import Engine
 from orchestration.errors import UsageError
 from orchestration.system import network
 from orchestration.text import series
@@ -140,7 +139,7 @@ def parity(attach_url: str | None, **chosen: Any) -> int:
     return status_command.parity(attach_url, **chosen)
 
 
-def _observable_engine(address: str, name: str) -> Engine:
+def _observable_address(address: str, name: str) -> str:
     engine = engine_of(address)
     if engine is None or not engine.observer:  # not repeated: it may hold a password
         supported = (
@@ -150,12 +149,7 @@ def _observable_engine(address: str, name: str) -> Engine:
             f"{name} must be the address of a cluster, such as postgresql://app@db1.example/shop. "
             f"`estimate` supports only {series(supported)}."
         )
-    return engine
-
-
-def _observable_address(text: str, name: str) -> str:
-    _observable_engine(text, name)
-    return parse_target(text, name)
+    return parse_target(address, name)
 
 
 _OBSERVABLE_ACKS = {
@@ -205,7 +199,7 @@ def estimate(url: str, **chosen: Any) -> int:
     """
     from orchestration.commands.estimate import command as estimate_command
 
-    return estimate_command.run(_observable_engine(url, "URL"), url, **chosen)
+    return estimate_command.run(engine_at(url), url, **chosen)
 
 
 @command(

@@ -6,15 +6,17 @@ including --help, start a quarter slower.
 
 import copy
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import click
+from click.core import ParameterSource
 
 from orchestration.compat import renamed
 from orchestration.config import limits
 from orchestration.engines import registry
 from orchestration.errors import MEANINGS, UsageError
+from orchestration.text import series
 
 _OLD_WORDS: Final = f"{__name__}.old_words"
 # A longer option gets a line of its own, which leaves room for the descriptions.
@@ -215,3 +217,19 @@ def old_words() -> dict[str, str]:
 def warn_of_old_words(words: Mapping[str, str]) -> None:
     if words:
         warn(renamed.warning(words))
+
+
+def refuse_beside_resume(allowed: Collection[str]) -> None:
+    """Refuse options beside --resume that would change what is measured, even to their default."""
+    context = click.get_current_context()
+    conflicting = [
+        param.opts[0]
+        for param in context.command.params
+        if param.name not in allowed
+        and context.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
+        and (param.name != "label" or context.params["label"])  # scripts pass an empty one
+    ]
+    if conflicting:
+        raise UsageError(
+            f"--resume uses the settings of the original run. Omit {series(conflicting)}."
+        )

@@ -8,10 +8,9 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-from click.core import ParameterSource
 
 from orchestration.cli import cluster_options, options
-from orchestration.cli.command import Option, command
+from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import Parsed
 from orchestration.config import limits
 from orchestration.config.custom_workload import CustomRequest
@@ -188,16 +187,9 @@ def drill(
 
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json)
     if folder is not None:
-        source = click.get_current_context().get_parameter_source
-        if (
-            out
-            or label
-            or is_dry_run
-            or ParameterSource.COMMANDLINE in map(source, chosen.keys() - {"url"})
-        ):
-            raise UsageError(
-                "--resume uses the settings of the original drill. Omit the other options."
-            )
+        refuse_beside_resume(
+            {"folder", "url", "password_file", "is_confirmed", "is_json", "is_quiet"}
+        )
         return drill_command.resume(folder, output, password_file, chosen["url"])
     chosen["requirements"] = sum(chosen["requirements"], ())
     _check(**chosen)

@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +10,7 @@ import click
 
 from orchestration.cli import cluster_options, options
 from orchestration.cli.cluster_options import cluster_group, one_cluster, scenario_request
-from orchestration.cli.command import Option, command
+from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import TARGET, Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
@@ -183,12 +182,9 @@ def chaos(
     from orchestration.system.terminal import print_note
 
     if folder is not None:
-        is_changed = cluster != ClusterRequest(is_confirmed=cluster.is_confirmed)
-        is_changed |= click.get_current_context().params["scenario"] is not None
-        if is_changed or out or label or any(value not in {None, ()} for value in chosen.values()):
-            raise UsageError(
-                "--resume uses the settings of the original run. Only --kills can be changed."
-            )
+        refuse_beside_resume(
+            {"folder", "kills", "is_confirmed", "is_dry_run", "is_json", "is_quiet"}
+        )
         return chaos_command.resume(
             folder,
             kills=kills,
@@ -197,13 +193,12 @@ def chaos(
             is_quiet=is_quiet,
             is_json=is_json,
         )
-    fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     for name in ("rate_per_s", "seed"):
         if chosen[name] is None:
             chosen[name] = getattr(scenario_request(), name)
     cluster = one_cluster(_with_promoter(cluster, chosen.pop("promoter")))
     request = ChaosRequest(cluster=cluster, kills=kills, **chosen)
-    plan = chaos_command.plan_of(request, fresh_seed=fresh_seed)
+    plan = chaos_command.plan_of(request, fresh_seed=limits.random_seed())
     if not is_quiet and (notes := notes_on_defaults(cluster, plan)):
         print_note(" ".join(notes))
     pilot = planned_pilot(request, plan)

@@ -8,7 +8,6 @@ a second longer.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 import click
@@ -62,13 +61,6 @@ SECTIONS = {
 }
 
 
-@dataclass(slots=True)
-class GlobalOptions:
-    """The options before the command's name."""
-
-    is_debug: bool = False
-
-
 @click.group(
     cls=Program,
     sections=SECTIONS,
@@ -85,7 +77,7 @@ def cli(ctx: click.Context, *, is_debug: bool) -> None:
     latency, throughput and data loss at each k on PostgreSQL, MySQL, MariaDB, MongoDB, Redis,
     Valkey, etcd, NATS and its built-in store. To choose a k, run sweep, chaos and then advise.
     """
-    ctx.ensure_object(GlobalOptions).is_debug = is_debug
+    ctx.ensure_object(dict)["is_debug"] = is_debug
     if ctx.invoked_subcommand is None:
         click.echo(INTRODUCTION.format(manual=_manual() / "docs"), nl=False)
 
@@ -102,7 +94,7 @@ def _manual() -> Path:
 
 def run(arguments: Sequence[str]) -> int:
     """Run the command line and return its exit code; errors are printed on stderr."""
-    global_options = GlobalOptions()
+    global_options = {"is_debug": False}
 
     def invoke() -> object:
         params = (param for command in cli.commands.values() for param in command.params)
@@ -112,7 +104,4 @@ def run(arguments: Sequence[str]) -> int:
             list(arguments), prog_name="quorumeter", standalone_mode=False, obj=global_options
         )
 
-    return run_to_exit_code(
-        invoke,
-        is_debug=lambda: global_options.is_debug,
-    )
+    return run_to_exit_code(invoke, is_debug=lambda: global_options["is_debug"])

@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import json
-import secrets
 from pathlib import Path
 from typing import Any
 
@@ -154,9 +153,10 @@ def calibrate(
     """
     from orchestration.commands import calibrate as calibrate_command
 
-    fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     request = SweepRequest(**chosen)
-    calibration = calibrate_command.plan(request, runs=runs, fresh_seed=fresh_seed, out=out)
+    calibration = calibrate_command.plan(
+        request, runs=runs, fresh_seed=limits.random_seed(), out=out
+    )
     if is_dry_run:
         return calibrate_command.dry_run(calibration, is_json=is_json)
     return calibrate_command.calibrate(calibration, is_quiet=is_quiet, is_json=is_json)
@@ -347,7 +347,7 @@ def compare_engines(
     engines_options = engines_command.EnginesOptions(
         request=SweepRequest(**chosen),
         engines=names,
-        seed=secrets.randbelow(limits.SEED.high + 1) if seed is None else seed,
+        seed=limits.random_seed() if seed is None else seed,
         out=root,
     )
     if is_dry_run:

@@ -4,24 +4,27 @@
 from __future__ import annotations
 
 import os
-import secrets
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-from click.core import ParameterSource
 
 from orchestration.cli import cluster_options, options
 from orchestration.cli.cluster_options import cluster_group, scenario_request, warned
-from orchestration.cli.command import Option, command, old_words, warn_of_old_words
+from orchestration.cli.command import (
+    Option,
+    command,
+    old_words,
+    refuse_beside_resume,
+    warn_of_old_words,
+)
 from orchestration.cli.options import Choice, Parsed
 from orchestration.config import limits
 from orchestration.config.request import SweepRequest, with_environment
 from orchestration.config.scenario import WORKLOADS
 from orchestration.config.workers import Address, parse_address
 from orchestration.errors import UsageError
-from orchestration.text import series
 
 if TYPE_CHECKING:
     from orchestration.config.cluster import ClusterRequest
@@ -164,28 +167,12 @@ def sweep(
         has_locust_html=has_locust_html,
     )
     if resume_dir is not None:
-        _refuse_beside_resume()
+        refuse_beside_resume(BESIDE_RESUME)
         return sweep_command.resume(resume_dir, output, is_confirmed=cluster.is_confirmed)
     request = _request(cluster, chosen)
-    fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     if is_dry_run:
-        return sweep_command.dry_run(request, fresh_seed=fresh_seed, is_json=is_json)
-    return sweep_command.sweep(request, output, fresh_seed=fresh_seed)
-
-
-def _refuse_beside_resume() -> None:
-    """Refuse options beside --resume that would change what is measured, even to their default."""
-    context = click.get_current_context()
-    conflicting = [
-        param.opts[0]
-        for param in context.command.params
-        if param.name not in BESIDE_RESUME
-        and context.get_parameter_source(param.name or "") is ParameterSource.COMMANDLINE
-    ]
-    if conflicting:
-        raise UsageError(
-            f"--resume uses the settings of the original run. Omit {series(conflicting)}."
-        )
+        return sweep_command.dry_run(request, fresh_seed=limits.random_seed(), is_json=is_json)
+    return sweep_command.sweep(request, output, fresh_seed=limits.random_seed())
 
 
 def _request(cluster: ClusterRequest, chosen: dict[str, Any]) -> SweepRequest:
@@ -318,11 +305,10 @@ def saturate(
         precision=precision,
         confirm=confirm,
     )
-    fresh_seed = secrets.randbelow(limits.SEED.high + 1)
     if is_dry_run:
-        return saturate_command.dry_run(request, fresh_seed=fresh_seed, is_json=is_json)
+        return saturate_command.dry_run(request, fresh_seed=limits.random_seed(), is_json=is_json)
     output = OutputOptions(is_quiet=is_quiet, is_json=is_json, has_locust_html=has_locust_html)
-    return saturate_command.saturate(request, output, fresh_seed=fresh_seed)
+    return saturate_command.saturate(request, output, fresh_seed=limits.random_seed())
 
 
 @command(examples={"quorumeter worker 10.0.0.5": "Join the sweep that runs on 10.0.0.5."})

@@ -16,7 +16,6 @@ from orchestration.analysis.links import same_links
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.chaos.command import create_run, run_plan
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
-from orchestration.commands.chaos.results import summarise
 from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
 from orchestration.engines import known_failures
@@ -95,7 +94,7 @@ def _reproduce(
         raise ClusterError(why_not)
     run = create_run_folder(out.resolve(), GALLERY, datetime.now(UTC))
     with processes.no_child_left():
-        observation = failure.play(Scene(run, guard, secrets.token_hex(16), is_quiet=is_quiet))
+        observation = failure.play(Scene(run, guard, is_quiet=is_quiet))
     if observation.has_occurred:
         shutil.rmtree(run.path)
     if is_json:
@@ -122,11 +121,10 @@ def _reproduce(
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """The context of a reproduction: a run folder, and a password for the servers."""
+    """The context of a reproduction."""
 
     run: RunFolder
     guard: SignalGuard
-    secret: str
     is_quiet: bool
 
 
@@ -151,10 +149,6 @@ class Story:
 # The gallery: failures that database vendors warn of, or that a common practice causes.
 
 FAULTS = 4
-_ASYNCHRONOUS = (
-    "Use a write quorum of k=1 or more, so that a write is acknowledged only after another node "
-    "has it. `quorumeter sweep` measures the added latency."
-)
 
 
 # Long enough for some writes to be in transit to every replica when the leader fails.
@@ -179,13 +173,13 @@ def _fail_over(
         faults="zone",  # otherwise, writes in transit would still arrive after the leader fails
         rule=rule,
     )
-    plan = make_plan(request, fresh_seed=secrets.randbelow(limits.SEED.high + 1))
+    plan = make_plan(request, fresh_seed=limits.random_seed())
     outcome = run_plan(
         create_run(context.run, plan), plan, context.guard, is_quiet=context.is_quiet
     )
     if outcome.error is not None:
         raise outcome.error
-    (durability,) = summarise(chaos_results.read(context.run.path)).goods
+    (durability,) = chaos_results.summarise(chaos_results.read(context.run.path)).goods
     seen = (
         f"At k={k}, {durability.losing} of {count(durability.faults, 'failover')} lost data "
         f"({durability.lost:,} of {count(durability.acknowledged, 'acknowledged write')})."
@@ -198,7 +192,7 @@ def _scripted(script: Callable[[ClusterContext], Observation]) -> Callable[[Scen
         ClusterContext(
             log_dir=context.run.path / "nodes",
             data_dir=context.run.path / "data",
-            secret=context.secret,
+            secret=secrets.token_hex(16),
             held=context.guard.held,
             say=print_problem,
         )
@@ -217,7 +211,8 @@ def _asynchronous(engine: str, title: str, promise: str, source: str) -> Story:
         source=source,
         engine=engine,
         play=play,
-        instead=_ASYNCHRONOUS,
+        instead="Use a write quorum of k=1 or more, so that a write is acknowledged only after "
+        "another node has it. `quorumeter sweep` measures the added latency.",
     )
 
 

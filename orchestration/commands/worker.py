@@ -78,6 +78,7 @@ class _Worker:
 
     def __init__(self, host: str, folder: Path, spawn: Spawn, channel: WorkerChannel) -> None:
         self._host, self._folder, self._spawn, self._channel = host, folder, spawn, channel
+        self._log_path = folder / "locust.log"
         self._locust: Process | None = None
 
     def serve(self) -> None:
@@ -156,10 +157,6 @@ class _Worker:
         with suppress(psutil.NoSuchProcess):
             processes.stop([processes.mark(self._locust.pid)])
         self._locust.wait()
-
-    @property
-    def _log_path(self) -> Path:
-        return self._folder / "locust.log"
 
 
 def _own_copy(name: str, digest: str) -> Path | None:

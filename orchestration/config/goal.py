@@ -145,7 +145,7 @@ def requests_needed(needed: float, share: float, arrivals: Arrivals = "constant"
 
 
 def _check(threshold: Threshold, text: str) -> Threshold:
-    if not threshold.is_response_time or threshold.comparison not in {"<", "<="}:
+    if not threshold.is_response_time or not threshold.is_upper_bound:
         raise UsageError(
             f"{OBJECTIVE_NAME} was given {text!r}, but it must be an upper bound on latency, such "
             "as 'p99 < 200ms'."

@@ -4,6 +4,7 @@ An option, its variable and its key in a scenario file share one parser, and so 
 """
 
 import re
+import secrets
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import Field, dataclass, fields
 from typing import Any, Final, Generic, TypeVar
@@ -158,6 +159,10 @@ SEARCH_STEPS = whole(1, 1_000_000_000)
 SEED = whole(0, 2**32 - 1)
 PORT = whole(1_024, 65_535)
 DELAY_MS = _span(0.0, 60_000.0, float, "a range of delays in ms, such as 0:100, within 0:60,000")
+
+
+def random_seed() -> int:
+    return secrets.randbelow(SEED.high + 1)
 
 
 def _limit_of(setting: Field[Any]) -> Limit[Any, Any] | Choice:

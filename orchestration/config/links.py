@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from orchestration.analysis.links import Link, leaders_zone, range_of, same_links
+from orchestration.analysis.links import Link, leaders_zone, same_links
 from orchestration.config import limits
 from orchestration.errors import UsageError, bad_value
 from orchestration.load.contract.passwords import has_password
@@ -135,14 +135,6 @@ def followers_of(links: Sequence[Link] | None, wanted: int | None, usual: int) -
             "for all followers, or one per follower."
         )
     return several or (usual if wanted is None else wanted)
-
-
-def delays_of(links: Sequence[Link] | None) -> tuple[tuple[float, float] | None, tuple[Link, ...]]:
-    """Return the overall delay range, and the links unless that range fully describes them."""
-    if not links:
-        return None, ()
-    is_range = tuple(links) == same_links(1, range_of(links))
-    return range_of(links), () if is_range else tuple(links)
 
 
 def as_option(links: Sequence[Link]) -> str:

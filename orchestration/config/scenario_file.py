@@ -10,7 +10,6 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from importlib import resources
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -38,6 +37,7 @@ from orchestration.load.contract.passwords import has_password
 from orchestration.system.encoding import to_utf8
 from orchestration.text import count, series
 
+SHIPPED = Path(__file__).with_name("shipped")
 MAX_FILE_BYTES = 64 * 1024
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 # tomllib needs time and memory quadratic in the number of parts of a dotted key.
@@ -58,32 +58,21 @@ def read_scenario(name_or_path: str, noted: dict[str, str] | None = None) -> Swe
     return _Reader(path, text, {} if noted is None else noted).request()
 
 
-def shipped_scenarios() -> dict[str, str]:
-    """The shipped scenarios: names with descriptions."""
-    files = (file for file in _folder().iterdir() if file.name.endswith(".toml"))
-    scenarios = {file.name.removesuffix(".toml"): tomllib.loads(_text(file)) for file in files}
-    return {name: str(scenarios[name].get("description", "")) for name in sorted(scenarios)}
-
-
-def _folder() -> Any:
-    return resources.files("orchestration.config") / "shipped"
-
-
-def _text(file: Any) -> str:
-    return str(file.read_text(encoding="utf-8"))
+def shipped_scenarios() -> list[str]:
+    return sorted(path.stem for path in SHIPPED.glob("*.toml"))
 
 
 def _find(name_or_path: str) -> tuple[str, str]:
     path = Path(name_or_path)
     if _NAME.fullmatch(name_or_path) and not path.is_file():
-        shipped = _folder() / f"{name_or_path}.toml"
+        shipped = SHIPPED / f"{name_or_path}.toml"
         if not shipped.is_file():
             names = series(shipped_scenarios(), "or")
             raise UsageError(
                 f"There is no scenario named {name_or_path!r}. Pass the path of a TOML file, or "
                 f"one of the built-in scenarios: {names}."
             )
-        return f"{name_or_path}.toml", _text(shipped)
+        return f"{name_or_path}.toml", shipped.read_text(encoding="utf-8")
     try:
         if path.stat().st_size > MAX_FILE_BYTES:
             raise UsageError(

@@ -153,7 +153,7 @@ def parse_threshold(text: str, name: str) -> Threshold:
             expected = f"{series(OPERATIONS, 'or')}, or a request's name in quotes"
             operation = reader.take(_any_of(OPERATIONS), expected)
     comparison, value, unit = reader.take_bound(quantity, kind)
-    quorums = None if reader.is_at_end else _take_quorums(reader)
+    quorums = None if reader.has(_END) else _take_quorums(reader)
     reader.take_end()
     return Threshold(quantity, comparison, value, unit, quorums, operation, request)
 
@@ -199,10 +199,6 @@ class Reader:
         if len(text) > MAX_CHARACTERS:
             self._text = f"{text[:40]}…"
             raise self.error(f"it is longer than {MAX_CHARACTERS} characters")
-
-    @property
-    def is_at_end(self) -> bool:
-        return not self._text[self._rest_start :].strip()
 
     def has(self, pattern: re.Pattern[str]) -> bool:
         """Whether the next token matches."""
@@ -267,9 +263,8 @@ OPERATIONS: Mapping[str, Nouns] = {
     "read_modify_write": Nouns("read-modify-write", "read-modify-writes"),
     "delete": Nouns("acknowledged delete", "acknowledged deletes"),
 }
-REQUESTS: Final = Nouns("request", "requests")
 
 
 def nouns_of(operation: str) -> Nouns:
     """Return what to call the samples of an operation, or of a user's request name."""
-    return OPERATIONS.get(operation, REQUESTS)
+    return OPERATIONS.get(operation, Nouns("request", "requests"))

@@ -90,7 +90,7 @@ def parse(data: bytes) -> History:
     if _OBJECTS.match(data):
         return _read_records(data.splitlines(), "line")
     if _ARRAY.match(data):
-        return _read_records(*_elements(data))
+        return _read_records(_elements(data), "element")
     try:
         # A truncated file may end in the middle of a character.
         text, _ = codecs.utf_8_decode(data)
@@ -145,15 +145,15 @@ class _Head(msgspec.Struct):
     schema: int | None = None
 
 
-def _elements(data: bytes) -> tuple[list[msgspec.Raw], str]:
+def _elements(data: bytes) -> list[msgspec.Raw]:
     """The elements of a JSON array, or of several that were appended to each other."""
     decode = msgspec.json.Decoder(list[msgspec.Raw]).decode
     try:
-        return decode(data), "element"
+        return decode(data)
     except msgspec.DecodeError:
         joined = _JOINT.sub(b"},{", data)
     try:
-        return decode(joined), "element"
+        return decode(joined)
     except msgspec.DecodeError:
         raise HistoryError(
             "the JSON array is malformed or incomplete. Write one JSON object per line"

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from orchestration.commands.advise import report
 from orchestration.commands.advise.existing import Drill, Origin, origin_of
 from orchestration.commands.advise.joining import (
+    MUST_MATCH,
     RunClusters,
     clusters_of_benchmark,
     clusters_of_chaos,
@@ -27,40 +28,34 @@ from orchestration.commands.advise.results import (
     unusual_options,
 )
 from orchestration.commands.chaos import results as chaos_results
-from orchestration.commands.chaos.results import summarise
+from orchestration.commands.chaos.results import ChaosSummary, summarise
 from orchestration.commands.drill import records as drill_records
 from orchestration.commands.drill import results as drill_results
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.commands.estimate.report import read as read_estimate
 from orchestration.commands.saturate.report import read as read_search
+from orchestration.commands.saturate.results import SearchRun
 from orchestration.commands.sweep import results as sweep_results
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.runner.output import OutputOptions, report_page
 from orchestration.runs import folder
-from orchestration.runs.records import read_run
+from orchestration.runs.records import Run, read_run
 from orchestration.shell import join, quote
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import print_note, print_problem
-from orchestration.text import count
+from orchestration.text import count, series
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from orchestration.commands.chaos.results import ChaosSummary
-    from orchestration.commands.saturate.results import SearchRun
-    from orchestration.runs.records import Run
 
 FOLDER = "advice"
 # Runs of the first version have no workload, and only wrote.
 WRITES_ONLY = {"", "writes"}
 SUPERSEDED = "newer runs take precedence"
 MOST_SKIPPED_SHOWN = 10
-COST_READERS: Mapping[str, Callable[[Path], Run | EstimateRun]] = {
-    folder.SWEEP: read_run,
-    folder.ESTIMATE: read_estimate,
-}
 
+Evidence = Run | EstimateRun | Drill | ChaosSummary | SearchRun
 Key = TypeVar("Key")
 Value = TypeVar("Value")
 
@@ -72,16 +67,6 @@ class Runs(NamedTuple):
     folders: Mapping[str, str]
     estimates: Sequence[EstimateRun]
     drills: Sequence[Drill]
-
-
-class StoredRuns(NamedTuple):
-    """All runs below a root by their folders, newest first, and why each cannot be read, if so."""
-
-    costs: dict[Path, Run | EstimateRun]
-    searches: dict[Path, SearchRun]
-    losses: dict[Path, ChaosSummary]
-    drills: dict[Path, Drill]
-    obstacles: dict[Path, str]
 
 
 def run(
@@ -147,7 +132,11 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
 
     Of chaos runs, the newest result at each k is used.
     """
-    costs, searches, losses, drills, obstacles = _read_all(root)
+    stored, obstacles = _read_all(root)
+    costs = {path: run for path, run in stored.items() if isinstance(run, Run | EstimateRun)}
+    drills = {path: run for path, run in stored.items() if isinstance(run, Drill)}
+    searches = {path: run for path, run in stored.items() if isinstance(run, SearchRun)}
+    losses = {path: run for path, run in stored.items() if isinstance(run, ChaosSummary)}
     used_costs = _best_costs(costs, {summary.engine for summary in losses.values()}, obstacles)
     origins = {name: origin_of(cost) for name, cost in used_costs.items()}
     references = {name: clusters_of_cost(cost) for name, cost in used_costs.items()}
@@ -174,7 +163,7 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
     used_losses: dict[tuple[str, int], ChaosSummary] = {}
     for path, summary in losses.items():
         clusters, unusual = clusters_of_chaos(summary), unusual_options(summary)
-        obstacles[path] = _why_unfit(clusters, references, ("--followers", "--ack")) or (
+        obstacles[path] = _why_unfit(clusters, references, MUST_MATCH) or (
             unusual and f"it used unusual faults ({unusual})"
         )
         if not obstacles[path]:
@@ -296,31 +285,31 @@ def _read_drill(path: Path) -> Drill:
     return Drill(drill.manifest, drill_results.summarise(drill))
 
 
-def _read_all(root: Path) -> StoredRuns:
-    costs: dict[Path, Run | EstimateRun] = {}
-    drills: dict[Path, Drill] = {}
-    searches: dict[Path, SearchRun] = {}
-    losses: dict[Path, ChaosSummary] = {}
+READERS: Mapping[str, Callable[[Path], Evidence]] = {
+    folder.SWEEP: read_run,
+    folder.ESTIMATE: read_estimate,
+    folder.DRILL: _read_drill,
+    folder.CHAOS: lambda path: summarise(chaos_results.read(path)),
+    folder.SATURATE: read_search,
+}
+
+
+def _read_all(root: Path) -> tuple[dict[Path, Evidence], dict[Path, str]]:
+    """Return the runs below a root, newest first, and why each folder cannot be read, if so."""
     manifests = sorted(root.glob("*/*/manifest.json"), key=lambda path: path.parent.name)
     # A folder beside a manifest is part of the shipped example, which was measured elsewhere.
     paths = [
         path.parent for path in reversed(manifests) if not (path.parents[1] / path.name).exists()
     ]
-    obstacles = dict.fromkeys(paths, "")
+    runs, obstacles = {}, dict.fromkeys(paths, "")
     for path in paths:
-        run_type = folder.run_type_name(path)
+        run_type = folder.CHAOS if path.parent.name == folder.CHAOS else folder.run_type_name(path)
         try:
-            if path.parent.name == folder.CHAOS:
-                losses[path] = summarise(chaos_results.read(path))
-            elif run_type in COST_READERS:
-                costs[path] = COST_READERS[run_type](path)
-            elif run_type == folder.DRILL:
-                drills[path] = _read_drill(path)
-            elif run_type == folder.SATURATE:
-                searches[path] = read_search(path)
+            if run_type in READERS:
+                runs[path] = READERS[run_type](path)
         except UsageError as problem:
             obstacles[path] = f"it cannot be read ({str(problem).removesuffix('.')})"
-    return StoredRuns(costs, searches, losses, drills, obstacles)
+    return runs, obstacles
 
 
 def _keep_newest(newest: dict[Key, Value], key: Key, value: Value) -> str:
@@ -378,35 +367,29 @@ def _read(runs: Sequence[Path]) -> Runs:
     folders: dict[str, str] = {}
     for path in runs:
         run_type = folder.run_type_name(path)
-        if run_type == folder.CHAOS:
-            summary = summarise(chaos_results.read(path))
-            _check_no_overlap(summary, losses, path)
-            losses.append(summary)
-            folders[summary.run] = _shell_path(path)
-        elif run_type in COST_READERS:
-            cost = COST_READERS[run_type](path)
-            if costs.setdefault(name := origin_of(cost).engine, cost) is not cost:
-                raise UsageError(
-                    f"{path} is a second sweep or estimate of {name}. Pass only one per engine."
-                )
-        elif run_type == folder.DRILL:
-            drills[path.resolve()] = _read_drill(path)
-        elif run_type == folder.SATURATE:
-            search = read_search(path)
-            if _has_reads(search):
+        if run_type not in READERS:
+            raise UsageError(f"{path} is a {run_type} run. Pass only runs of {series(READERS)}.")
+        run = READERS[run_type](path)
+        if isinstance(run, ChaosSummary):
+            _check_no_overlap(run, losses, path)
+            losses.append(run)
+            folders[run.run] = _shell_path(path)
+        elif isinstance(run, Drill):
+            drills[path.resolve()] = run
+        elif isinstance(run, SearchRun):
+            if _has_reads(run):
                 raise UsageError(
                     f"{path} measured a workload with reads, but advice requires write throughput. "
                     "Run `quorumeter saturate --workload writes`."
                 )
-            if searches.setdefault(name_of(search.run), search) is not search:
+            if searches.setdefault(name_of(run.run), run) is not run:
                 raise UsageError(
-                    f"{path} is a second saturate run of {name_of(search.run)}. Pass only the one "
+                    f"{path} is a second saturate run of {name_of(run.run)}. Pass only the one "
                     "with your SLO."
                 )
-        else:
+        elif costs.setdefault(name := origin_of(run).engine, run) is not run:
             raise UsageError(
-                f"{path} is a {run_type} run. Pass only runs of sweep, estimate, drill, chaos "
-                "and saturate."
+                f"{path} is a second sweep or estimate of {name}. Pass only one per engine."
             )
     sweeps, estimates = _by_type(costs)
     _check_costs_fit(costs, searches.values(), drills)

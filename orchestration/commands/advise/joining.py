@@ -19,6 +19,9 @@ if TYPE_CHECKING:
     from orchestration.engines.spec import Ack, ClusterSpec, Difference
     from orchestration.runs.records import Run
 
+# If two runs differ in one of these, the same k means something else in each.
+MUST_MATCH = ("--followers", "--ack")
+
 
 class RunClusters(NamedTuple):
     """The name of a run, and its largest cluster at each acknowledgment level, memory first."""
@@ -39,11 +42,6 @@ class Mismatch(NamedTuple):
     reference: RunClusters
     difference: Difference
 
-    @property
-    def prevents_join(self) -> bool:
-        """Whether the same k means something else in the two runs."""
-        return self.difference.option in {"--followers", "--ack"}
-
     def describe(self, quoted: Callable[[str], str] = str) -> str:
         """Return a clause with the field, both values and both runs."""
         field, _, ours, theirs = self.difference
@@ -55,13 +53,6 @@ class Mismatch(NamedTuple):
     @property
     def remedy(self) -> str:
         return f"Repeat one of them with the same {self.difference.option}."
-
-
-class Join(NamedTuple):
-    """The cluster that the advice on each engine refers to, and a warning for each difference."""
-
-    clusters: dict[str, ClusterSpec]
-    warnings: list[str]
 
 
 def clusters_of_benchmark(run: Run) -> RunClusters:
@@ -130,10 +121,13 @@ def mismatches(run: RunClusters, reference: RunClusters) -> list[Mismatch]:
     return [Mismatch(run, reference, difference) for difference in min(pairs, key=len)]
 
 
-def join(runs: Sequence[RunClusters]) -> Join:
+def join(runs: Sequence[RunClusters]) -> tuple[dict[str, ClusterSpec], list[str]]:
     """Compare each run with the first chaos run of its engine, or else with its first run.
 
     A sweep or search with another acknowledgment level is ignored, with a warning.
+
+    Returns:
+        The cluster that the advice on each engine refers to, and a warning for each difference.
 
     Raises:
         UsageError: Runs of one engine differ in followers, or chaos runs in their level.
@@ -143,7 +137,7 @@ def join(runs: Sequence[RunClusters]) -> Join:
     for run in sorted(runs, key=lambda run: not run.is_chaos):
         reference = references.setdefault(run.engine, run._replace(specs=run.specs[:1]))
         for mismatch in mismatches(run, reference):
-            if not mismatch.prevents_join:
+            if mismatch.difference.option not in MUST_MATCH:
                 warnings.append(f"{run.engine}: {mismatch.describe(literal)}. {mismatch.remedy}")
             elif mismatch.difference.option == "--ack" and not run.is_chaos:
                 warnings.append(
@@ -156,4 +150,4 @@ def join(runs: Sequence[RunClusters]) -> Join:
                     f"The runs of {run.engine} cannot be combined: {mismatch.describe()}. "
                     f"{mismatch.remedy}"
                 )
-    return Join({engine: run.specs[0] for engine, run in references.items()}, warnings)
+    return {engine: run.specs[0] for engine, run in references.items()}, warnings

@@ -65,10 +65,6 @@ def policy_of(option: Option, advice: Advice) -> Policy:
     )
 
 
-def is_measured_weaker(option: Option, advice: Advice) -> bool:
-    return option.ack != policy_of(option, advice).ack
-
-
 # --- the answer -----------------------------------------------------------------------------------
 
 

@@ -52,7 +52,7 @@ from orchestration.runs.engines import recorded_engine
 from orchestration.text import ABSENT, count, estimated, exact, fixed, latency_decimals, series
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Sequence
 
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
@@ -62,8 +62,13 @@ if TYPE_CHECKING:
     from orchestration.report.document import Tone
 
 
-TONES: dict[str, Tone] = {MET: "good", MISSED: "bad", UNKNOWN: "doubtful"}
+ANSWERS: Final = {MET: "yes", MISSED: "no", UNKNOWN: "not known"}
 ASSESSMENTS: Final = {MET: "no loss seen", MISSED: "unsafe", UNKNOWN: "inconclusive"}
+TONES: Final[dict[str, Tone]] = {
+    **dict.fromkeys((ANSWERS[MET], ASSESSMENTS[MET]), "good"),
+    **dict.fromkeys((ANSWERS[MISSED], ASSESSMENTS[MISSED]), "bad"),
+    **dict.fromkeys((ANSWERS[UNKNOWN], ASSESSMENTS[UNKNOWN]), "doubtful"),
+}
 NOT_TESTED = "not tested"
 MARKS: Final = {
     NOISY: Caution("The trials are too noisy to tell.", "Sweep with more or longer trials.", NOISY),
@@ -126,7 +131,7 @@ def memo_text(page: Document) -> str:
 def _warnings(advice: Advice) -> Iterator[Caution]:
     yield from _cautions([main_cost(option, advice) for option in advice.options])
     yield from map(Caution, advice.warnings)
-    if any(memo.is_measured_weaker(option, advice) for option in advice.chosen_options):
+    if any(option.ack != memo.policy_of(option, advice).ack for option in advice.chosen_options):
         yield Caution("The runs used a weaker `--ack` than recommended, so the cost can be higher.")
     if not all(option.is_tested for option in advice.chosen_options):
         yield Caution(
@@ -193,7 +198,12 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         ),
         *_drill_columns(options),
         *_chaos_columns(options, "local " * bool(advice.existing)),
-        _answers(options)
+        words(
+            "meets\nrequirements",
+            [ANSWERS[option.answer] for option in options],
+            tones=TONES,
+            rank=1,
+        )
         if conditions.requirements or advice.rate_needed
         else _assessments(options),
     ]
@@ -264,20 +274,12 @@ def _drill_columns(options: Sequence[Option]) -> list[Column]:
     ] * any(option.drills for option in options)
 
 
-def _answers(options: Sequence[Option]) -> Column:
-    tones = {ANSWERS[answer]: tone for answer, tone in TONES.items()}
-    return words(
-        "meets\nrequirements", [ANSWERS[option.answer] for option in options], tones=tones, rank=1
-    )
-
-
 def _assessments(options: Sequence[Option]) -> Column:
     texts = [
         ASSESSMENTS[option.answer] if option.is_tested or option.answer == MISSED else NOT_TESTED
         for option in options
     ]
-    tones = {ASSESSMENTS[answer]: tone for answer, tone in TONES.items()}
-    return words("assessment", texts, tones=tones, rank=1)
+    return words("assessment", texts, tones=TONES, rank=1)
 
 
 def _forced(option: Option) -> str:
@@ -441,7 +443,6 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
 # Advice in sentences.
 
 
-ANSWERS: Final[Mapping[str, str]] = {MET: "yes", MISSED: "no", UNKNOWN: "not known"}
 # A lower bound below this fraction of the upper one is omitted: "at most 0.1", not "0.0004 to 0.1".
 LEAST_SHOWN: Final = 0.005
 

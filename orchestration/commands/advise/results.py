@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 import statistics
-from dataclasses import astuple, dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -37,9 +36,13 @@ from orchestration.commands.advise.joining import (
     workload_difference,
 )
 from orchestration.commands.chaos.results import QuorumOutcome, further_failures
-from orchestration.commands.saturate import results as saturate_results
-from orchestration.commands.saturate.results import SearchOutcome, describe_search_limit, summarise
-from orchestration.config import requirements as requirements_grammar
+from orchestration.commands.saturate.results import (
+    SearchOutcome,
+    describe_search_limit,
+    rate_in_words,
+    summarise,
+)
+from orchestration.config.requirements import Requirement, parse_requirements
 from orchestration.config.thresholds import TIME, QuantityUnits
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
@@ -63,7 +66,7 @@ if TYPE_CHECKING:
     from orchestration.commands.advise.existing import Drill
     from orchestration.commands.chaos.results import ChaosSummary
     from orchestration.commands.estimate.report import EstimateRun
-    from orchestration.commands.saturate.results import QuorumResult, SearchRun
+    from orchestration.commands.saturate.results import SearchRun
     from orchestration.engines.engine import Engine
     from orchestration.runs.records import Run, RunHeader
 
@@ -86,28 +89,8 @@ _QUANTITY_UNITS: Final[Mapping[str, QuantityUnits]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Requirement(requirements_grammar.Requirement):
-    """One requirement, such as ``p99<80ms``.
-
-    Attributes:
-        quantity: a response time (p99 ...) or ``outage``, in ms; ``loss_events/yr``; ``rate``, the
-            maximum writes/s that meet an SLO; or ``further_losses``, how many followers can fail
-            together with the leader without data loss.
-    """
-
-    @property
-    def is_latency(self) -> bool:
-        return self.unit == "ms" and self.quantity != OUTAGE
-
-    @property
-    def unit(self) -> str:
-        return _QUANTITY_UNITS[self.quantity].unit
-
-
 def parse(text: str, name: str) -> tuple[Requirement, ...]:
-    bounds = requirements_grammar.parse_requirements(text, name, _QUANTITY_UNITS, EXAMPLE)
-    return tuple(Requirement(*astuple(bound)) for bound in bounds)
+    return tuple(parse_requirements(text, name, _QUANTITY_UNITS, EXAMPLE))
 
 
 # --------------------------------------------------------------------------------------------------
@@ -289,15 +272,23 @@ def advise(
     for at in sorted({*latencies, *tested, *sustained, *waits, *drilled}):
         name, k = at
         cluster, wait = existing.get(name), waits.get(at)
-        option = _option(
-            at,
-            clusters[name].followers,
-            latencies.get(at, (None, wait.wait_ms["p50"] if wait else None)),
-            tested.get(at, (None, "")),
-            sustained.get(at),
-            conditions,
+        latency, added_ms = latencies.get(at, (None, wait.wait_ms["p50"] if wait else None))
+        outcome, folder = tested.get(at, (None, ""))
+        option = Option(
+            engine=name,
+            k=k,
+            followers=clusters[name].followers,
+            price=latency,
+            added_ms=added_ms,
+            goods=outcome,
+            loss_events=_loss_events(outcome, conditions.failures_per_year),
+            writes_lost=_writes_lost(outcome, conditions.writes_per_s),
+            is_scaled=conditions.writes_per_s is not None,
+            sustained=sustained.get(at),
+            folder=folder,
+            estimated=wait,
+            drills=[drill for drill in (cluster.drills if cluster else ()) if drill.k == k],
         )
-        drills_at_k = [drill for drill in (cluster.drills if cluster else ()) if drill.k == k]
         circumstances = Circumstances(
             zones=zones.get(name, {}),
             rate_unit=_rate_unit(workloads.get(name)),
@@ -306,7 +297,6 @@ def advise(
             is_searched=name in searched,
             why_test=_why_test(name, cluster, losses),
         )
-        option = replace(option, estimated=wait, drills=drills_at_k)
         options.append(check_requirements(option, conditions, circumstances))
     others: list[ChaosSummary | RunHeader] = [
         *losses,
@@ -503,21 +493,17 @@ def _max_throughputs(
     searches: Sequence[SearchRun], acks: Mapping[str, str]
 ) -> dict[EngineQuorum, Sustained]:
     return {
-        (name_of(search.run), result.k): _sustained(search.goal.objective, result)
+        (name_of(search.run), result.k): Sustained(
+            objective=search.goal.objective,
+            found=result.found,
+            rate=result.rate,
+            next_rate=result.next_rate,
+            why=result.reason or describe_search_limit(result),
+        )
         for search in searches
         if acks[name_of(search.run)] in acks_of(search.run)
         for result in summarise(search).results
     }
-
-
-def _sustained(objective: str, result: QuorumResult) -> Sustained:
-    return Sustained(
-        objective=objective,
-        found=result.found,
-        rate=result.rate,
-        next_rate=result.next_rate,
-        why=result.reason or describe_search_limit(result),
-    )
 
 
 def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
@@ -536,47 +522,29 @@ def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
     return warnings
 
 
-def _option(
-    at: EngineQuorum,
-    followers: int,
-    measured: tuple[Configuration | None, float | None],
-    tested: tuple[QuorumOutcome | None, str],
-    sustained: Sustained | None,
-    conditions: Conditions,
-) -> Option:
-    """Return the results of a k, not yet checked against the requirements."""
-    engine, k = at
-    latency, added_ms = measured
-    outcome, folder = tested
-    events = lost = None
-    if outcome is not None and outcome.losing_share_at_most is not None:
-        events = (
-            conditions.failures_per_year * least_share(outcome.losing, outcome.faults),
-            conditions.failures_per_year * outcome.losing_share_at_most,
-        )
-        if k == 0 or outcome.lost > sum(outcome.lost_in_a_fault):
-            # Any failure may lose writes: at k=0 that depends on the user's network, and at other k
-            # some writes were lost without a known fault.
-            events = (events[0], conditions.failures_per_year)
-        if outcome.lost_in_a_fault:
-            scale = 1 / WATCHED_SHARE
-            if conditions.writes_per_s and outcome.writes_per_s:
-                scale *= conditions.writes_per_s / outcome.writes_per_s
-            worst = max(outcome.lost_in_a_fault) * scale
-            lost = (statistics.median(outcome.lost_in_a_fault) * scale, worst)
-    return Option(
-        engine=engine,
-        k=k,
-        followers=followers,
-        price=latency,
-        added_ms=added_ms,
-        goods=outcome,
-        loss_events=events,
-        writes_lost=lost,
-        is_scaled=conditions.writes_per_s is not None,
-        sustained=sustained,
-        folder=folder,
-    )
+def _loss_events(
+    outcome: QuorumOutcome | None, failures_per_year: float
+) -> tuple[float, float] | None:
+    """Return the bounds on the yearly number of failovers with data loss."""
+    if outcome is None or outcome.losing_share_at_most is None:
+        return None
+    least = least_share(outcome.losing, outcome.faults)
+    # Any failure may lose writes: at k=0 that depends on the user's network, and at other k some
+    # writes were lost without a known fault.
+    most = 1.0 if outcome.k == 0 or outcome.unattributed else outcome.losing_share_at_most
+    return failures_per_year * least, failures_per_year * most
+
+
+def _writes_lost(
+    outcome: QuorumOutcome | None, writes_per_s: float | None
+) -> tuple[float, float] | None:
+    """Return the median and the largest loss of a failover, at the user's rate if it is known."""
+    if outcome is None or not outcome.lost_in_a_fault:
+        return None
+    scale = 1 / WATCHED_SHARE
+    if writes_per_s and outcome.writes_per_s:
+        scale *= writes_per_s / outcome.writes_per_s
+    return statistics.median(outcome.lost_in_a_fault) * scale, max(outcome.lost_in_a_fault) * scale
 
 
 # --------------------------------------------------------------------------------------------------
@@ -721,7 +689,8 @@ def _check_requirement(
     if decided := _check_without_chaos(requirement, option, known):
         return decided[0], f"{requirement.text}: {decided[1]}"
     latency, outcome, events = option.price, option.goods, option.loss_events
-    if requirement.is_latency:
+    unit = _QUANTITY_UNITS[requirement.quantity].unit
+    if unit == "ms" and requirement.quantity != OUTAGE:
         estimate = (
             latency.response_ms.estimate(requirement.quantity) if latency is not None else None
         )
@@ -741,9 +710,9 @@ def _check_requirement(
         hint = _hint(requirement, outcome, conditions.failures_per_year, option.folder)
     answer = _answer(requirement, low, high)
     decimals = latency_decimals([low, high] if math.isfinite(high) else [])
-    ends = (fixed(end, decimals) if requirement.unit else estimated(end) for end in (low, high))
+    ends = (fixed(end, decimals) if unit else estimated(end) for end in (low, high))
     value = " to ".join(dict.fromkeys(ends))
-    why = f"{requirement.text}: the result is {value} {requirement.unit}".rstrip()
+    why = f"{requirement.text}: the result is {value} {unit}".rstrip()
     if requirement.quantity == OUTAGE and math.isinf(high):
         why = f"{requirement.text}: writes did not resume without an operator"
     return answer, why + hint * (answer == UNKNOWN)
@@ -804,10 +773,10 @@ def _rate_bounds(sustained: Sustained) -> tuple[float, float] | None:
 
 def _describe_rate(sustained: Sustained) -> str:
     if sustained.found == "none":
-        missed = saturate_results.rate_in_words(sustained.next_rate)
+        missed = rate_in_words(sustained.next_rate)
         return f"the SLO {sustained.objective} was missed even at {missed}/s"
     least = "at least " if sustained.found == "at-least" else ""
-    rate = saturate_results.rate_in_words(sustained.rate)
+    rate = rate_in_words(sustained.rate)
     return f"the maximum throughput with {sustained.objective} is {least}{rate}/s; {sustained.why}"
 
 

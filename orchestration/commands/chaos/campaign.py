@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Self
 import numpy as np
 from msgspec.structs import asdict, replace
 
+from orchestration.analysis.stats import NS_PER_MS
 from orchestration.commands.chaos.clients import Clients
 from orchestration.commands.chaos.pilot import measure_cpu_share
 from orchestration.commands.chaos.plan import CLIENTS
@@ -36,6 +37,7 @@ from orchestration.histories.judgment import Model, judge, window
 from orchestration.histories.operation import Kind, Operation, Outcome, Verdict
 from orchestration.histories.sessions import SessionFindings, first_loss
 from orchestration.load.contract.clients import ONCE, ClientsPlan
+from orchestration.load.contract.plan import NS_PER_S
 from orchestration.runner.clusters import password_of
 from orchestration.system import processes
 from orchestration.system.terminal import print_problem
@@ -105,7 +107,6 @@ class Campaign:
         self._cluster_run = cluster_run
         self.rounds: list[Round] = []
         plan, engine = cluster_run.plan, cluster_run.plan.engine
-        secret = password_of(plan.cluster)
         self._logs = cluster_run.run.node_logs / cluster_run.name
         self._logs.mkdir(parents=True)
         # Part of our keys on an existing cluster, which may hold those of an earlier run.
@@ -114,14 +115,13 @@ class Campaign:
         self._context = ClusterContext(
             log_dir=self._logs,
             data_dir=cluster_run.run.make_node_data() / cluster_run.name if has_disk else None,
-            secret=secret,
+            secret=password_of(plan.cluster),
             delay_seed=plan.seed + cluster_run.part,
             may_fail=True,
             key_tag=self._tag,
             held=cluster_run.guard.held,
             say=print_problem,
         )
-        self._secret = secret
         self._rate_per_s = plan.rate_per_s
         self._stack = ExitStack()
         self._current_fault: tuple[Fault, Node] | None = None
@@ -161,7 +161,7 @@ class Campaign:
     def _start_clients(self, group: str, stack: ExitStack) -> Clients:
         with self._cluster_run.guard.held():
             clients = Clients(
-                self._clients_plan(group), self._logs / f"clients-{group}.log", self._secret
+                self._clients_plan(group), self._logs / f"clients-{group}.log", self._context.secret
             )
             stack.callback(clients.kill)
         clients.move(self._leader())
@@ -194,8 +194,7 @@ class Campaign:
         if planned.fault not in faults.PARTITIONS:
             # An operator promotes after all that was sent has arrived.
             _sleep_until(began_ns, self._cluster_run.plan.delay_ms[1] / 1_000)
-        is_refused = self._promote()
-        promoted_ns = self._record_promotion(is_forced=is_refused)
+        self._record_promotion(is_forced=self._promote())
         new = self._leader()
         movers, stayers = self._clients
         movers.move(new)
@@ -216,11 +215,11 @@ class Campaign:
         if self._leader() != new:
             self._move_all()
         self._current_fault = None
-        measured = self._round(planned.fault, old, began_ns, promoted_ns, is_blocked=is_blocked)
-        self.rounds[-1] = replace(measured, aim_ms=aim_ms, is_refused=is_refused)
+        measured = self._completed(self.rounds[-1], is_blocked=is_blocked)
+        self.rounds[-1] = replace(measured, aim_ms=aim_ms)
 
-    def _record_promotion(self, *, is_forced: bool) -> int:
-        """Add the promotion to the record of the current fault, and return its time in ns."""
+    def _record_promotion(self, *, is_forced: bool) -> None:
+        """Add the promotion to the record of the current fault."""
         promoted_ns, current = time.perf_counter_ns(), self.rounds[-1]
         self.rounds[-1] = replace(
             current,
@@ -228,23 +227,20 @@ class Campaign:
             whole_ns=promoted_ns,
             is_refused=current.is_refused or is_forced,
         )
-        return promoted_ns
 
     def _silence(self, follower: Node) -> Round:
         """Freeze a follower until writes resume without it, or turn out to be blocked."""
         self._silenced = follower
-        began_ns = time.perf_counter_ns()
+        round_ = self._new_round(faults.SILENT_FOLLOWER, follower)
         faults.begin(faults.SILENT_FOLLOWER, self._cluster, follower)
         # Acknowledgments that it sent before must not pass for resumed writes.
         time.sleep(self._cluster_run.plan.delay_ms[1] / 1_000 + LINGER_S)
         is_blocked = not self._do_writes_resume(faults.SILENT_FOLLOWER)
-        resumed_ns = time.perf_counter_ns()
+        round_.led_ns = time.perf_counter_ns()
         self._reconnect()
         self._wait_until_healthy()
         self._move_all()
-        return self._round(
-            faults.SILENT_FOLLOWER, follower, began_ns, resumed_ns, is_blocked=is_blocked
-        )
+        return self._completed(round_, is_blocked=is_blocked)
 
     def _do_writes_resume(self, fault: Fault) -> bool:
         plan = self._cluster_run.plan
@@ -257,24 +253,37 @@ class Campaign:
                 limit_s += engine.fallback_s + engine.election_s
         return self._clients[0].await_write(limit_s) is not None
 
-    def _round(
-        self, fault: Fault, node: Node, began_ns: int, promoted_ns: int, *, is_blocked: bool
-    ) -> Round:
-        """Read the acknowledged writes again, and return the record of a fault."""
-        checks = [clients.check_writes() for clients in self._clients]
+    def _new_round(self, fault: Fault, node: Node) -> Round:
+        """Return the record of a fault that begins now."""
+        began_ns = time.perf_counter_ns()
         return Round(
             k=self._cluster_run.k,
             part=self._cluster_run.part,
             fault=fault,
             node=node.node_id,
             began_ns=began_ns,
-            led_ns=promoted_ns,
+            led_ns=began_ns,
+            whole_ns=began_ns,
+            checked=0,
+            lost=[],
+            survived=0,
+            vanished=0,
+            is_blocked=False,
+            is_interrupted=True,
+        )
+
+    def _completed(self, round_: Round, *, is_blocked: bool) -> Round:
+        """Read the acknowledged writes again, and return the whole record of a fault."""
+        checks = [clients.check_writes() for clients in self._clients]
+        return replace(
+            round_,
             whole_ns=time.perf_counter_ns(),
             checked=sum(check.read for check in checks),
             lost=[key for check in checks for key in check.lost],
             survived=sum(check.survived for check in checks),
             vanished=sum(check.vanished for check in checks),
             is_blocked=is_blocked,
+            is_interrupted=False,
         )
 
     def _begin_fault(
@@ -294,24 +303,8 @@ class Campaign:
             if self._cluster_run.plan.is_aimed
             else None
         )
-        began_ns = time.perf_counter_ns()
-        self.rounds.append(
-            Round(
-                k=self._cluster_run.k,
-                part=self._cluster_run.part,
-                fault=fault,
-                node=leader.node_id,
-                began_ns=began_ns,
-                led_ns=began_ns,
-                whole_ns=began_ns,
-                checked=0,
-                lost=[],
-                survived=0,
-                vanished=0,
-                is_blocked=False,
-                is_interrupted=True,
-            )
-        )
+        self.rounds.append(self._new_round(fault, leader))
+        began_ns = self.rounds[-1].began_ns
         self._current_fault = fault, leader
         for inject in injections:
             inject()
@@ -454,8 +447,6 @@ def is_linearizability_guaranteed(plan: ChaosPlan, k: int) -> bool:
 # --------------------------------------------------------------------------------------------------
 # Checks the history of one cluster: its faults, its reads, and its final contents.
 
-NS_PER_MS = 1e6
-NS_PER_S = 1_000_000_000
 # At k = 0 a write that was acknowledged up to 50 ms ago may have reached no follower yet.
 REPLICATION_NS = 50_000_000
 

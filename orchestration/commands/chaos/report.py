@@ -7,10 +7,10 @@ from dataclasses import replace
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
+from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos import results
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.results import (
-    MS_PER_S,
     SHOWN_S,
     STEP_S,
     ChaosRun,
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
         Round,
     )
     from orchestration.report.document import Point, Tone
-    from orchestration.report.junit import Case, Fault
+    from orchestration.report.junit import Fault
 
 
 TONES: dict[str, Tone] = {"valid": "good", "violated": "bad", "unknown": "doubtful"}
@@ -597,7 +597,17 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
             "followers": str(summary.followers),
             "rule": summary.rule,
         },
-        cases=[_case(outcome) for outcome in summary.goods],
+        cases=[
+            junit.Case(
+                "quorums",
+                f"k={outcome.k} keeps acknowledged writes",
+                fault=_FAULTS.get(outcome.verdict),
+                kind=outcome.verdict,
+                details="; ".join(outcome.why),
+                text=results.losses_in_words(outcome),
+            )
+            for outcome in summary.goods
+        ],
         sentence=summary.sentence,
         settings=_settings(run.manifest.plan),
         usual=_usual_settings(summary.engine),
@@ -620,17 +630,6 @@ def _usual_settings(engine: str) -> dict[str, Any]:
     except UsageError:  # the engine is not installed
         return {"engine": DEFAULT_ENGINE.name}
     return _settings(plan) | {"engine": DEFAULT_ENGINE.name}
-
-
-def _case(outcome: QuorumOutcome) -> Case:
-    return junit.Case(
-        "quorums",
-        f"k={outcome.k} keeps acknowledged writes",
-        fault=_FAULTS.get(outcome.verdict),
-        kind=outcome.verdict,
-        details="; ".join(outcome.why),
-        text=results.losses_in_words(outcome),
-    )
 
 
 RUN_TYPE = RunType(

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import greatest_share
+from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos.plan import ChaosPlan
 from orchestration.compat import manifests
 from orchestration.config.limits import format_quorums
@@ -238,8 +239,6 @@ def _read_records(path: Path, record_type: Any) -> list[Any]:
 
 SCHEMA = 1
 
-
-MS_PER_S = 1_000.0
 # After these faults the old leader keeps acknowledging at k=0, until clients find the new one.
 SPLIT_BRAIN_FAULTS = ("isolate", "long-isolate")
 

@@ -3,11 +3,11 @@
 import secrets
 import shutil
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 from rich.console import Console
@@ -25,6 +25,7 @@ from orchestration.engines.probe import (
     Probe,
     ProbeError,
     ServerInfo,
+    Session,
     Symptom,
 )
 from orchestration.engines.registry import find
@@ -43,6 +44,8 @@ from orchestration.text import count, exact
 S_PER_HOUR: Final = 3_600
 # A command that only looks for abandoned tables holds each lock for a moment.
 LOCK_TIMEOUT_S: Final = 1.0
+
+T = TypeVar("T")
 
 
 class RunFolderError(QuorumeterError):
@@ -74,11 +77,14 @@ def drill(
     server = _describe(plan, probe, for_writes=True)
     reader = _open_reader(plan, probe, server) if plan.reader_url else None
     plan = msgspec.structs.replace(plan, engine=server.engine)
-    _refuse_harm(plan, probe)
+    total_bytes = round(plan.rate_per_s * plan.duration_s * probe.bytes_per_write)
+    if reason := _on_leader(probe, lambda session: session.why_unsafe(total_bytes)):
+        raise ClusterError(f"Cannot measure {probe.url}: {reason}.")
     confirm(f"{server.caveat} {_warning(plan, probe)}".lstrip(), is_confirmed=is_confirmed)
     console = Console(quiet=True) if output.is_quiet else make_console(stderr=True)
     console.print(f"Connected to {server.version} ({server.durability}).", soft_wrap=True)
-    _test_removal(probe)
+    # Drop the table before it exists, so that none is created that the user cannot remove.
+    _on_leader(probe, lambda session: session.drop())
     with SignalGuard(watch_parent=True) as guard, _owning_table(plan):
         cleanup.register(plan, probe, None)
         with ExitStack() as stack:
@@ -229,24 +235,13 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     )
 
 
-def _refuse_harm(plan: DrillPlan, probe: Probe) -> None:
-    def why_unsafe() -> str:
+def _on_leader(probe: Probe, work: Callable[[Session], T]) -> T:
+    def connect_and_work() -> T:
         with closing(probe.connect(for_writes=True)) as session:
-            writes = plan.rate_per_s * plan.duration_s
-            return session.why_unsafe(round(writes * probe.bytes_per_write))
+            return work(session)
 
     try:
-        reason = table.within(cleanup.open_limit_s(probe), why_unsafe)
-    except ProbeError as problem:
-        raise _unwritable(probe, problem) from problem
-    if reason:
-        raise ClusterError(f"Cannot measure {probe.url}: {reason}.")
-
-
-def _test_removal(probe: Probe) -> None:
-    """Drop the table before it exists, so that none is created that the user cannot remove."""
-    try:
-        table.within(cleanup.open_limit_s(probe), lambda: table.drop(probe))
+        return table.within(cleanup.open_limit_s(probe), connect_and_work)
     except ProbeError as problem:
         raise _unwritable(probe, problem) from problem
 

@@ -44,32 +44,6 @@ if TYPE_CHECKING:
 DURATION_MARGIN = 1.2
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Invocation:
-    """The user's arguments, for suggesting the same command with another duration.
-
-    The URL has no password, since the command line refuses one.
-    """
-
-    url: str
-    ack: str | None = None
-    password_file: Path | None = None
-    is_json: bool = False
-    out: Path | None = None
-
-    def with_duration(self, duration_s: float) -> str:
-        arguments = ["quorumeter", "estimate", self.url, "--duration", f"{math.ceil(duration_s)}s"]
-        if self.ack:
-            arguments += ["--ack", self.ack]
-        if self.password_file:
-            arguments += ["--password-file", str(self.password_file)]
-        if self.out:
-            arguments += ["--out", str(self.out)]
-        if self.is_json:
-            arguments.append("--json")
-        return shell.join(arguments)
-
-
 def run(
     engine: Engine,
     url: str,
@@ -85,12 +59,13 @@ def run(
     context = ClusterContext(secret=password_of(spec, password_file))
     primary: Observer = import_module(engine.observer).create_observer(engine, spec, context)
     console = make_console(stderr=is_json)
-    invocation = Invocation(url, ack, password_file, is_json, out)
+    options = shell.to_words({"--ack": ack, "--password-file": password_file, "--out": out})
+    command = ["quorumeter", "estimate", url, *options, *["--json"] * is_json]
     try:
         state = primary.state()
         _show_state(console, state, primary.leader_url)
         new_histogram()  # fails now, not after the observation, if hdrhistogram is missing
-        estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, invocation)
+        estimate, state = _watch(primary, state, ack or state.ack, duration_s, console, command)
     finally:
         primary.stop()
     observed = EstimateRun(
@@ -107,20 +82,21 @@ def run(
     else:
         print_document(console, document(observed, estimate))
         if estimate.flushes < SAMPLES_NEEDED["p99"]:
-            advice = _longer_run(invocation, estimate.flushes, estimate.measured_s, "p99")
+            advice = _longer_run(command, estimate.flushes, estimate.measured_s, "p99")
             console.print(advice, soft_wrap=True)  # on one line, so that it can be pasted
     _save(observed, out or DEFAULT_OUT)
     return 0
 
 
-def _longer_run(invocation: Invocation, flushes: int, measured_s: float, percentile: str) -> str:
+def _longer_run(command: list[str], flushes: int, measured_s: float, percentile: str) -> str:
     """Return how to observe enough WAL flushes for a percentile, at the rate that was seen."""
     needed = SAMPLES_NEEDED[percentile]
     duration_s = DURATION_MARGIN * measured_s * needed / flushes + GRACE_S
     shortage = f"The {percentile} requires {needed:,} WAL flushes, but there were {flushes:,}."
     if duration_s > WATCHED.high:
         return f"{shortage} Run the command again when the application writes more."
-    return f"{shortage} To collect enough, run: {invocation.with_duration(duration_s)}"
+    longer = shell.join([*command, "--duration", f"{math.ceil(duration_s)}s"])
+    return f"{shortage} To collect enough, run: {longer}"
 
 
 def _show_state(console: Console, state: ReplicationState, leader_url: str) -> None:
@@ -139,7 +115,7 @@ def _watch(
     ack: str,
     duration_s: float,
     console: Console,
-    invocation: Invocation,
+    command: list[str],
 ) -> tuple[Prices, ReplicationState]:
     """Return the estimate, and the state at its end."""
     names = primary.standbys()
@@ -166,7 +142,7 @@ def _watch(
             "No commit was observed. Run the command while the application is writing."
         )
     if flushes < SAMPLES_NEEDED["p50"]:
-        raise ClusterError(_longer_run(invocation, flushes, observed.measured_s, "p50"))
+        raise ClusterError(_longer_run(command, flushes, observed.measured_s, "p50"))
     activity = Activity(
         commits_per_s=transactions / float(polls[0, -1, 0] - polls[0, 0, 0]),
         lock_waits=sessions.lock_waits,

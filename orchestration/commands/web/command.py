@@ -22,7 +22,6 @@ from orchestration.commands.web.page import PageModel
 from orchestration.commands.web.suggestion import Sweep, as_typed, custom_options, sweep_options
 from orchestration.commands.web.target import Target, open_target
 from orchestration.commands.web.view import View
-from orchestration.commands.web.wording import template_values
 from orchestration.commands.web.workload import (
     leader_address,
     load_variables,
@@ -34,7 +33,7 @@ from orchestration.config import limits
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.custom_workload import CustomRequest
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.engine import Engine
+from orchestration.engines.engine import OWN_RULE, Engine
 from orchestration.engines.polling import wait_until
 from orchestration.engines.registry import find
 from orchestration.errors import ClusterError, QuorumeterError, UsageError
@@ -47,6 +46,7 @@ from orchestration.system.files import replace_file
 from orchestration.system.interrupt import SignalGuard
 from orchestration.system.network import HOST
 from orchestration.system.terminal import make_console, print_note
+from orchestration.text import plural
 from orchestration.trials.locust import locust_environment
 
 UI_TIMEOUT_S = 60.0  # as for nodes: a busy machine may take half of that
@@ -63,9 +63,9 @@ def serve(
     web_host: str | None,
     web_port: int | None,
     *,
-    quorum: int | None = None,
-    may_borrow: bool = True,
-    workload: CustomRequest | None = None,
+    quorum: int | None,
+    may_borrow: bool,
+    workload: CustomRequest,
 ) -> int:
     """Serve until Ctrl-C, then stop everything; always raises an exception.
 
@@ -79,7 +79,6 @@ def serve(
     """
     host = web_host or HOST
     _free_port(host, web_port)
-    workload = workload or CustomRequest()
     custom = read_workload(workload, request)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorumeter-web-")))
@@ -241,8 +240,16 @@ class PageCoordinator:
         self._start_s = time.monotonic()
         self._problem = self._ignored = ""
         self._current_click: Click | None = None
-        values = template_values(engine, promotes_by_name=controller.promotes_by_name)
-        page = render_template("cluster", **values, workload=model.kind)
+        page = render_template(
+            "cluster",
+            name=engine.title,
+            leader=engine.leader_noun,
+            follower=engine.follower_noun,
+            followers=plural(engine.follower_noun),
+            promotes_by_name=controller.promotes_by_name,
+            is_elected=OWN_RULE in engine.promotes,
+            workload=model.kind,
+        )
         replace_file(folder / live.PAGE_FILE, page.encode())
         self._poll()
         self._target = model.view.leader_url

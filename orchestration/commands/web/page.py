@@ -205,21 +205,19 @@ class PageModel:
         changed = [subject for subject, fact in facts.items() if fact != self._facts.get(subject)]
         if changed or before != now:
             self._changed_s, self._slow_seconds = at_s, 0
+        titles = {card.name: self._title(card) for card in view.cards}
         for subject in changed if self._seconds else ():
             text, rank = facts[subject]
             # The end of a fault matters as much as the fault did.
             rank = min(rank, self._facts.get(subject, (text, rank))[1])
-            self._marks.append((round(at_s, 1), self._label(subject, text), rank))
+            label = f"{titles[subject]} {text}" if subject in titles else text
+            self._marks.append((round(at_s, 1), label, rank))
         self._facts = facts
 
     def _fact_of(self, card: Card) -> tuple[str, Rank]:
         if card.state in {NodeState.UP, NodeState.JOINING}:
             return f"is {self._engine.leader_noun}" if card.leads else NodeState.UP, Rank.REQUESTED
         return card.state, Rank.OBSERVED if card.state == NodeState.UNREACHABLE else Rank.REQUESTED
-
-    def _label(self, subject: str, text: str) -> str:
-        card = next((card for card in self.view.cards if card.name == subject), None)
-        return f"{self._title(card)} {text}" if card else text
 
     def mark_changing(self, at_s: float) -> None:
         """Note that a click is being carried out, so that the configuration is uncertain."""
@@ -326,7 +324,7 @@ class PageModel:
             role = self._engine.leader_noun if card.leads else self._engine.follower_noun
         facts = [f"zone {card.zone}"] if card.zone else []
         facts += [
-            "" if card.lag is None else wording.lag_text(card.lag, self._engine),
+            "" if card.lag is None else f"lag: {count(card.lag, self._engine.lag_unit)}",
             "" if card.share is None else f"in {card.share:.0%} of quorums",
         ]
         names = "name", "state", "leads", "lag", "actions"

@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.commands.web.view import Card, Failover, View
-from orchestration.engines.engine import OWN_RULE, Engine
+from orchestration.engines.engine import Engine
 from orchestration.engines.status import NodeState
 from orchestration.text import count, plural
 
@@ -135,10 +135,6 @@ def title_of(card: Card, leader_name: str, engine: Engine) -> str:
     return f"{'old ' * is_replaced}{name_of(card.name, engine)}"
 
 
-def lag_text(lag: int, engine: Engine) -> str:
-    return f"lag: {count(lag, engine.lag_unit)}"
-
-
 def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, str]:
     """Say what a failover did to acknowledged writes; ``lost`` is a lower bound."""
     name = name_of(failover.leader, engine)
@@ -157,15 +153,3 @@ def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, 
     if failover.lowered_k is not None:
         effect += f" The quorum was lowered to k={failover.lowered_k} until more followers return."
     return tone, f"{event} {effect}"
-
-
-def template_values(engine: Engine, *, promotes_by_name: bool) -> dict[str, object]:
-    """Return what ``cluster.html.j2`` needs for its fixed text."""
-    return {
-        "name": engine.title,
-        "leader": engine.leader_noun,
-        "follower": engine.follower_noun,
-        "followers": plural(engine.follower_noun),
-        "promotes_by_name": promotes_by_name,
-        "is_elected": OWN_RULE in engine.promotes,
-    }

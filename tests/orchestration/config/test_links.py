@@ -6,7 +6,6 @@ from orchestration.analysis.links import Link, same_links
 from orchestration.config.follower_tables import read_followers
 from orchestration.config.links import (
     as_option,
-    delays_of,
     describe_layout,
     followers_of,
     layout_warnings,
@@ -26,8 +25,6 @@ def test_one_link_is_for_all_followers_and_several_give_their_number():
     assert [followers_of(single, None, 5), followers_of(three, None, 5)] == [5, 3]
     with pytest.raises(UsageError, match="describes 3 followers, but the cluster has 5"):
         followers_of(three, 5, 5)
-    assert delays_of(single) == ((0.0, 100.0), ())
-    assert delays_of(three) == ((0.3, 70.0), three)
     assert as_option(three) == "a=0.3:0.6,b=1:2,70:70"
 
 
@@ -112,7 +109,7 @@ def test_delay_that_cannot_be_used_is_refused_with_the_cause(text, words):
 
 def test_single_link_keeps_its_zone():
     links = parse_links("a=1:2", "--delay")
-    assert delays_of(links) == ((1.0, 2.0), links)
+    assert as_option(links) == "a=1:2"
 
 
 def test_layout_says_where_each_node_is():

@@ -1,5 +1,6 @@
 """Scenario files: how they are read, and how errors are located."""
 
+import tomllib
 from dataclasses import replace
 
 import pytest
@@ -10,6 +11,7 @@ from orchestration.config.links import followers_of
 from orchestration.config.request import SweepRequest, to_scenario
 from orchestration.config.scenario_file import (
     MAX_FILE_BYTES,
+    SHIPPED,
     read_scenario,
     shipped_scenarios,
 )
@@ -253,7 +255,7 @@ def test_shipped_scenario_can_be_run(name):
     noted: dict[str, str] = {}
     request = read_scenario(name, noted)
     assert not noted
-    assert shipped_scenarios()[name]
+    assert tomllib.loads((SHIPPED / f"{name}.toml").read_text("utf-8"))["description"]
     scenario = to_scenario(request, fresh_seed=1)
     assert scenario.name == name
     assert foreseen(scenario) == []

@@ -128,5 +128,5 @@ def test_requirements_become_bounds_in_base_units(texts, bounds, plan_of):
 
 def test_advise_has_the_same_grammar():
     latency, loss = parse_for_advise("p99 < 0.08s and loss_events/yr=0", "--require")
-    assert (latency.limit, latency.text, latency.is_latency) == (80, "p99 < 0.08s", True)
+    assert (latency.limit, latency.text, latency.quantity) == (80, "p99 < 0.08s", "p99")
     assert (loss.is_met_by(0), loss.is_met_by(0.001)) == (True, False)

@@ -391,14 +391,8 @@ def test_suggested_command_repeats_the_options_with_a_longer_duration(
     stderr = capfd.readouterr().err
     assert SECRET not in stderr
     program, *words = shlex.split(stderr.rpartition("run: ")[2])
-    assert [program, *words[:3], *words[4:]] == [
-        "quorumeter",
-        "estimate",
-        url,
-        "--duration",
-        *options,
-    ]
-    assert int(words[3].removesuffix("s")) > 10  # the writer commits less than 100 times per second
+    assert [program, *words[:-1]] == ["quorumeter", "estimate", url, *options, "--duration"]
+    assert int(words[-1].removesuffix("s")) > 10  # the writer commits under 100 times per second
     assert run(words) == 0
     assert json.loads(capfd.readouterr().out)["ack"] == "apply"
 
