@@ -13,7 +13,6 @@ from orchestration.cli.cluster_options import cluster_group, one_cluster, scenar
 from orchestration.cli.command import Option, command, refuse_beside_resume
 from orchestration.cli.options import TARGET, Choice, Parsed
 from orchestration.config import limits
-from orchestration.config.cluster import ClusterRequest
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.registry import ENGINES
@@ -22,6 +21,8 @@ from orchestration.text import series
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from orchestration.config.cluster import ClusterRequest
 
 _FAULTS = {
     "crash": "Kill the leader's process.",

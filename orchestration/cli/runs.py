@@ -226,7 +226,8 @@ def advise(
     runs are not sufficient to decide.
     """
     from orchestration.commands.advise import command as advise_command
-    from orchestration.commands.advise.results import Conditions, parse
+    from orchestration.commands.advise.requirements import parse
+    from orchestration.commands.advise.summary import Conditions
 
     conditions = Conditions(
         failures_per_year=failures_per_year,

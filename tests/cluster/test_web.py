@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import httpx
 import pytest
 
-from orchestration.commands.web.command import MOST_WAITING_CLICKS
+from orchestration.commands.web.coordinator import MOST_WAITING_CLICKS
 from orchestration.text import ABSENT
 from tests.cluster.nodes import wait_until
 from tests.cluster.test_kept_cluster import served, tool

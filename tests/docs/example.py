@@ -23,7 +23,7 @@ import msgspec
 
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise import report
-from orchestration.commands.advise.results import Advice
+from orchestration.commands.advise.summary import Advice
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of

@@ -2,7 +2,7 @@
 
 import re
 
-from orchestration.commands.advise.results import FURTHER_LOSSES, LOSS_EVENTS, OUTAGE
+from orchestration.commands.advise.requirements import FURTHER_LOSSES, LOSS_EVENTS, OUTAGE
 from orchestration.commands.chaos.report import RULES
 from orchestration.commands.gallery import STORIES
 from orchestration.engines.faults import FAULTS, injectable

@@ -10,7 +10,7 @@ import pytest
 import uvicorn
 
 from orchestration.cli.main import cli
-from orchestration.commands.advise import results
+from orchestration.commands.advise import requirements
 from orchestration.config import cluster, limits, links, thresholds, workers
 from orchestration.errors import UsageError
 from tests.docs.pages import ROOT
@@ -121,7 +121,7 @@ def test_every_page_that_the_code_names_exists():
         partial(limits.parse_quorums, followers=5),
         workers.parse_address,
         cluster.parse_acks,
-        results.parse,
+        requirements.parse,
         thresholds.parse_threshold,
     ],
 )

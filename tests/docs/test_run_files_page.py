@@ -9,7 +9,7 @@ import pytest
 
 from orchestration.analysis.guarantees import Guarantees, ZoneFailure
 from orchestration.commands import engines as engines_results
-from orchestration.commands.advise import results as advise_results
+from orchestration.commands.advise import summary as advise_summary
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.drill import records as drill_records
 from orchestration.commands.drill import summary as drill_summary
@@ -62,8 +62,8 @@ def names_of(structure):
         (DRILL, "plan", drill_records.DrillPlan),
         (DRILL, "check", drill_records.Check),
         (DRILL, "reads", drill_records.Reads),
-        (OTHERS, "advice.json", advise_results.Advice),
-        (OTHERS, "options[]", advise_results.Option),
+        (OTHERS, "advice.json", advise_summary.Advice),
+        (OTHERS, "options[]", advise_summary.Option),
         (OTHERS, "engines.json", engines_results.EngineComparison),
         (OTHERS, "measured[]", engines_results.Measured),
     ],
@@ -89,8 +89,8 @@ def test_each_field_of_a_file_is_explained(heading, group, structure):
         cluster.Parity,
         cluster.ReplicaParity,
         chaos_results.Outage,
-        advise_results.Conditions,
-        advise_results.Sustained,
+        advise_summary.Conditions,
+        advise_summary.Sustained,
         engines_results.Step,
     ],
 )

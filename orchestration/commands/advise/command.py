@@ -20,13 +20,7 @@ from orchestration.commands.advise.joining import (
     workload_difference,
 )
 from orchestration.commands.advise.memo import UNKNOWN_COST
-from orchestration.commands.advise.results import (
-    Advice,
-    Conditions,
-    advise,
-    name_of,
-    unusual_options,
-)
+from orchestration.commands.advise.results import advise, name_of, unusual_options
 from orchestration.commands.chaos import results as chaos_results
 from orchestration.commands.chaos.results import ChaosSummary, summarise
 from orchestration.commands.drill import records as drill_records
@@ -48,6 +42,8 @@ from orchestration.text import count, series
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+    from orchestration.commands.advise.summary import Advice, Conditions
 
 FOLDER = "advice"
 # Runs of the first version have no workload, and only wrote.

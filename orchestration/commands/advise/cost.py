@@ -8,7 +8,7 @@ from orchestration.analysis.stats import Estimate
 from orchestration.findings.configurations import latency_effect
 
 if TYPE_CHECKING:
-    from orchestration.commands.advise.results import Advice, Option
+    from orchestration.commands.advise.summary import Advice, Option
 
 NOISY, DISTORTED = "?", "*"
 

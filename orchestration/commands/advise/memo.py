@@ -14,7 +14,11 @@ from orchestration.commands.advise.existing import (
     lost_writes,
     seconds_span,
 )
-from orchestration.commands.advise.results import configured_engine, recommended_ack, resume_command
+from orchestration.commands.advise.requirements import (
+    configured_engine,
+    recommended_ack,
+    resume_command,
+)
 from orchestration.commands.chaos.results import failovers_with_loss
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.runbook import Policy, runbook_of
@@ -29,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from orchestration.commands.advise.existing import DrillOutcome
-    from orchestration.commands.advise.results import Advice, Option
+    from orchestration.commands.advise.summary import Advice, Option
     from orchestration.engines.runbook import Runbook, Step
 
 # 60 failovers without data loss bound its probability at 4.9%; 10 bound it at only 26%.

@@ -15,12 +15,8 @@ from orchestration.commands.advise.existing import (
     lost_writes,
     seconds_span,
 )
-from orchestration.commands.advise.results import (
-    LOSS_EVENTS,
-    MET,
-    MISSED,
-    UNKNOWN,
-)
+from orchestration.commands.advise.requirements import LOSS_EVENTS
+from orchestration.commands.advise.summary import MET, MISSED, UNKNOWN
 from orchestration.commands.chaos.results import (
     downtimes_in_words,
     failovers_with_loss,
@@ -58,7 +54,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from orchestration.commands.advise.cost import Cost
-    from orchestration.commands.advise.results import Advice, Option
+    from orchestration.commands.advise.summary import Advice, Option
     from orchestration.report.document import Tone
 
 

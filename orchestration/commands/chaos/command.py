@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration import shell
-from orchestration.commands.chaos.campaign import Campaign, ClusterRun, judge_part
+from orchestration.commands.chaos.campaign import Campaign, ClusterRun
+from orchestration.commands.chaos.checking import judge_part
 from orchestration.commands.chaos.pilot import choose_rate, forecast
 from orchestration.commands.chaos.plan import (
     LEAST_RATE_PER_S,

@@ -14,7 +14,7 @@ from orchestration.cli import cluster, drill, faults, runs, sweep
 from orchestration.cli.cluster_options import EXISTING_CLUSTER
 from orchestration.cli.command import Command
 from orchestration.cli.main import SECTIONS, cli, run
-from orchestration.commands.advise.results import parse as parse_requirements
+from orchestration.commands.advise.requirements import parse as parse_requirements
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.commands.gallery import STORIES
 from orchestration.config.cluster import FIELDS

@@ -26,7 +26,9 @@ from orchestration.commands.advise import report as advise_report
 from orchestration.commands.advise.command import run
 from orchestration.commands.advise.memo import UNKNOWN_COST
 from orchestration.commands.advise.report import document
-from orchestration.commands.advise.results import Conditions, advise, parse
+from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.results import advise
+from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos import report as chaos_report
 from orchestration.commands.chaos.results import PARTS_FILE, ROUNDS_FILE, append, summarise
 from orchestration.commands.saturate.report import read as read_search

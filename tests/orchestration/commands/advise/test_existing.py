@@ -18,7 +18,9 @@ from orchestration.cli.main import run
 from orchestration.commands.advise.command import _read_drill
 from orchestration.commands.advise.existing import Drill
 from orchestration.commands.advise.report import tables
-from orchestration.commands.advise.results import Conditions, advise, parse, unusual_options
+from orchestration.commands.advise.requirements import parse
+from orchestration.commands.advise.results import advise, unusual_options
+from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill import records
 from orchestration.commands.drill.summary import ApplicationResult

@@ -17,7 +17,8 @@ from hypothesis import strategies as st
 from orchestration.analysis.links import same_links
 from orchestration.cli.main import run as run_command
 from orchestration.commands.chaos import results as chaos_results
-from orchestration.commands.chaos.campaign import Campaign, Clients, ClusterRun, Writes
+from orchestration.commands.chaos.campaign import Campaign, Clients, ClusterRun
+from orchestration.commands.chaos.checking import Writes
 from orchestration.commands.chaos.command import create_run
 from orchestration.commands.chaos.plan import (
     MOST_KILLS,

@@ -7,7 +7,8 @@ from matplotlib.text import Text
 
 from kv_app.failover.promotion import SEAL_TIMEOUT_S
 from kv_app.failover.survey import PROBE_TIMEOUT_S
-from orchestration.commands.chaos.campaign import ClusterRun, FinalState, judge_part
+from orchestration.commands.chaos.campaign import ClusterRun, FinalState
+from orchestration.commands.chaos.checking import judge_part
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.commands.chaos.report import document
 from orchestration.commands.chaos.results import HISTORIES, Contradiction, Part, summarise

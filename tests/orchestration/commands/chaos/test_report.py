@@ -11,7 +11,8 @@ from msgspec.structs import asdict, replace
 from orchestration.analysis.links import Link
 from orchestration.cli.main import run as run_command
 from orchestration.commands.chaos import command, results
-from orchestration.commands.chaos.campaign import ClusterRun, FinalState, judge_part
+from orchestration.commands.chaos.campaign import ClusterRun, FinalState
+from orchestration.commands.chaos.checking import judge_part
 from orchestration.commands.chaos.plan import ChaosRequest, make_plan
 from orchestration.commands.chaos.report import document
 from orchestration.commands.chaos.results import _completed, summarise

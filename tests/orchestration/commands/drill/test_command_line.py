@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from orchestration.cli.main import run
-from orchestration.commands.advise.results import parse as parse_for_advise
+from orchestration.commands.advise.requirements import parse as parse_for_advise
 from orchestration.engines import journal
 
 URL = "http://127.0.0.1:1"
@@ -61,14 +61,14 @@ def plan_of(capsys):
         ([URL, "--users", "5"], "apply only to -f"),
         ([URL, "--host", URL], "apply only to -f"),
         ([URL, "-f", "a.py", "-H", "http://app:hush@127.0.0.1:2"], "contains a password"),
-        (["--resume", ".", "-f", "a.py"], "Omit the other options"),
+        (["--resume", ".", "-f", "a.py"], "Omit --locustfile"),
         ([URL, "--require", "lost=1"], "expected <, <=, > or >="),
         ([URL, "--require", "lost<5s"], "expected nothing more"),
         ([URL, "--require", "lost=0 or rpo<1s"], "Example: 'downtime<30s and lost=0'"),
         ([URL, "--require", "lost=0,"], "at the end, expected downtime"),
         (["--resume", ".", URL], "cannot be read as a drill"),
-        (["--resume", ".", "--rate", "50"], "Omit the other options"),
-        (["--resume", ".", "--dry-run"], "Omit the other options"),
+        (["--resume", ".", "--rate", "50"], "Omit --rate"),
+        (["--resume", ".", "--dry-run"], "Omit --dry-run"),
         (["--resume", ".", "--json", "--yes"], "cannot be read as a drill"),
     ],
 )

@@ -13,7 +13,8 @@ import pytest
 from orchestration.analysis.links import same_links
 from orchestration.commands.advise import command as advise_command
 from orchestration.commands.advise import report as advise_report
-from orchestration.commands.advise.results import Conditions, advise
+from orchestration.commands.advise.results import advise
+from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.compare import command as compare_command
 from orchestration.commands.compare import report as compare_report
 from orchestration.commands.compare.results import compare

@@ -11,7 +11,8 @@ from orchestration.analysis.stats import effect_of
 from orchestration.commands import engines
 from orchestration.commands.advise import memo
 from orchestration.commands.advise.cost import main_cost
-from orchestration.commands.advise.results import Conditions, advise
+from orchestration.commands.advise.results import advise
+from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.compare.results import compare
 from orchestration.commands.saturate.results import effect_on_rate
 from orchestration.commands.sweep import report

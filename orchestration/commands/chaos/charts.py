@@ -1,0 +1,179 @@
+"""The charts of a chaos run: writes around each fault, and operations around a violation."""
+
+from __future__ import annotations
+
+import statistics
+from itertools import zip_longest
+from typing import TYPE_CHECKING
+
+from orchestration.commands.chaos import results
+from orchestration.commands.chaos.results import SHOWN_S, STEP_S, ChaosRun, fault_name
+from orchestration.engines.faults import SILENT_FOLLOWER
+from orchestration.report import charts, history_chart, sections
+from orchestration.report.charts import MAIN_SIZE_INCHES, PALE, VERMILLION
+from orchestration.report.document import Chart, Curves
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from orchestration.commands.chaos.results import Contradiction, Part
+    from orchestration.report.document import Point
+
+
+PANEL_INCHES = 1.5
+LEGEND_COLUMNS = 6
+
+
+def drawn_faults(run: ChaosRun) -> list[str]:
+    """Return the types of faults for which there is a timeline."""
+    return [
+        fault
+        for fault in results.FAULT_NAMES
+        if any(rate is not None for part in run.parts for rate in part.timeline.get(fault, ()))
+    ]
+
+
+def draw_faults(run: ChaosRun, footnote: str) -> Figure:
+    faults = drawn_faults(run)
+    width, height = MAIN_SIZE_INCHES
+    with charts.style():
+        figure = charts.new_figure(
+            "Write throughput around each fault",
+            "Shading lasts from the fault to the promotion." * bool({*faults} - {SILENT_FOLLOWER}),
+            footnote,
+            (width, max(height, PANEL_INCHES * len(faults))),
+        )
+        if faults:
+            _draw_panels(figure, run, faults)
+    return figure
+
+
+def _draw_panels(figure: Figure, run: ChaosRun, faults: Sequence[str]) -> None:
+    timelines = [timeline for part in run.parts for timeline in part.timeline.values()]
+    last_s = max(at_s for at_s, rate in _mean_line(timelines) if rate is not None) + STEP_S / 2
+    margins = {"right": 0.97, "top": 0.84, "hspace": 0.5}
+    figure.subplots(len(faults), sharex=True, gridspec_kw=margins)
+    for axes, fault in zip(figure.axes, faults, strict=True):
+        _draw_panel(axes, run, fault)
+    figure.axes[-1].set(xlim=(SHOWN_S[0], last_s), xlabel="Seconds since the fault")
+    lines = {line.get_label(): line for axes in figure.axes for line in axes.lines}
+    figure.legend(
+        handles=[*lines.values()],
+        loc="lower right",
+        bbox_to_anchor=(0.99, 0.89),
+        ncols=LEGEND_COLUMNS,
+        frameon=False,
+        columnspacing=1,
+        handlelength=1,
+    )
+
+
+def _draw_panel(axes: Axes, run: ChaosRun, fault: str) -> None:
+    plan = run.manifest.plan
+    axes.set_title(fault_name(fault, plan.engine).capitalize(), size=12, loc="left")
+    promotion_s = _median_promotion_s(run, fault)
+    if fault != SILENT_FOLLOWER:
+        axes.axvspan(0, promotion_s, color=PALE, alpha=0.6, lw=0)
+    for k in plan.quorums:
+        timelines = [part.timeline.get(fault, ()) for part in run.parts if part.k == k]
+        points = [(at_s, rate) for at_s, rate in _mean_line(timelines) if rate is not None]
+        if not points:
+            continue
+        axes.plot(*zip(*points, strict=True), color=_colour(run, k), lw=1.8, label=f"k={k}")
+        partitioned = [point for point in points if 0 <= point[0] <= promotion_s]
+        has_lost = any(
+            round_.lost for round_ in run.rounds if (round_.k, round_.fault) == (k, fault)
+        )
+        if partitioned and has_lost and k == 0 and fault in results.SPLIT_BRAIN_FAULTS:
+            _draw_lost(axes, partitioned)
+    axes.set(ylim=(0, None), ylabel="Writes/s")
+
+
+def _colour(run: ChaosRun, k: int) -> str:
+    return charts.quorum_colour(k, max(run.manifest.plan.quorums))
+
+
+def _median_promotion_s(run: ChaosRun, fault: str) -> float:
+    """Return the median time from a fault to the promotion."""
+    rounds = [
+        round_ for round_ in run.rounds if round_.fault == fault and not round_.is_interrupted
+    ]
+    return statistics.median((round_.led_ns - round_.began_ns) / 1e9 for round_ in rounds)
+
+
+def _mean_line(lines: Sequence[Sequence[float | None]]) -> list[Point]:
+    """Return the mean over clusters for each step around a fault."""
+    steps = ([mean for mean in step if mean is not None] for step in zip_longest(*lines))
+    return [
+        (round(SHOWN_S[0] + STEP_S * (index + 0.5), 2), statistics.fmean(means) if means else None)
+        for index, means in enumerate(steps)
+    ]
+
+
+def response_times(run: ChaosRun, fault: str) -> Curves:
+    parts = [part for part in run.parts if fault in part.response_ms]
+    has_failover = fault != SILENT_FOLLOWER
+    return Curves(
+        heading=f"Write latency: {fault_name(fault, run.manifest.plan.engine)}",
+        caption="Lost writes are included. A gap means that no write was acknowledged.",
+        views={
+            name: {
+                f"k={k}": _mean_line(
+                    [part.response_ms[fault][name] for part in parts if part.k == k]
+                )
+                for k in dict.fromkeys(part.k for part in parts)
+            }
+            for name in sections.PERCENTILES
+        },
+        x_label="seconds since the fault",
+        shades=[(0, _median_promotion_s(run, fault))] * has_failover,
+        colours={f"k={k}": _colour(run, k) for k in run.manifest.plan.quorums},
+    )
+
+
+def _draw_lost(axes: Axes, points: Sequence[tuple[float, float]]) -> None:
+    """Hatch the writes that the old leader acknowledged and that were lost in the failover."""
+    seconds, writes = zip(*points, strict=True)
+    axes.fill_between(seconds, writes, hatch="///", fc="white", ec=VERMILLION, lw=0)
+    axes.text(
+        statistics.median(seconds),
+        statistics.median(writes) / 2,
+        "lost",
+        ha="center",
+        va="center",
+        color=VERMILLION,
+        bbox={"facecolor": "white", "edgecolor": "none"},
+    )
+
+
+def violation_chart(run: ChaosRun, footnote: str) -> list[Chart]:
+    """Return a chart of a violation at the largest k that has one."""
+    violated = [(part, part.contradiction) for part in run.parts if part.contradiction]
+    if not violated:
+        return []
+    part, violation = max(violated, key=lambda pair: pair[0].k)
+    return [
+        Chart(
+            name="contradiction",
+            heading="Example of a violation",
+            shows="Client operations around a violation",
+            draw=lambda: _draw_violation(run, part, violation, footnote),
+        )
+    ]
+
+
+def _draw_violation(run: ChaosRun, part: Part, violation: Contradiction, footnote: str) -> Figure:
+    first, last = violation.witness[0], violation.witness[-1]
+    engine = run.manifest.plan.engine
+    spans = [
+        history_chart.Span(fault_name(fault.fault, engine), fault.began_ns, fault.led_ns)
+        for fault in run.rounds
+        if fault.part == part.part
+        and first.start_ns < fault.led_ns
+        and fault.began_ns < last.start_ns
+    ]
+    sentence = f"At k={part.k}, {violation.sentence}."
+    return history_chart.draw(violation.operations, violation.witness, sentence, footnote, spans)
