@@ -246,7 +246,7 @@ def predict(cluster: ClusterRequest, **chosen: Any) -> int:
     guarantees if nodes or whole zones fail. If no two nodes share a zone, you need not name zones.
     """
     from orchestration.commands import predict as predict_command
-    from orchestration.compat.predict import without_engine
+    from orchestration.config.released_predict import without_engine
 
     typed = click.get_current_context().params
     if typed["place"]:

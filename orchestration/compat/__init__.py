@@ -1,5 +1,4 @@
-"""Keeps the programs and the data of released versions working.
+"""The old names of modules, options and fields, which every layer may need.
 
-Only this package knows old names and old formats. It is not a layer: each module adapts one part
-of the program, and may import that part.
+Code that reads an old format or adapts an old interface is in the layer that it serves.
 """

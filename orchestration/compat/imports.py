@@ -8,10 +8,11 @@ from types import ModuleType
 from typing import Final
 
 MOVED: Final = {
-    "orchestration.engines.cluster": "orchestration.compat.cluster",
-    "orchestration.engines.servers": "orchestration.compat.servers",
-    "orchestration.engines.servers.attached": "orchestration.compat.servers",
-    "orchestration.engines.servers.local": "orchestration.compat.servers",
+    "orchestration.compat.cluster": "orchestration.engines.cluster",
+    "orchestration.compat.reasons": "orchestration.runs.released_reasons",
+    "orchestration.compat.servers": "orchestration.engines.servers",
+    "orchestration.engines.servers.attached": "orchestration.engines.servers",
+    "orchestration.engines.servers.local": "orchestration.engines.servers",
     "orchestration.histories.formats": "orchestration.histories",
     "orchestration.histories.losses": "orchestration.histories.sessions",
     "orchestration.load.contract.renamed": "orchestration.compat.renamed",
@@ -50,24 +51,3 @@ class _MovedModules:
 def install() -> None:
     # First, or else a module of a moved package would be found by its path and loaded twice.
     sys.meta_path.insert(0, _MovedModules())
-
-
-_ENGINES = "orchestration.engines"
-_OF_REGISTRY: Final = {
-    **dict.fromkeys(("Manual", "Program", "OWN_RULE"), f"{_ENGINES}.engine"),
-    **dict.fromkeys(("Ack", "DelayModel", "Place", "DELAY_MODELS"), f"{_ENGINES}.spec"),
-    **{
-        name: f"{_ENGINES}.{name.lower()}"
-        for name in ("KV", "VALKEY", "POSTGRES", "ETCD", "NATS", "MYSQL", "MONGODB")
-    },
-    "MARIADB": f"{_ENGINES}.mysql",
-    "REDIS": f"{_ENGINES}.valkey",
-    "PATRONI": f"{_ENGINES}.patroni",
-}
-
-
-def former_registry_name(name: str) -> object:
-    """The registry's ``__getattr__``: it once defined all engines, and the types of their data."""
-    if name not in _OF_REGISTRY:
-        raise AttributeError(f"module '{_ENGINES}.registry' has no attribute {name!r}")
-    return getattr(import_module(_OF_REGISTRY[name]), name)

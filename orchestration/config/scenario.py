@@ -7,8 +7,8 @@ from typing import Literal, Self, get_args
 
 import msgspec
 
-from orchestration.compat import manifests, renamed
-from orchestration.config import limits
+from orchestration.compat import renamed
+from orchestration.config import limits, manifests
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.thresholds import parse_thresholds
 from orchestration.engines import registry

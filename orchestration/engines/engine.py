@@ -210,7 +210,7 @@ class Engine:
     keeps_acknowledged: bool = False
     is_kept: bool = True
     background: str = SUPERVISED
-    administration: str = "orchestration.engines.base.administration:administer_attached"
+    administration: str = "orchestration.engines.lifecycle:administer_attached"
     manual: Manual = Manual()
     runbook: str = ""
     observer: str = ""

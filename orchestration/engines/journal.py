@@ -19,7 +19,7 @@ import filelock
 import msgspec
 import psutil
 
-from orchestration.compat import journal as released
+from orchestration.engines import released_journal as released
 from orchestration.engines.registry import find
 from orchestration.engines.state import replace_file, state_folder
 from orchestration.engines.status import Node

@@ -1,11 +1,12 @@
 """The interface that every cluster has. `capabilities` lists the optional parts."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol, runtime_checkable
+from typing import Protocol, cast, runtime_checkable
 
 from orchestration.engines.capabilities import InjectsFaults, Promotes, SetsQuorum
 from orchestration.engines.replica_check import Parity, compare_contents
 from orchestration.engines.status import ClusterInfo, Node, Quorum
+from orchestration.errors import ClusterError
 
 
 class Cluster(Protocol):
@@ -73,3 +74,14 @@ class Cluster(Protocol):
 @runtime_checkable
 class FailoverCluster(Cluster, SetsQuorum, Promotes, InjectsFaults, Protocol):
     """A cluster with all the capabilities that a failover test needs."""
+
+
+def for_failovers(cluster: Cluster) -> FailoverCluster:
+    """Return the cluster, if it has the capabilities that a failover test needs."""
+    # One at a time: before Python 3.12, a check for FailoverCluster would evaluate `leader_url`.
+    if not all(isinstance(cluster, needed) for needed in (SetsQuorum, Promotes, InjectsFaults)):
+        raise ClusterError(
+            "This engine's cluster cannot fail over. It must implement SetsQuorum, Promotes and "
+            "InjectsFaults."
+        )
+    return cast("FailoverCluster", cluster)

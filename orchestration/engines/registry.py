@@ -8,14 +8,12 @@ A package registers an `Engine` as an entry point:
 
 from functools import cache
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from orchestration.compat import imports, renamed
-from orchestration.engines.engine import Engine
+from orchestration.compat import renamed
+from orchestration.engines.engine import OWN_RULE, Engine, Manual, Program
+from orchestration.engines.spec import DELAY_MODELS, Ack, DelayModel, Place
 from orchestration.errors import UsageError
-
-if not TYPE_CHECKING:  # otherwise the type checker would accept any name from this module
-    __getattr__ = imports.former_registry_name
 
 ENTRY_POINT_GROUP: Final = "quorumeter.engines"
 
@@ -37,6 +35,18 @@ ENGINES: Final[dict[str, Engine]] = {engine.name: engine for engine in map(resol
 """The engines by name. Those of other packages are added by `all_engines`."""
 
 DEFAULT_ENGINE: Final = next(iter(ENGINES.values()))
+
+# Released programs import the engines, and the types of their data, from this module.
+globals().update(
+    {name.upper(): engine for name, engine in ENGINES.items()},
+    Ack=Ack,
+    DELAY_MODELS=DELAY_MODELS,
+    DelayModel=DelayModel,
+    Manual=Manual,
+    OWN_RULE=OWN_RULE,
+    Place=Place,
+    Program=Program,
+)
 
 
 @cache

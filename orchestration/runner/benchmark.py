@@ -8,8 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from orchestration.compat import manifests
-from orchestration.config import limits
+from orchestration.config import limits, manifests
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
 from orchestration.config.scenario import records_bytes, written_bytes
 from orchestration.engines.context import ClusterContext

@@ -14,14 +14,15 @@ from msgspec.structs import force_setattr, replace
 
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
-from orchestration.compat import manifests, renamed
-from orchestration.compat import reasons as old_reasons
+from orchestration.compat import renamed
+from orchestration.config import manifests
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import decode_histogram
+from orchestration.runs import released_reasons
 from orchestration.runs.folder import SCHEMA, SET_ASIDE_FILE, RunStatus
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code, Reason, Value
@@ -412,7 +413,7 @@ def _with_current_reason(row: TrialRow) -> TrialRow:
     """Return the row with a reason code that this version knows, and this version's wording."""
     if not row.reason and not row.reason_code:
         return row
-    cause = row.cause if row.reason_code else old_reasons.translate(row.reason)
+    cause = row.cause if row.reason_code else released_reasons.translate(row.reason)
     try:
         text = cause.describe(row.engine)
     except KeyError:  # a newer version wrote a code or values that this one does not know

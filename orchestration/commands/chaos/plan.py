@@ -11,7 +11,7 @@ from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import leaders_zone, same_links, zones_of_nodes
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.compat import manifests
+from orchestration.config import manifests
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_quorums
 from orchestration.engines.engine import OWN_RULE, Engine

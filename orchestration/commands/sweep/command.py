@@ -12,7 +12,8 @@ from rich import box
 from rich.table import Table
 
 from orchestration.commands.sweep.schedule import expected_measuring_s, in_plan_order
-from orchestration.compat import manifests, renamed
+from orchestration.compat import renamed
+from orchestration.config import manifests
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_duration
 from orchestration.config.request import SweepRequest

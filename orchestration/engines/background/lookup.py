@@ -16,13 +16,12 @@ from pkgutil import resolve_name
 
 import msgspec
 
-from orchestration.compat.state_file import released_spec
 from orchestration.engines.background.base import Background
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import SUPERVISED, Engine
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.registry import find, known
-from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.spec import ClusterSpec, Compose, Local
 from orchestration.engines.state import StateFile, replace_file, state_folder
 from orchestration.errors import ClusterError, UsageError
 from orchestration.system import processes
@@ -43,16 +42,24 @@ def current_state() -> StateFile:
 
 
 class _Header(msgspec.Struct):
+    """Up to version 0.2.0, a file had no spec, and its cluster was always of the built-in store."""
+
     spec: ClusterSpec | None = None
+    engine: str = ""
+    project: str = ""
+    known_urls: tuple[str, ...] = ()
+
+    def released_spec(self) -> ClusterSpec:
+        location = Compose(self.project) if self.engine == "compose" else Local()
+        return ClusterSpec(engine="kv", location=location, followers=len(self.known_urls))
 
 
 def load(state: StateFile) -> Background | None:
     """Return the cluster that a state file records; None if there is no such file."""
-    spec = state.parse(
-        lambda text: msgspec.json.decode(text, type=_Header).spec or released_spec(text)
-    )
-    if spec is None:
+    header = state.parse(msgspec.json.Decoder(_Header).decode)
+    if header is None:
         return None
+    spec = header.spec or header.released_spec()
     # `down` must work even if the engine's package has been uninstalled since.
     engine = known(spec.engine)
     implementation = background_class(engine) if engine else resolve_name(SUPERVISED)

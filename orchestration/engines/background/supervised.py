@@ -19,10 +19,10 @@ from orchestration.engines.background.proxy import ClusterProxy
 from orchestration.engines.base import programs
 from orchestration.engines.base.administration import ClusterAdministration
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.lifecycle import running_cluster, without_client_variables
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import ClusterSpec
+from orchestration.engines.startup import running_cluster, without_client_variables
 from orchestration.engines.state import StateFile
 from orchestration.errors import ClusterError
 from orchestration.json_lines import Channel, ChannelError

@@ -33,8 +33,8 @@ from orchestration.engines.background.messages import (
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.capabilities import ElectsLeader, SetsQuorum
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.lifecycle import create_cluster, running_cluster
 from orchestration.engines.registry import find
+from orchestration.engines.startup import new_cluster, running_cluster
 from orchestration.engines.state import StateFile
 from orchestration.engines.status import NodeState
 from orchestration.errors import ClusterError, QuorumeterError
@@ -73,7 +73,7 @@ class Supervisor:
             held=self._recording_processes,
             say=_log,
         )
-        self._cluster = create_cluster(self._record.spec, self._context)
+        self._cluster = new_cluster(self._engine, self._record.spec, self._context)
         self._tasks: SimpleQueue[tuple[Callable[[], object], Future[Reply]]] = SimpleQueue()
         self._connections = threading.BoundedSemaphore(MAX_CONNECTIONS)
         self._lease: _Lease | None = None

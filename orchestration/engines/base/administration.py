@@ -1,8 +1,8 @@
 """The `Administration` of any cluster, built on its capabilities."""
 
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -25,12 +25,10 @@ from orchestration.engines.administration import (
 )
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.capabilities import PrefersFollower
-from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import status_of
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.lifecycle import for_failovers, inspect_cluster
 from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster
+from orchestration.engines.protocol import Cluster, for_failovers
 from orchestration.engines.registry import find
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
@@ -46,12 +44,6 @@ ELECTION_MARGIN_S = 10.0
 # For the last messages of a killed leader to arrive, in addition to the longest link delay.
 DRAIN_S = 0.2
 _NOT_RESPONDING = frozenset({NodeState.KILLED, NodeState.FROZEN, NodeState.UNREACHABLE})
-
-
-@contextmanager
-def administer_attached(spec: ClusterSpec, context: ClusterContext) -> Iterator[Administration]:
-    with inspect_cluster(spec, context) as cluster:
-        yield ClusterAdministration(spec, cluster, context.secret)
 
 
 class ClusterAdministration(Administration):

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping
 from functools import cached_property, partial
 from typing import ClassVar, NamedTuple
 
-from orchestration.compat import journal as released
 from orchestration.engines import journal
+from orchestration.engines import released_journal as released
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.quorum_command import QuorumCommand, refuse_unrestored
 from orchestration.engines.capabilities import ShowsQuorum, positions_of

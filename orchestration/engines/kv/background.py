@@ -23,10 +23,10 @@ from orchestration.engines.kv.client import Health, NodeClient, newest_leader
 from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.local import HEALTH_TIMEOUT_S, LocalKvCluster, spawn_node
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
-from orchestration.engines.lifecycle import running_cluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import Attached, ClusterSpec, Compose
+from orchestration.engines.startup import running_cluster
 from orchestration.engines.state import StateFile
 from orchestration.engines.status import Node
 from orchestration.errors import ClusterError

@@ -8,7 +8,6 @@ from abc import abstractmethod
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from orchestration.compat.journal import key_in_use
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.journal import recorded_settings
 from orchestration.engines.mysql import MARIADB, MYSQL, safety
@@ -16,6 +15,7 @@ from orchestration.engines.mysql.address import Address, resolve, resolve_replic
 from orchestration.engines.mysql.queries import CREATE, TABLE, SemiSyncQueries
 from orchestration.engines.mysql.revealed import reveal
 from orchestration.engines.mysql.runbook import dialect_of
+from orchestration.engines.released_journal import key_in_use
 from orchestration.engines.status import Quorum
 from orchestration.errors import ClusterError
 from orchestration.text import series

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
-from orchestration.compat import manifests
+from orchestration.config import manifests
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links
 from orchestration.engines.registry import ENGINES

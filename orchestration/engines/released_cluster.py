@@ -1,4 +1,4 @@
-"""``orchestration.engines.cluster`` as released: `Cluster`, `ClusterOrder` and `make_cluster`.
+"""`Cluster` and `ClusterOrder` as version 0.2.0 released them.
 
 It adapts in both directions: a released program can start today's engines, and today's commands
 can run a released engine.
@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
-from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, Protocol, Self
 
@@ -16,11 +15,7 @@ from orchestration.analysis.links import Link, links_per_follower, same_links
 from orchestration.engines.base.local import ElectingCluster, LocalCluster
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import observe
-from orchestration.engines.engine import Engine
-from orchestration.engines.lifecycle import create_cluster
-from orchestration.engines.polling import wait_until
-from orchestration.engines.registry import find
-from orchestration.engines.replica_check import Parity, ReplicaParity, compare_contents
+from orchestration.engines.replica_check import Parity, compare_contents
 from orchestration.engines.spec import (
     Ack,
     Attached,
@@ -34,7 +29,6 @@ from orchestration.engines.spec import (
 from orchestration.engines.status import ClusterInfo as Facts
 from orchestration.engines.status import (
     ClusterStatus,
-    FollowerPosition,
     Node,
     Positions,
     Promotion,
@@ -42,21 +36,6 @@ from orchestration.engines.status import (
     Written,
 )
 from orchestration.errors import ClusterError
-
-__all__ = [
-    "Cluster",
-    "ClusterOrder",
-    "Facts",
-    "FollowerPosition",
-    "Node",
-    "Parity",
-    "Positions",
-    "Quorum",
-    "ReplicaParity",
-    "Written",
-    "make_cluster",
-    "wait_until",
-]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -283,16 +262,12 @@ class _WithCurrentInterface(_Adapter):
         return Promotion(url, is_forced=refused not in {"", rule})
 
 
-def make_cluster(engine: str, order: ClusterOrder) -> Cluster:
-    """Return a cluster of this engine, not started yet."""
-    cluster: Any = create_cluster(order.spec(find(engine).name), order.context())
+def with_released_interface(cluster: object) -> Cluster:
     if isinstance(cluster, _WithCurrentInterface):
         released: Cluster = cluster._cluster  # noqa: SLF001 - of this module
         return released
     return _WithReleasedInterface(cluster)  # type: ignore[abstract] # see _Adapter.__init__
 
 
-def create_from_order(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> object:
-    """Return the cluster of an engine whose module has ``make_cluster(order)``."""
-    released = import_module(engine.module).make_cluster(ClusterOrder.of(spec, context))
+def with_current_interface(released: Cluster) -> Any:
     return _WithCurrentInterface(released)  # type: ignore[abstract] # see _Adapter.__init__

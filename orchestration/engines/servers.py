@@ -1,7 +1,7 @@
 """The base classes of ``orchestration.engines.servers`` as released, which take a ClusterOrder."""
 
-from orchestration.compat.cluster import Cluster, ClusterOrder, Facts
 from orchestration.engines.base import attached, local
+from orchestration.engines.cluster import Cluster, ClusterOrder, Facts
 from orchestration.engines.engine import Engine
 
 # The import system treats a module with this attribute as a package. `imports.MOVED` maps the
