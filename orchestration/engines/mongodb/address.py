@@ -8,6 +8,9 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 from orchestration.engines.address import split_single_host
 from orchestration.errors import UsageError
+from orchestration.load.contract.mongodb import (
+    options_of,
+)
 
 SRV_SCHEME: Final = "mongodb+srv"
 FORMS: Final = (
@@ -46,7 +49,7 @@ class ConnectionString(NamedTuple):
     @property
     def options(self) -> dict[str, str]:
         """The options by their names in lower case."""
-        return {name.lower(): value for name, value in parse_qsl(self.query)}
+        return options_of(self.query)
 
     @property
     def is_one_host(self) -> bool:

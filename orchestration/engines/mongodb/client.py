@@ -8,6 +8,11 @@ from typing import TYPE_CHECKING, Any
 from orchestration.engines.address import join_host
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.errors import ClusterError, RefusedError
+from orchestration.load.contract.mongodb import (
+    CLIENT_ADDRESS_TAG,
+    CONNECT_TIMEOUT_MS,
+    reply_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,8 +21,6 @@ if TYPE_CHECKING:
     from pymongo.server_description import ServerDescription
 
 ANSWER_TIMEOUT_MS = 5_000
-CLIENT_ADDRESS_TAG = "quorumeter"
-"""A local member's tag with its address for clients, which bypasses the relay."""
 NO_MEMBER = "none of its hosts is a member of the expected replica set"
 TLS_ADVICE = (
     "If the certificate was rejected, pass the CA that signed it with tlsCAFile, and use a host "
@@ -56,7 +59,7 @@ def translated_errors(url: str) -> Iterator[None]:
     try:
         yield
     except (errors.OperationFailure, errors.NotPrimaryError) as error:
-        reason = dict(error.details or {}).get("errmsg", error)
+        reason = reply_of(error).get("errmsg", error)
         raise RefusedError(f"{url} reported an error: {reason}") from error
     except errors.ConfigurationError as error:
         raise ClusterError(f"The MongoDB client cannot use {url}: {error}") from error
@@ -88,12 +91,12 @@ def find_primary(address: str, secret: str) -> str:
         if parts.is_one_host:
             # Behind a tunnel, the names that the members have for each other do not work from here.
             url = parts.with_hosts(parts.hosts, {})
-            with create_client(url, secret, ANSWER_TIMEOUT_MS, is_direct=True) as client:
+            with create_client(url, secret, CONNECT_TIMEOUT_MS, is_direct=True) as client:
                 if client.admin.command("hello")["isWritablePrimary"]:
                     return address if "directconnection" not in parts.options else url
-        seeds = resolve_seeds(address, ANSWER_TIMEOUT_MS / 1_000)
+        seeds = resolve_seeds(address, CONNECT_TIMEOUT_MS / 1_000)
         url = seeds.with_hosts(seeds.hosts, {})
-        with create_client(url, secret, ANSWER_TIMEOUT_MS, is_direct=False) as client:
+        with create_client(url, secret, CONNECT_TIMEOUT_MS, is_direct=False) as client:
             return seeds.with_hosts(_discover(client, address), {})
 
 

@@ -20,8 +20,6 @@ from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.mongodb import MONGODB, runbook
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.mongodb.client import (
-    ANSWER_TIMEOUT_MS,
-    CLIENT_ADDRESS_TAG,
     create_client,
     find_primary,
     translated_errors,
@@ -31,6 +29,14 @@ from orchestration.engines.polling import wait_until
 from orchestration.engines.probe import TABLE_PREFIX
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
+from orchestration.load.contract.mongodb import (
+    CLIENT_ADDRESS_TAG,
+    CONNECT_TIMEOUT_MS,
+    DATABASE,
+    NO_RETRIES,
+    UNAUTHORIZED,
+    reply_of,
+)
 from orchestration.system.network import HOST
 
 if TYPE_CHECKING:
@@ -45,16 +51,15 @@ if TYPE_CHECKING:
     from orchestration.engines.revealed import Revealed
     from orchestration.engines.spec import ClusterSpec
 
-DATABASE, COLLECTION = "quorumeter", "kv"
+COLLECTION = "kv"
 # Our own writes wait for no secondary. By default, they would wait for a majority.
 ALONE = {"writeConcern": {"w": 1}}
 # For each option, the only value that the load honors, and why.
 REPLACED_OPTIONS = {
     "w": ("majority", "each trial sets w = k + 1"),
     "readPreference": ("primary", "--read-from selects the members"),
-    **dict.fromkeys(("retryWrites", "retryReads"), ("false", "a retry would hide an error")),
+    **dict.fromkeys(NO_RETRIES, ("false", "a retry would hide an error")),
 }
-UNAUTHORIZED = 13
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
 
@@ -62,7 +67,7 @@ class MongoServers(BaseCluster):
     """Commands that local and existing MongoDB replica sets share."""
 
     secret: str
-    connect_timeout_ms: ClassVar[int] = ANSWER_TIMEOUT_MS
+    connect_timeout_ms: ClassVar[int] = CONNECT_TIMEOUT_MS
 
     def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
         super().__init__(engine, spec, context)
@@ -124,7 +129,7 @@ class MongoServers(BaseCluster):
                 yield self._clients[url]
         except RefusedError as error:
             # A login that was made during the member's startup can be lost.
-            if getattr(error.__cause__, "code", None) == UNAUTHORIZED:
+            if reply_of(error.__cause__).get("code") == UNAUTHORIZED:
                 self._clients.pop(url).close()
             raise
 

@@ -33,19 +33,22 @@ from orchestration.engines.probe import (
     Session,
     Symptom,
 )
+from orchestration.load.contract.mongodb import (
+    DATABASE,
+    NO_RETRIES,
+    NOT_WRITABLE_PRIMARY,
+    had_no_effect,
+    reply_of,
+)
 
-_DEFAULT_DATABASE: Final = "quorumeter"
 _CLOSE_TIMEOUT_S: Final = 1.0
 _MIN_PAUSE_S: Final = 0.001
 # These replace the options of the URL.
 _OVERRIDES: Final[Mapping[str, Any]] = {
-    "retryWrites": False,
-    "retryReads": False,
-    "timeoutMS": None,
+    **NO_RETRIES,
     "socketTimeoutMS": RESPONSE_TIMEOUT_S * 1_000,
     "serverSelectionTimeoutMS": 0,  # only the login waits for a member
     "serverMonitoringMode": "poll",  # streaming takes two threads and two sockets per member
-    "minPoolSize": 0,
     "maxPoolSize": 1,
 }
 # With the read concern majority, a check would take a write with w=1 for lost until it replicates.
@@ -55,13 +58,13 @@ _WRITER_OVERRIDES: Final[Mapping[str, Any]] = {
 }
 # OpenSSL's code. PyMongo keeps only the text of a failed TLS handshake.
 _CERTIFICATE_ERROR: Final = "CERTIFICATE_VERIFY_FAILED"
-_UNAUTHORIZED, _NAMESPACE_EXISTS, _NOT_WRITABLE_PRIMARY = 13, 48, 10_107
+_NAMESPACE_EXISTS: Final = 48
 _SYMPTOM_OF_CODE: Final = {
     91: Symptom.REFUSED,  # ShutdownInProgress
     11_600: Symptom.REFUSED,  # InterruptedAtShutdown
     189: Symptom.READ_ONLY,  # PrimarySteppedDown
     11_602: Symptom.READ_ONLY,  # InterruptedDueToReplStateChange
-    _NOT_WRITABLE_PRIMARY: Symptom.READ_ONLY,
+    NOT_WRITABLE_PRIMARY: Symptom.READ_ONLY,
 }
 
 
@@ -235,11 +238,7 @@ def _symptom_of(error: Exception) -> Symptom:
     if isinstance(error, errors.PyMongoError) and error.timeout:
         return Symptom.TIMED_OUT
     otherwise = Symptom.REFUSED if isinstance(error, errors.ConnectionFailure) else Symptom.ERROR
-    return _SYMPTOM_OF_CODE.get(_reply_of(error).get("code", 0), otherwise)
-
-
-def _reply_of(error: Exception) -> Mapping[str, Any]:
-    return dict(getattr(error, "details", None) or {})
+    return _SYMPTOM_OF_CODE.get(reply_of(error).get("code", 0), otherwise)
 
 
 @contextmanager
@@ -252,12 +251,11 @@ def _probe_errors(
     except ProbeError:
         raise
     except Exception as error:  # PyMongo also lets errors of DNS, TLS, BSON and threads escape
-        reply = _reply_of(error)
+        reply = reply_of(error)
         problem = ProbeError(
             _symptom_of(error),
             reply.get("errmsg") or reason_of(error),
-            is_definite=reply.get("code") in {_UNAUTHORIZED, _NOT_WRITABLE_PRIMARY}
-            and not isinstance(error, errors.WriteConcernError),
+            is_definite=had_no_effect(error),
         )
         if client is not None and isinstance(error, errors.ConnectionFailure) and not reply:
             members = client.topology_description.server_descriptions().values()
@@ -273,7 +271,7 @@ def _probe_errors(
 
 def _database_of(parts: ConnectionString) -> str:
     # As in PyMongo, the path can also name a collection.
-    return unquote_plus(parts.database).partition(".")[0] or _DEFAULT_DATABASE
+    return unquote_plus(parts.database).partition(".")[0] or DATABASE
 
 
 class MongoProbe(Probe):

@@ -3,8 +3,9 @@
 from urllib.parse import urlencode
 
 from orchestration.engines.runbook import Policy, Runbook, Step, if_too_few, left_out_clause
-
-WAIT_TIMEOUT_MS = 5_000
+from orchestration.load.contract.mongodb import (
+    WAIT_TIMEOUT_MS,
+)
 
 
 def parameters(policy: Policy) -> dict[str, str | int]:

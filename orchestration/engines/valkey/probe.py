@@ -31,9 +31,9 @@ from orchestration.engines.valkey.client import (
     parse_info,
     symptom_of,
 )
-from orchestration.engines.valkey.runbook import WAIT_TIMEOUT_MS
 from orchestration.engines.valkey.sentinel import ask_sentinel
 from orchestration.errors import ClusterError
+from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
 
 _OF_CLUSTER_MODE: Final = {"ASK", "CLUSTERDOWN", "MOVED"}
 # A server sends these instead of running a command. ERR can also come from a proxy that ran it.

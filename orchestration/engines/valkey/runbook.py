@@ -11,8 +11,8 @@ from orchestration.engines.runbook import (
     left_out_clause,
     reach_followers,
 )
+from orchestration.load.contract.valkey import WAIT_TIMEOUT_MS
 
-WAIT_TIMEOUT_MS = 5_000
 RECEIVED = "slave_read_repl_offset"
 
 

@@ -1,10 +1,12 @@
-"""What the tool and the load generator both read from a URL of Valkey or Redis."""
+"""What the tool and the load generator both need to know about Valkey or Redis."""
 
 import ssl
 from functools import cache
 from typing import Final
 from urllib.parse import parse_qsl
 
+# Less than the client's timeout, so that the client learns how many replicas have acknowledged.
+WAIT_TIMEOUT_MS: Final = 5_000
 TLS_SCHEMES: Final = ("rediss", "valkeys")
 # These have the same meaning as in the URLs of redis-py.
 _TLS_FILES: Final = ("ssl_ca_certs", "ssl_ca_path", "ssl_certfile", "ssl_keyfile")

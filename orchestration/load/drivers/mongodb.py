@@ -11,11 +11,20 @@ import threading
 from contextlib import contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import urlsplit
 
 import pymongo
 from pymongo.errors import NotPrimaryError, PyMongoError, ServerSelectionTimeoutError, WTimeoutError
 
+from orchestration.load.contract.mongodb import (
+    CLIENT_ADDRESS_TAG,
+    CONNECT_TIMEOUT_MS,
+    DATABASE,
+    NO_RETRIES,
+    WAIT_TIMEOUT_MS,
+    had_no_effect,
+    options_of,
+)
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import (
@@ -35,13 +44,11 @@ if TYPE_CHECKING:
 
     from pymongo.collection import Collection
 
-DATABASE = "quorumeter"
-# After this long the primary reports that too few members have a write. The write is not undone.
-WAIT_TIMEOUT_MS = 5_000
-CONNECT_TIMEOUT_MS = 5_000
 CLOSE_TIMEOUT_S = 0.05
-# The member was not the primary when the write began. With other codes it may have been one.
-NOT_WRITABLE_PRIMARY = 10_107
+_ERROR_NAMES: dict[type, str] = {
+    ServerSelectionTimeoutError: "unreachable",
+    NotPrimaryError: "not_primary",
+}
 
 
 class MongoDriver(Driver):
@@ -59,8 +66,7 @@ class MongoDriver(Driver):
     @cached_property
     def _client(self) -> pymongo.MongoClient[Any]:
         """Created on first use: it needs the password, and a target is validated without one."""
-        query = urlsplit(self._target).query.replace(";", "&")  # MongoDB accepts both separators
-        url_options = {name.lower(): value for name, value in parse_qsl(query)}
+        url_options = options_of(urlsplit(self._target).query)
         defaults: dict[str, Any] = {
             "minPoolSize": min(CONNECTIONS, int(url_options.get("maxpoolsize", 0)) or CONNECTIONS),
             "serverSelectionTimeoutMS": CONNECT_TIMEOUT_MS,
@@ -70,8 +76,7 @@ class MongoDriver(Driver):
             self._target,
             password=self._password,
             directConnection=True,
-            retryWrites=False,
-            retryReads=False,
+            **NO_RETRIES,
             **{name: value for name, value in defaults.items() if name.lower() not in url_options},
         )
 
@@ -110,7 +115,9 @@ class MongoDriver(Driver):
         me, parts = self._command("hello")["me"], urlsplit(self._target)
         login = f"{parts.username}@" if parts.username else ""
         return [
-            parts._replace(netloc=login + member["tags"].get(DATABASE, member["host"])).geturl()
+            parts._replace(
+                netloc=login + member["tags"].get(CLIENT_ADDRESS_TAG, member["host"])
+            ).geturl()
             for member in self._command("replSetGetConfig")["config"]["members"]
             if member["host"] != me and not member["arbiterOnly"] and not member["hidden"]
         ]
@@ -135,15 +142,10 @@ def _outcomes() -> Iterator[None]:
         yield
     except WTimeoutError as error:
         raise UnderAcknowledgedError from error
-    except ServerSelectionTimeoutError as error:
-        raise DriverError("unreachable", definite=True, detail=str(error)) from error
-    except NotPrimaryError as error:
-        is_refused = dict(error.details).get("code") == NOT_WRITABLE_PRIMARY
-        raise DriverError("not_primary", definite=is_refused, detail=str(error)) from error
     except PyMongoError as error:
         code = getattr(error, "code", None)
-        name = f"mongodb_{code}" if code else "connection_lost"
-        raise DriverError(name, definite=False, detail=str(error)) from error
+        name = _ERROR_NAMES.get(type(error), f"mongodb_{code}" if code else "connection_lost")
+        raise DriverError(name, definite=had_no_effect(error), detail=str(error)) from error
 
 
 CLIENT = MongoDriver

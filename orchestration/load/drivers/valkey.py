@@ -16,7 +16,12 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote
 
-from orchestration.load.contract.valkey import TLS_SCHEMES, parameters_of, tls_context
+from orchestration.load.contract.valkey import (
+    TLS_SCHEMES,
+    WAIT_TIMEOUT_MS,
+    parameters_of,
+    tls_context,
+)
 from orchestration.load.contract.workload import PREFIX
 from orchestration.load.drivers.base import (
     Committed,
@@ -32,9 +37,6 @@ from orchestration.load.drivers.tls import TlsConnection
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-
-# Less than the client's timeout, so that the client learns how many replicas have acknowledged.
-WAIT_TIMEOUT_MS = 5_000
 
 
 class Command(NamedTuple):
