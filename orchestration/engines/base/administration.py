@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from orchestration.engines import failover_wording as wording
 from orchestration.engines import faults
 from orchestration.engines.administration import (
     Administration,
@@ -204,26 +205,25 @@ class ClusterAdministration(Administration):
         if k not in (possible := self._engine.quorums(status.quorum.followers)):
             raise bad_value("--k", k, f"a whole number from 0 to {possible[-1]}")
 
-    def _followers(self, status: ClusterStatus) -> list[NodeStatus]:
-        return [node for node in status.nodes if not self._has_led(node)]
-
     def _reachable_followers(self, status: ClusterStatus) -> list[NodeStatus]:
-        return [node for node in self._followers(status) if node.state not in _NOT_RESPONDING]
+        return [
+            node
+            for node in status.nodes
+            if not self._has_led(node) and node.state not in _NOT_RESPONDING
+        ]
 
     def _explain(self, status: ClusterStatus, request: FailoverRequest) -> list[str]:
-        k, followers, _ = status.quorum
-        reachable, nouns = len(self._reachable_followers(status)), plural(self._follower_noun)
-        required = f" ({followers - k + 1} required)" if k else ""
         lines = [
             f"A safe failover requires a {self._follower_noun} that has every acknowledged write.",
-            f"Reachable {nouns}: {reachable} of {followers}{required}.",
+            wording.reachable_followers(self._engine, *self._follower_counts(status)),
         ]
         (old,) = filter(self._has_led, status.nodes)
         if _working_leader(status):
             lines.append(f"{old.name} will be killed, and restarted as a {self._follower_noun}.")
         elif old.state != NodeState.KILLED:
             lines.append(f"{old.name} will be killed, so that it cannot accept writes again.")
-        return [*lines, f"After the failover, k={_next_quorum(status, request)}."]
+        k = _next_quorum(status, request)
+        return [*lines, wording.quorum_afterward(self._engine, status.quorum.followers, k)]
 
     def _propose(
         self, status: ClusterStatus, request: FailoverRequest, target: NodeStatus | None
@@ -232,24 +232,25 @@ class ClusterAdministration(Administration):
             return Refusal(obstacle)
         # Without a leader, the followers' positions are compared only during the promotion.
         name = target.name if target else f"the {self._follower_noun} with the most data"
-        risk = self._risk(status)
+        risk = wording.risk_of_loss(self._engine, *self._follower_counts(status))
         if risk and not request.is_forced:
             return Refusal(
                 f"Cannot fail over safely: {risk}. To accept the risk of data loss, run quorumeter "
                 "failover with --force."
             )
         leader = _working_leader(status)
-        if leader is not None:
-            question = f"Promote {name} to replace the current {self._leader_noun} ({leader.name})?"
-        elif target is not None:
-            question = f"Promote {name}, unless another {self._follower_noun} has more data?"
-        else:
-            question = f"Promote {name}?"
+        proviso = (
+            f", unless another {self._follower_noun} has more data" if target and not leader else ""
+        )
         return Proposal(
             target=name,
-            question=question,
+            question=wording.question(
+                self._engine, name + proviso, leader.name if leader else None
+            ),
             risk=risk,
-            execute=partial(self._fail_over, status, request, target, self._cluster.leader_url),
+            execute=partial(
+                self._fail_over, status, request, target, self._cluster.leader_url, risk
+            ),
         )
 
     def _obstacle(self, status: ClusterStatus, target: NodeStatus | None) -> str:
@@ -277,20 +278,14 @@ class ClusterAdministration(Administration):
             )
         return ""
 
-    def _risk(self, status: ClusterStatus) -> str:
+    def _follower_counts(self, status: ClusterStatus) -> tuple[int, int, int]:
+        """How many followers are reachable, exist, and are required for a safe failover."""
         k, followers, _ = status.quorum
-        reachable = len(self._reachable_followers(status))
-        if k == 0:
-            return (
-                f"with k=0 the {self._leader_noun} may have acknowledged writes that no "
-                f"{self._follower_noun} received"
-            )
-        if reachable <= followers - k:
-            return (
-                f"too few {plural(self._follower_noun)} are reachable ({reachable} of {followers}, "
-                f"{followers - k + 1} required)"
-            )
-        return ""
+        return (
+            len(self._reachable_followers(status)),
+            followers,
+            wording.followers_required(followers, k),
+        )
 
     # --- executing a failover -------------------------------------------------------------------
 
@@ -300,9 +295,10 @@ class ClusterAdministration(Administration):
         request: FailoverRequest,
         target: NodeStatus | None,
         old_url: str,
+        risk: str,
     ) -> FailoverResult:
         cluster, k = for_failovers(self._cluster), _next_quorum(planned, request)
-        is_switchover, risk = _working_leader(planned) is not None, self._risk(planned)
+        is_switchover = _working_leader(planned) is not None
         with self._locked():
             if cluster.leader_url != old_url or _summary(status_of(self._cluster)) != _summary(
                 planned

@@ -5,6 +5,7 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any
 
+from orchestration.engines import failover_wording as wording
 from orchestration.engines.administration import (
     FailoverPlan,
     FailoverRequest,
@@ -16,7 +17,7 @@ from orchestration.engines.administration import (
     Proposal,
     Refusal,
 )
-from orchestration.engines.kv import promotion
+from orchestration.engines.kv import KV, promotion
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.promotion import (
     ClusterView,
@@ -65,7 +66,7 @@ def _propose_candidate(control: NodeClient, view: ClusterView, problem: str) -> 
     target = view.candidate
     preview = promotion.preview(control, view, target, None, force=False)
     if target is not None and preview.unseen_leader:
-        return Refusal(f"{_who_leads_unseen(preview, target)} {_how_to_see_all(view)}")
+        return Refusal(f"{_other_leader(view, preview, target)} {_how_to_see_all(view)}")
     if preview.reason or target is None:
         advice = f" {_how_to_see_all(view)}" if view.inside else ""
         return Refusal(f"{problem} Cannot fail over safely: {preview.reason}.{advice}")
@@ -79,9 +80,13 @@ def _proposal(
     target: NodeStatus,
     request: FailoverRequest,
 ) -> Proposal:
+    leader = view.leader or view.cut_off
+    question = wording.question(
+        KV, f"{target.node_id} ({target.url})", leader.node_id if leader else None
+    )
     return Proposal(
         target=target.node_id,
-        question=_question(view, preview, target),
+        question=f"{_other_leader(view, preview, target)} {question}".lstrip(),
         risk=preview.reason,
         execute=lambda: _result(
             promotion.promote(control, target, request.quorum, force=request.is_forced)
@@ -135,9 +140,7 @@ def _explain(view: ClusterView, preview: PromotionPreview) -> list[str]:
             effect = "With k=0 it may still acknowledge writes, which a failover will lose."
         lines.append(f"{_how_cut_off(view, view.cut_off)} {effect}")
     if not preview.reason:
-        lines.append(
-            f"After the failover, k={preview.next_quorum}. {_durability(preview.next_quorum)}"
-        )
+        lines.append(wording.quorum_afterward(KV, preview.followers, preview.next_quorum))
     return lines
 
 
@@ -170,11 +173,7 @@ def _obstacle(
             f"Cannot promote {target.node_id}, because it is isolated from all other nodes. Choose "
             f"another node with --to, or run quorumeter node reconnect {target.node_id}."
         )
-    leads = ""
-    if view.led is not None:
-        leads = _who_leads(view, view.led)
-    elif preview.unseen_leader:
-        leads = _who_leads_unseen(preview, target)
+    leads = _other_leader(view, preview, target)
     if leads and not is_chosen:
         # --force does not help: this leader may be healthy, so the user has to name the new one.
         return f"{leads} Nothing was changed. To replace that leader, name the new one with --to."
@@ -222,7 +221,12 @@ def _who_leads(view: ClusterView, follower: NodeStatus) -> str:
     return f"{leader} is unreachable from this machine, but is connected to {follower.node_id}."
 
 
-def _who_leads_unseen(preview: PromotionPreview, target: NodeStatus) -> str:
+def _other_leader(view: ClusterView, preview: PromotionPreview, target: NodeStatus) -> str:
+    """Describe a leader that only other nodes can see; return "" if there is none."""
+    if view.led is not None:
+        return _who_leads(view, view.led)
+    if not preview.unseen_leader:
+        return ""
     return (
         f"The leader ({preview.unseen_leader}) is unreachable from this machine, but "
         f"{target.node_id} can reach it."
@@ -236,19 +240,6 @@ def _how_cut_off(view: ClusterView, leader: NodeStatus) -> str:
     elif has_channel(leader, view.nodes):
         why = "is out of date, because most reachable nodes have moved to a newer epoch"
     return f"The leader ({leader.node_id}, epoch {leader.epoch}) {why}."
-
-
-def _question(view: ClusterView, preview: PromotionPreview, target: NodeStatus) -> str:
-    replaced = ""
-    if view.leader is not None:
-        replaced = f" to replace the current leader ({view.leader.node_id})"
-    elif view.led is not None:
-        replaced = f" to replace the leader that is still connected to {view.led.node_id}"
-    elif view.cut_off is not None:
-        replaced = f" to replace the partitioned leader ({view.cut_off.node_id})"
-    elif preview.unseen_leader:
-        replaced = f" to replace {preview.unseen_leader}, which may still be the leader"
-    return f"Promote {target.node_id} ({target.url}){replaced}?"
 
 
 NODE_LEGEND = (
@@ -268,18 +259,8 @@ def _requirements(preview: PromotionPreview) -> list[str]:
     ]
     if preview.is_old_leader_here:
         return [*lines, "The old leader is reachable and has its data."]
-    # With k=0, the formula n - k + 1 exceeds n: no number of followers can replace the leader.
-    is_possible = preview.required <= preview.followers
-    required = f" ({preview.required} required)" if is_possible else ""
     return [
         *lines,
-        f"Reachable followers: {preview.survivors} of {preview.followers}{required}.",
+        wording.reachable_followers(KV, preview.survivors, preview.followers, preview.required),
         "The old leader's data is not available.",
     ]
-
-
-def _durability(k: int) -> str:
-    if k == 0:
-        return "A leader failure can then lose acknowledged writes."
-    followers = f" and {count(k - 1, 'follower')}" if k > 1 else ""
-    return f"Each write acknowledged from then on survives the failure of the leader{followers}."

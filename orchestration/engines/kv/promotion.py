@@ -6,6 +6,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from orchestration.engines.failover_wording import followers_required, risk_of_loss
+from orchestration.engines.kv import KV
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record, ask_at_once
 from orchestration.engines.kv.refusals import NoDryRunError
@@ -371,22 +373,12 @@ def _preview_first_version(view: ClusterView, quorum: int | None) -> PromotionPr
     answering = sum(find(member, voters) is not None for member in electors)
     is_here = any(node.node_id == best.base_leader for node in ahead)
     survivors = sum(node.node_id != best.base_leader for node in voters.values())
-    required = followers - floor + 1
-    reason = ""
+    required = followers_required(followers, floor)
+    reason = "" if is_here else risk_of_loss(KV, survivors, followers, required)
     if answering < majority:
         reason = (
             f"too few voting nodes are reachable with their data ({answering} of "
             f"{len(electors)}, {majority} required)"
-        )
-    elif not is_here and floor == 0:
-        reason = (
-            "with k=0 the old leader may have acknowledged writes that no follower received, and "
-            "its data is not available"
-        )
-    elif not is_here and survivors < required:
-        reason = (
-            f"too few followers are reachable with their data ({survivors} of {followers}, "
-            f"{required} required)"
         )
     return PromotionPreview(
         reason=reason,

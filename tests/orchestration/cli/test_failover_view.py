@@ -237,13 +237,23 @@ def test_leader_that_is_partitioned_from_all_is_replaced_and_that_is_reported(
     assert "nothing to do" not in told
 
 
-def test_prompt_says_that_the_leader_is_partitioned(monkeypatch, calls):
-    """It is there, and the user may want to mend its links instead."""
+@pytest.mark.parametrize(
+    ("reachable", "state"),
+    [
+        ((0, 1, 2, 3), {"each": {0: CUT_OFF}}),
+        ((1, 2, 3, 4), {"is_led": True}),
+        ((2,), {"inside": (0, 1, 2, 3, 4, 5)}),
+    ],
+    ids=["partitioned", "followed", "unseen"],
+)
+def test_prompt_names_a_leader_that_is_still_running(monkeypatch, calls, reachable, state):
+    """The user may want to repair its links instead."""
     asked: list[str] = []
     monkeypatch.setattr(click, "confirm", lambda text, **_: asked.append(text))
-    control = outside(0, 1, 2, 3, calls=calls, each={0: CUT_OFF})
-    assert failover(monkeypatch, control, *published(0, 1, 2, 3), is_agreed=False) == 2
-    assert [text.partition(" to ")[2] for text in asked] == ["replace the partitioned leader (n0)?"]
+    control = outside(*reachable, calls=calls, **state)
+    assert failover(monkeypatch, control, *published(*reachable), to="n2", is_agreed=False) == 2
+    (question,) = asked
+    assert "n0)" in question
     assert not calls
 
 
