@@ -8,10 +8,10 @@ from typing import Literal, Self, get_args
 import msgspec
 
 from orchestration.compat import renamed
-from orchestration.config import limits, manifests
+from orchestration.config import limits
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
 from orchestration.config.thresholds import parse_thresholds
-from orchestration.engines import registry
+from orchestration.engines import manifests, registry
 from orchestration.engines.engine import Engine
 from orchestration.engines.spec import Ack, ClusterSpec
 from orchestration.errors import UsageError

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from orchestration.config import limits, manifests
+from orchestration.config import limits
 from orchestration.config.request import DEFAULT_OUT, SweepRequest, default_delay_ms, to_scenario
 from orchestration.config.scenario import records_bytes, written_bytes
+from orchestration.engines import manifests
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
 from orchestration.engines.spec import ClusterSpec

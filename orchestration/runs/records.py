@@ -15,8 +15,8 @@ from msgspec.structs import force_setattr, replace
 from orchestration.analysis.guarantees import QuorumSetting
 from orchestration.analysis.links import Link, same_links
 from orchestration.compat import renamed
-from orchestration.config import manifests
 from orchestration.config.custom_workload import ALL_REQUESTS, CustomWorkload
+from orchestration.engines import manifests
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import DELAY_MODELS, Ack, ClusterSpec, DelayModel

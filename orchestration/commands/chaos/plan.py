@@ -11,9 +11,9 @@ from orchestration.analysis.guarantees import Layout, guarantees
 from orchestration.analysis.links import leaders_zone, same_links, zones_of_nodes
 from orchestration.analysis.loss import exposed_ms
 from orchestration.analysis.wait import MS_PER_S
-from orchestration.config import manifests
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_quorums
+from orchestration.engines import manifests
 from orchestration.engines.engine import OWN_RULE, Engine
 from orchestration.engines.faults import FAULTS, SILENT_FOLLOWER, Fault, injectable
 from orchestration.engines.registry import all_engines, find

@@ -17,8 +17,8 @@ from orchestration.analysis.links import zones_of_nodes
 from orchestration.analysis.stats import greatest_share
 from orchestration.analysis.wait import MS_PER_S
 from orchestration.commands.chaos.plan import ChaosPlan
-from orchestration.config import manifests
 from orchestration.config.limits import format_quorums
+from orchestration.engines import manifests
 from orchestration.engines.engine import OWN_RULE
 from orchestration.engines.faults import SILENT_FOLLOWER
 from orchestration.engines.spec import ClusterSpec

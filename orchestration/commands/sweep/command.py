@@ -13,7 +13,6 @@ from rich.table import Table
 
 from orchestration.commands.sweep.schedule import expected_measuring_s, in_plan_order
 from orchestration.compat import renamed
-from orchestration.config import manifests
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.limits import format_duration
 from orchestration.config.request import SweepRequest
@@ -28,6 +27,7 @@ from orchestration.config.scenario import (
     records_of,
 )
 from orchestration.config.workers import Address
+from orchestration.engines import manifests
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.threshold_results import foreseen

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.analysis.links import same_links
-from orchestration.config import manifests
 from orchestration.config.cluster import ClusterRequest
 from orchestration.config.links import parse_links
+from orchestration.engines import manifests
 from orchestration.engines.registry import ENGINES
 from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
