@@ -1,11 +1,15 @@
 """What local and attached clusters have in common."""
 
+from collections.abc import Callable
+
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import Engine
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import NodeState
 from orchestration.errors import ClusterError
+
+ClusterFactory = Callable[[Engine, ClusterSpec, ClusterContext], Cluster]
 
 
 class BaseCluster(Cluster):
@@ -24,3 +28,10 @@ class BaseCluster(Cluster):
         for node in self.nodes:
             if node.url == url and node.process_state == NodeState.FROZEN:
                 raise ClusterError(f"{url} does not respond, because {node.node_id} is frozen.")
+
+
+def by_location(local: ClusterFactory, attached: ClusterFactory) -> ClusterFactory:
+    """Return the ``create_cluster`` of an engine that has these two classes."""
+    return lambda engine, spec, context: (attached if spec.attached else local)(
+        engine, spec, context
+    )

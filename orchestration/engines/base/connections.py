@@ -1,7 +1,37 @@
-"""Closes the connections that a cluster has opened with a client library."""
+"""The connections that a cluster keeps open to its servers, with a client library."""
 
+import weakref
 from contextlib import suppress
-from typing import Any
+from typing import Any, Generic, TypeVar
+
+from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.context import ClusterContext
+from orchestration.engines.engine import Engine
+from orchestration.engines.spec import ClusterSpec
+
+C = TypeVar("C")
+
+
+class ConnectedCluster(BaseCluster, Generic[C]):
+    """Has one connection per URL. List it before `LocalCluster` or `AttachedCluster`."""
+
+    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
+        super().__init__(engine, spec, context)
+        self._connections: dict[str, C] = {}
+        # Closes connections that were opened before `start` or after `stop`.
+        weakref.finalize(self, close_all, self._connections)
+
+    def stop(self) -> None:
+        if not self.spec.attached:  # a client may wait for a server that has stopped
+            close_all(self._connections)
+        try:
+            super().stop()  # type: ignore[safe-super] # the next base class defines it
+        finally:
+            close_all(self._connections)
+
+    def _forget(self, url: str) -> None:
+        if url in self._connections:
+            close_all({url: self._connections.pop(url)})
 
 
 def close_all(connections: dict[str, Any]) -> None:

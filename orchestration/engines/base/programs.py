@@ -186,6 +186,14 @@ def give(path: Path, account: Account | None) -> None:
             os.chown(entry, *account, follow_symlinks=False)
 
 
+def write_secret(path: Path, text: str, account: Account | None) -> Path:
+    """Write a file that only the account can read, and return its path."""
+    path.touch(mode=0o600)
+    path.write_text(text, encoding="utf-8")
+    give(path, account)
+    return path
+
+
 def reachable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
     """The program, or a copy of its whole installation in ``home`` if the account cannot run it.
 

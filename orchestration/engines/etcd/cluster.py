@@ -15,11 +15,10 @@ import httpx
 
 from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster
-from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.engine import Engine
-from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.errors import ClusterError, RefusedError
@@ -260,5 +259,4 @@ def _text(encoded: str) -> str:
     return b64decode(encoded).decode(errors="replace")
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return (AttachedEtcd if spec.attached else EtcdCluster)(engine, spec, context)
+create_cluster = by_location(EtcdCluster, AttachedEtcd)

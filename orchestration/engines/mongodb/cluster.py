@@ -7,16 +7,17 @@ members elect their primary. A member that rejoins with writes that the others l
 from __future__ import annotations
 
 import secrets
-import weakref
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlencode, urlsplit
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.cluster import by_location
+from orchestration.engines.base.connections import ConnectedCluster, close_all
 from orchestration.engines.base.local import ElectingCluster
+from orchestration.engines.base.programs import write_secret
 from orchestration.engines.mongodb import MONGODB, runbook
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.mongodb.client import (
@@ -45,11 +46,7 @@ if TYPE_CHECKING:
     import psutil
     from pymongo import MongoClient
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
     from orchestration.engines.revealed import Revealed
-    from orchestration.engines.spec import ClusterSpec
 
 COLLECTION = "kv"
 # Our own writes wait for no secondary. By default, they would wait for a majority.
@@ -63,17 +60,10 @@ REPLACED_OPTIONS = {
 PRIMARY, SECONDARY = 1, 2  # states of a member
 
 
-class MongoServers(BaseCluster):
+class MongoServers(ConnectedCluster["MongoClient[Any]"]):
     """Commands that local and existing MongoDB replica sets share."""
 
-    secret: str
     connect_timeout_ms: ClassVar[int] = CONNECT_TIMEOUT_MS
-
-    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        super().__init__(engine, spec, context)
-        self._clients: dict[str, MongoClient[Any]] = {}
-        # Closes clients that were opened before `start` or after `stop`.
-        weakref.finalize(self, close_all, self._clients)
 
     def positions(self) -> Positions:
         """The time in ms, by the primary's clock, of the last write applied by each member."""
@@ -122,15 +112,15 @@ class MongoServers(BaseCluster):
         self.refuse_if_frozen(url)
         try:
             with translated_errors(url):
-                if url not in self._clients:
-                    self._clients[url] = create_client(
+                if url not in self._connections:
+                    self._connections[url] = create_client(
                         url, secret or self.secret, self.connect_timeout_ms, is_direct=True
                     )
-                yield self._clients[url]
+                yield self._connections[url]
         except RefusedError as error:
             # A login that was made during the member's startup can be lost.
             if reply_of(error.__cause__).get("code") == UNAUTHORIZED:
-                self._clients.pop(url).close()
+                self._forget(url)
             raise
 
 
@@ -161,9 +151,7 @@ class MongoCluster(MongoServers, ElectingCluster):
     def launch(self, ports: Sequence[int]) -> None:
         self._key, self._is_set_up = secrets.token_hex(16), False
         self._hosts = [self.address_of(index, port) for index, port in enumerate(ports)]
-        key_file = self.home / "key"
-        key_file.touch(mode=0o600)
-        key_file.write_text(self._key, encoding="ascii")
+        key_file = write_secret(self.home / "key", self._key, self.account)
         concern = runbook.parameters(self.policy(0))
         if concern["w"] != "majority":
             del concern["w"]  # it changes from trial to trial, so the load generator adds it
@@ -220,7 +208,7 @@ class MongoCluster(MongoServers, ElectingCluster):
                 urls[0], {"createUser": USER, "pwd": self.secret, "roles": ["root"], **everywhere}
             )
             self._is_set_up = True
-            close_all(self._clients)
+            close_all(self._connections)
         return self._is_set_up
 
     def _config(self, addresses: Sequence[str]) -> dict[str, Any]:
@@ -258,10 +246,6 @@ class MongoCluster(MongoServers, ElectingCluster):
             leader, tuple(follower._replace(name=names[follower.name]) for follower in followers)
         )
 
-    def stop(self) -> None:
-        close_all(self._clients)
-        super().stop()
-
 
 # --------------------------------------------------------------------------------------------------
 # An existing replica set.
@@ -285,13 +269,11 @@ class AttachedMongo(MongoServers, AttachedCluster):
     """An existing replica set; the URL says whether writes wait for journals or for a majority."""
 
     place = "the database quorumeter"
-    _primary_url = ""
 
-    @property
+    @cached_property
     def leader_url(self) -> str:
         """The primary at the first use, so that the load and the commands go to one server."""
-        self._primary_url = self._primary_url or find_primary(self.location.url, self.secret)
-        return self._primary_url
+        return find_primary(self.location.url, self.secret)
 
     @property
     def journal_key(self) -> str:
@@ -413,14 +395,8 @@ class AttachedMongo(MongoServers, AttachedCluster):
     def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
         # After a failover, only the new primary can drop the collection.
         with suppress(ClusterError):
-            self._primary_url = find_primary(self.location.url, self.secret)
+            self.leader_url = find_primary(self.location.url, self.secret)
         return super().cleanup_steps(setting)
-
-    def stop(self) -> None:
-        try:
-            super().stop()
-        finally:
-            close_all(self._clients)
 
 
 def _why_unfit(member: Mapping[str, Any]) -> str:
@@ -429,5 +405,4 @@ def _why_unfit(member: Mapping[str, Any]) -> str:
     return "" if member["priority"] else "its priority is 0, so it cannot become the primary"
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return (AttachedMongo if spec.attached else MongoCluster)(engine, spec, context)
+create_cluster = by_location(MongoCluster, AttachedMongo)

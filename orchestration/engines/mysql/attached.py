@@ -52,12 +52,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def _address(self) -> Address:
         return resolve(self.location.url)
 
-    @property
-    def leader_url(self) -> str:
-        return self._primary_url
-
     @cached_property
-    def _primary_url(self) -> str:
+    def leader_url(self) -> str:
         """The same URL for the whole run, so that the load goes where the settings are changed."""
         servers = self._address.servers
         if len(servers) == 1:

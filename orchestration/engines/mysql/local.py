@@ -11,16 +11,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
-from orchestration.engines.base.connections import close_all
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
-from orchestration.engines.base.programs import give
+from orchestration.engines.base.programs import give, write_secret
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync
 from orchestration.engines.mysql.address import USER
 from orchestration.engines.mysql.queries import CREATE, SemiSyncQueries
 from orchestration.engines.polling import wait_until
-from orchestration.engines.status import Positions
 from orchestration.errors import ClusterError
 from orchestration.system.network import HOST
 
@@ -65,12 +63,8 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
     def launch(self, ports: Sequence[int]) -> None:
         self._tail = None
         self._make_database()
-        accounts = self.home / ACCOUNTS_FILE
-        accounts.touch(mode=0o600)
-        accounts.write_text(
-            self.accounts.format(user=USER, host=HOST, secret=self.secret), encoding="ascii"
-        )
-        give(accounts, self.account)
+        accounts = self.accounts.format(user=USER, host=HOST, secret=self.secret)
+        write_secret(self.home / ACCOUNTS_FILE, accounts, self.account)
         for index, port in enumerate(ports):
             self._copy_empty(index)
             self.spawn(self._command(index, port), f"mysql://{USER}@{HOST}:{port}")
@@ -131,10 +125,6 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
             self._replication(url)["Slave_IO_Running"] == "Yes" for url in self.follower_urls
         )
 
-    def stop(self) -> None:
-        close_all(self._connections)
-        super().stop()
-
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
         self.apply_quorum(k)
@@ -149,13 +139,6 @@ class LocalSemiSync(SemiSyncQueries, LocalCluster):
         with suppress(ClusterError):
             return self.is_degraded() or not all(map(self._replication, self.follower_urls))
         return True
-
-    def positions(self) -> Positions:
-        names = {node.url: node.node_id for node in self.nodes}
-        leader, followers = super().positions()
-        return Positions(
-            leader, tuple(follower._replace(name=names[follower.name]) for follower in followers)
-        )
 
     def promote(self, rule: str) -> Promotion:
         check_rule(rule, self.engine.promotes)

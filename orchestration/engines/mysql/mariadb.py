@@ -4,17 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from orchestration.engines.base.cluster import by_location
 from orchestration.engines.mysql.attached import AttachedSemiSync
 from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
 from orchestration.engines.mysql.queries import SemiSyncQueries
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
 
 
 SETTING = "rpl_semi_sync_master_enabled"
@@ -102,5 +98,4 @@ def number_of(position: str, domain: int = 0) -> int:
     return next((int(gtid[2]) for gtid in gtids if int(gtid[0]) == domain), 0)
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return (AttachedMariadb if spec.attached else MariadbCluster)(engine, spec, context)
+create_cluster = by_location(MariadbCluster, AttachedMariadb)

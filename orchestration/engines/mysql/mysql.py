@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any
 
+from orchestration.engines.base.cluster import by_location
 from orchestration.engines.mysql.attached import AttachedSemiSync
 from orchestration.engines.mysql.local import EMPTY, LocalSemiSync
 from orchestration.engines.mysql.queries import SemiSyncQueries
@@ -17,10 +18,6 @@ from orchestration.errors import ClusterError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
 
 SWITCHES = "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE 'rpl_semi_sync_(master|source)_enabled'"
 
@@ -153,5 +150,4 @@ class AttachedMysql(MysqlQueries, AttachedSemiSync):
         return int(file.rpartition(".")[2]) * FILE_BYTES + int(byte) if file else 0
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return (AttachedMysql if spec.attached else MysqlCluster)(engine, spec, context)
+create_cluster = by_location(MysqlCluster, AttachedMysql)

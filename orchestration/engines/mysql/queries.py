@@ -7,13 +7,12 @@ error: only a status variable counts the unacknowledged commits.
 from __future__ import annotations
 
 import re
-import weakref
 from abc import abstractmethod
 from contextlib import suppress
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.connections import ConnectedCluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError, UsageError
@@ -22,11 +21,8 @@ from orchestration.load.contract.mysql.url import server_of
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    import pymysql
+    import pymysql  # noqa: F401 - for the base class
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.spec import ClusterSpec
     from orchestration.load.contract.mysql.connector import Connector
 
 
@@ -43,18 +39,12 @@ WRITES = ("Com_insert", "Com_delete")
 SEMI_SYNC = re.compile("Rpl_semi_sync_(?:master|source)_(.*)")
 
 
-class SemiSyncQueries(BaseCluster):
+class SemiSyncQueries(ConnectedCluster["pymysql.Connection[Any]"]):
     """The part of a cluster that only sends statements to its servers."""
 
-    secret: str
-    engine: Engine
-
-    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        super().__init__(engine, spec, context)
-        self._connections: dict[str, pymysql.Connection[Any]] = {}
-        self._connectors: dict[tuple[str, str], Connector] = {}
-        # Closes connections that were opened before `start` or after `stop`.
-        weakref.finalize(self, close_all, self._connections)
+    @cached_property
+    def _connectors(self) -> dict[tuple[str, str], Connector]:
+        return {}
 
     def apply_quorum(self, k: int, replicas: int | None = None) -> None:
         """Set k on the primary, and return once commits wait for k replicas.
@@ -96,7 +86,10 @@ class SemiSyncQueries(BaseCluster):
 
     def positions(self) -> Positions:
         """The `position` of each server."""
-        followers = [FollowerPosition(url, self.position(url)) for url in self.follower_urls]
+        names = {node.url: node.node_id for node in self.nodes}
+        followers = [
+            FollowerPosition(names.get(url, url), self.position(url)) for url in self.follower_urls
+        ]
         return Positions(self.position(self.leader_url) or 0, tuple(followers))
 
     def position(self, url: str) -> int | None:
@@ -177,8 +170,3 @@ class SemiSyncQueries(BaseCluster):
             except ValueError as problem:
                 raise UsageError(f"{problem}.") from problem
         return self._connectors[login]
-
-    def _forget(self, url: str) -> None:
-        if connection := self._connections.pop(url, None):
-            with suppress(Exception):  # pymysql raises an error if it is already closed
-                connection.close()

@@ -20,10 +20,6 @@ from orchestration.system.network import HOST, free_ports
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
 
 ANSWER_TIMEOUT_S = 5.0
 ELECTION_POLL_S = 0.25
@@ -227,5 +223,4 @@ def _read_reply(answers: BinaryIO) -> tuple[int, bytes]:
             return int(words[1].rpartition(b".")[2]), body
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return NatsCluster(engine, spec, context)
+create_cluster = NatsCluster

@@ -14,14 +14,13 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import psutil
 
-from orchestration.engines.base.connections import close_all
 from orchestration.engines.base.local import ElectingCluster
 from orchestration.engines.base.programs import (
     find_program,
-    give,
     reachable,
     reachable_script,
     version_of,
+    write_secret,
 )
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
@@ -43,10 +42,6 @@ from orchestration.system.network import HOST, free_ports
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
-    from orchestration.engines.spec import ClusterSpec
     from orchestration.engines.status import ClusterInfo
 
 # The shortest times that Patroni allows, in seconds; its defaults are 30, 10, 10 and 300. With
@@ -71,9 +66,7 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         store = self._start_etcd()
         for index, port in enumerate(ports):
             path = self.home / f"{self.name_of(index)}.yml"
-            path.touch(mode=0o600)
-            path.write_text(json.dumps(self._config(index, port, store)), encoding="utf-8")
-            give(path, self.account)
+            write_secret(path, json.dumps(self._config(index, port, store)), self.account)
             url = f"postgresql://{USER}@{HOST}:{port}/postgres"
             self.spawn([*self._script, path], url, None, **self._variables)
 
@@ -157,11 +150,9 @@ class PatroniCluster(PostgresServers, ElectingCluster):
         if not leaders:
             return False
         self.lead(self.nodes[self.index_of(leaders[0])].url)
-        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
-        followers = self.spec.followers
-        if self._ask(self.leader_url, streaming)[0][0] < followers:
+        if not self.are_standbys_ready():
             return False
-        self.ensure_table()
+        followers = self.spec.followers
         is_quorum = runbook.parameters(self.policy(self._k))["synchronous_mode"] == "quorum"
         counting = followers if is_quorum else self._k
         return (
@@ -191,7 +182,6 @@ class PatroniCluster(PostgresServers, ElectingCluster):
 
     def stop(self) -> None:
         """Stop the agents first, because they would restart their servers."""
-        close_all(self._connections)
         for node in self.nodes:
             if node.process is not None and (agent := processes.find(node.process)) is not None:
                 with suppress(psutil.NoSuchProcess):
@@ -235,5 +225,4 @@ class PatroniCluster(PostgresServers, ElectingCluster):
             raise RefusedError(f"{url} sent a response that is not JSON: {problem}") from problem
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return PatroniCluster(engine, spec, context)
+create_cluster = PatroniCluster

@@ -9,7 +9,6 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.base.connections import close_all
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import runbook, safety
 from orchestration.engines.postgres.address import host_and_port, server_urls
@@ -256,12 +255,6 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
         """Use a new connection, because only connecting has a timeout."""
         self._forget(self.leader_url)
         super().check()
-
-    def stop(self) -> None:
-        try:
-            super().stop()
-        finally:
-            close_all(self._connections)
 
     def ack(self) -> str:
         """From ``synchronous_commit`` as this user's sessions have it."""

@@ -10,9 +10,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, ClassVar
 from urllib.parse import urlsplit
 
-from orchestration.engines.base.connections import close_all
 from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
-from orchestration.engines.base.programs import give
+from orchestration.engines.base.programs import give, write_secret
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import runbook
@@ -112,16 +111,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
         super().remove(folder)
 
     def is_ready(self) -> bool:
-        """Whether all standbys stream from the primary and have the table."""
-        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
-        if self._ask(self.leader_url, streaming)[0][0] < self.spec.followers:
-            return False
-        self.ensure_table()
-        return True
-
-    def stop(self) -> None:
-        close_all(self._connections)
-        super().stop()
+        return self.are_standbys_ready()
 
     def set_quorum(self, k: int) -> None:
         super().set_quorum(k)
@@ -169,10 +159,7 @@ class PostgresCluster(PostgresServers, LocalCluster):
 
     def _make_database(self) -> None:
         """Create the files of the primary; each login will need the password."""
-        password = self.home / "password"
-        password.touch(mode=0o600)
-        password.write_text(self.secret, encoding="ascii")
-        give(password, self.account)
+        password = write_secret(self.home / "password", self.secret, self.account)
         self.run(
             self._program("initdb"),
             *(f"--pgdata={self.home / '0'}", f"--username={USER}", f"--pwfile={password}"),

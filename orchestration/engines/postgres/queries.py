@@ -9,12 +9,10 @@ from __future__ import annotations
 
 import json
 import re
-import weakref
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from orchestration.engines.base.cluster import BaseCluster
-from orchestration.engines.base.connections import close_all
+from orchestration.engines.base.connections import ConnectedCluster
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.address import host_and_port
@@ -26,10 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     import psycopg
-
-    from orchestration.engines.context import ClusterContext
-    from orchestration.engines.engine import Engine
-    from orchestration.engines.spec import ClusterSpec
 
 
 # The ``sync_state`` of standbys in pg_stat_replication, under ANY k (...) and FIRST k (...).
@@ -50,23 +44,15 @@ CREATE TABLE {TABLE} (key text PRIMARY KEY, value text NOT NULL) WITH (fillfacto
 """
 
 
-class PostgresServers(BaseCluster):
+class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
     """Queries for local and attached PostgreSQL.
 
     Attributes:
         secret: the password; if it is empty, libpq looks for one, such as in ``PGPASSFILE``.
     """
 
-    secret: str
-    engine: Engine
     opening: ClassVar[str] = ""
     """SQL that each new connection executes first."""
-
-    def __init__(self, engine: Engine, spec: ClusterSpec, context: ClusterContext) -> None:
-        super().__init__(engine, spec, context)
-        self._connections: dict[str, psycopg.Connection[Any]] = {}
-        # Closes connections that were opened before `start` or after `stop`.
-        weakref.finalize(self, close_all, self._connections)
 
     def apply_quorum(self, wanted: str, standbys: int = 0) -> None:
         """Set `SETTING` on the primary, and return once it is in force for every connected standby.
@@ -105,14 +91,18 @@ class PostgresServers(BaseCluster):
     def has_table(self, url: str) -> bool:
         return self._ask(url, f"SELECT to_regclass('{TABLE}')")[0][0] is not None
 
-    def ensure_table(self) -> None:
-        """Create the test table of a local cluster if it is missing, and wait until all have it."""
+    def are_standbys_ready(self) -> bool:
+        """Whether all local standbys stream. If so, also make sure that they have the table."""
+        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+        if self._ask(self.leader_url, streaming)[0][0] < self.spec.followers:
+            return False
         if not self.has_table(self.leader_url):
             self.create_table(node.url for node in self.nodes)
             wait_until(
                 lambda: all(map(self.has_table, self.follower_urls)),
                 "a standby has not applied the test table",
             )
+        return True
 
     def written(self) -> Written:
         """Rows written; the server may count a write up to a second later."""
@@ -169,10 +159,6 @@ class PostgresServers(BaseCluster):
         except psycopg.Error as problem:
             self._forget(url)
             raise error_of(url, problem) from problem
-
-    def _forget(self, url: str) -> None:
-        if connection := self._connections.pop(url, None):
-            connection.close()
 
 
 def _connect(url: str, secret: str) -> psycopg.Connection[Any]:

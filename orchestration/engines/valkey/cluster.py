@@ -14,6 +14,7 @@ from __future__ import annotations
 import secrets
 import socket
 from contextlib import suppress
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
@@ -21,7 +22,7 @@ from msgspec.structs import replace
 
 from orchestration import shell
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.base.cluster import BaseCluster
+from orchestration.engines.base.cluster import BaseCluster, by_location
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
 from orchestration.engines.status import FollowerPosition, Positions, Quorum, Written
 from orchestration.engines.valkey import runbook
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
 
     from orchestration.engines.context import ClusterContext
     from orchestration.engines.engine import Engine
-    from orchestration.engines.protocol import Cluster
     from orchestration.engines.spec import ClusterSpec
     from orchestration.engines.status import Promotion
 
@@ -79,7 +79,6 @@ CLIENT_FLAGS = {
 class ValkeyServers(BaseCluster):
     """Commands that local and existing Valkey and Redis clusters share."""
 
-    secret: str
     pattern: ClassVar[str] = "*"
     """Which keys `contents` and `_scan` return."""
 
@@ -220,13 +219,11 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
         self.location = replace(
             self.location, url=url, follower_urls=tuple(map(_with_database, follower_urls))
         )
-        self._primary_url = ""
 
-    @property
+    @cached_property
     def leader_url(self) -> str:
         """The primary at the first use, so that the load and the commands go to one server."""
-        self._primary_url = self._primary_url or self._find_primary()
-        return self._primary_url
+        return self._find_primary()
 
     @property
     def journal_key(self) -> str:
@@ -243,7 +240,7 @@ class AttachedValkey(ValkeyServers, AttachedCluster):
     def cleanup_steps(self, setting: Mapping[str, str]) -> list[Callable[[], None]]:
         # After a failover, only the new primary can delete the keys.
         with suppress(ClusterError):
-            self._primary_url = self._find_primary()
+            self.leader_url = self._find_primary()
         return super().cleanup_steps(setting)
 
     @property
@@ -392,5 +389,4 @@ def _succeeded(info: Mapping[str, str], command: str) -> int:
     return counts["calls"] - counts.get("failed_calls", 0)
 
 
-def create_cluster(engine: Engine, spec: ClusterSpec, context: ClusterContext) -> Cluster:
-    return (AttachedValkey if spec.attached else ValkeyCluster)(engine, spec, context)
+create_cluster = by_location(ValkeyCluster, AttachedValkey)
