@@ -12,7 +12,7 @@ import psutil
 from orchestration.engines.capabilities import InjectsFaults, SlowsDisks
 from orchestration.engines.derived_status import status_of
 from orchestration.engines.engine import Engine
-from orchestration.engines.polling import wait_until
+from orchestration.engines.polling import holds_within, wait_until
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import Ack
 from orchestration.engines.status import Node, NodeState
@@ -286,13 +286,10 @@ def _start(cluster: Cluster, node: Node) -> None:
         status = status_of(cluster)
         return not status.leader_url or status.node(name).state != NodeState.JOINING
 
-    with suppress(ClusterError):
-        wait_until(
-            lambda: status_of(cluster).node(name).state != NodeState.UNREACHABLE,
-            "",
-            RESPONSE_TIMEOUT_S,
-        )
-        wait_until(has_joined, "", CATCH_UP_TIMEOUT_S)
+    if holds_within(
+        RESPONSE_TIMEOUT_S, lambda: status_of(cluster).node(name).state != NodeState.UNREACHABLE
+    ):
+        holds_within(CATCH_UP_TIMEOUT_S, has_joined)
     if (started := _local_node(cluster, name)).process_state == NodeState.KILLED:
         raise ClusterError(
             f"{name} failed to start. The last lines of its log:\n{started.last_lines}"

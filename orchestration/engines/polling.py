@@ -27,3 +27,12 @@ def wait_until(condition: Callable[[], bool], problem: str, timeout_s: float = 3
         if time.monotonic() > deadline_s:
             raise ClusterError(f"Timed out after {exact(timeout_s)} s: {problem}.{last_error}")
         time.sleep(POLL_S)
+
+
+def holds_within(timeout_s: float, condition: Callable[[], bool]) -> bool:
+    """Like `wait_until`, but return whether the condition held in time."""
+    try:
+        wait_until(condition, "", timeout_s)
+    except ClusterError:
+        return False
+    return True

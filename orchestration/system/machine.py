@@ -25,10 +25,8 @@ def versions() -> dict[str, str]:
     """Versions of the packages that a measurement depends on."""
     installed: dict[str, str] = {}
     for package in _PACKAGES:
-        try:
+        with suppress(metadata.PackageNotFoundError):
             installed[package] = metadata.version(package)
-        except metadata.PackageNotFoundError:
-            continue
     return installed
 
 

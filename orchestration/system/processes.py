@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import cache, partial
+from functools import cache
 from itertools import chain
 from pathlib import Path
 from typing import Annotated
@@ -228,10 +228,12 @@ def stop(
         identity: process for identity in marks if (process := find_own(identity)) is not None
     }
     for process in running.values():
-        _ignore_errors(partial(ask, process))
+        with suppress(psutil.Error):
+            ask(process)
     remaining = _wait(list(running.values()), GRACE_S)
     for process in remaining:
-        _ignore_errors(process.kill)
+        with suppress(psutil.Error):
+            process.kill()
     survivors = _wait(remaining, KILL_TIMEOUT_S)
     return tuple(identity for identity, process in running.items() if process in survivors)
 
@@ -332,11 +334,6 @@ def _is_alive(process: psutil.Process) -> bool:
         return bool(process.is_running()) and process.status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
         return False
-
-
-def _ignore_errors(request: Callable[[], None]) -> None:
-    with suppress(psutil.Error):
-        request()
 
 
 # --------------------------------------------------------------------------------------------------

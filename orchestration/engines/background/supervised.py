@@ -19,7 +19,7 @@ from orchestration.engines.background.proxy import ClusterProxy
 from orchestration.engines.base import programs
 from orchestration.engines.base.administration import ClusterAdministration
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.polling import wait_until
+from orchestration.engines.polling import holds_within
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.startup import running_cluster, without_client_variables
@@ -116,9 +116,9 @@ class SupervisedBackground(Background):
             with suppress(psutil.Error):
                 process.resume()
         if supervisor := self._find_supervisor(record):
-            with suppress(psutil.NoSuchProcess, ClusterError):
+            with suppress(psutil.NoSuchProcess):
                 supervisor.terminate()
-                wait_until(lambda: not self.is_running(), "", STOP_TIMEOUT_S)
+                holds_within(STOP_TIMEOUT_S, lambda: not self.is_running())
             members += _processes_of(read_record(self.state))
         if left := processes.stop(_marks_of(members)):
             raise ClusterError(

@@ -28,8 +28,8 @@ from orchestration.engines.base.operations import change_keys
 from orchestration.engines.capabilities import PrefersFollower
 from orchestration.engines.derived_status import status_of
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.polling import wait_until
-from orchestration.engines.protocol import Cluster, for_failovers
+from orchestration.engines.polling import holds_within, wait_until
+from orchestration.engines.protocol import Cluster, FailoverCluster, for_failovers
 from orchestration.engines.registry import find
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import NO_DELAY_MS, ClusterSpec
@@ -188,8 +188,7 @@ class ClusterAdministration(Administration):
     def _wait_for_election(self) -> ClusterStatus:
         timeout_s = 2 * self._engine.election_s + ELECTION_MARGIN_S
         print_note(f"Waiting up to {timeout_s:.0f} s for a new {self._leader_noun} to be elected.")
-        with suppress(ClusterError):
-            wait_until(lambda: bool(status_of(self._cluster).leader_url), "", timeout_s)
+        holds_within(timeout_s, lambda: bool(status_of(self._cluster).leader_url))
         return status_of(self._cluster)
 
     def _how_to_replace(self, leader: NodeStatus) -> str:
@@ -310,7 +309,7 @@ class ClusterAdministration(Administration):
             if is_switchover and target is not None:
                 self._wait_until_caught_up(target)
             began_s = time.perf_counter()
-            old_name = self._kill_leader()
+            old_name = self._kill_leader(cluster)
             if isinstance(cluster, PrefersFollower):
                 cluster.prefer(target.name if target else None)
             promotion = cluster.promote(
@@ -319,7 +318,11 @@ class ClusterAdministration(Administration):
             open_ms = 1_000 * (time.perf_counter() - began_s)
             if is_switchover:
                 cluster.restart(old_name)
-                self._wait_until_up(old_name)
+                # The promotion must be reported in any case, and `status` shows a late node.
+                holds_within(
+                    REJOIN_TIMEOUT_S,
+                    lambda: (old_name, NodeState.UP) in _summary(status_of(cluster)),
+                )
             if k != planned.quorum.k:
                 cluster.set_quorum(k)
             write_problem = self._test_write(k)
@@ -361,23 +364,13 @@ class ClusterAdministration(Administration):
             CATCH_UP_TIMEOUT_S,
         )
 
-    def _kill_leader(self) -> str:
+    def _kill_leader(self, cluster: FailoverCluster) -> str:
         """Make sure that the leader cannot accept another write, and return its name."""
-        cluster = for_failovers(self._cluster)
         (leader,) = (node for node in cluster.nodes if node.url == cluster.leader_url)
         with suppress(ClusterError):  # it is not running
             faults.begin("crash", cluster, leader)
             time.sleep(DRAIN_S + max(self._spec.delay_ms or NO_DELAY_MS) / 1_000)
         return leader.node_id
-
-    def _wait_until_up(self, name: str) -> None:
-        # The promotion must be reported in any case, and `status` shows a node that is late.
-        with suppress(ClusterError):
-            wait_until(
-                lambda: (name, NodeState.UP) in _summary(status_of(self._cluster)),
-                "",
-                REJOIN_TIMEOUT_S,
-            )
 
     def _test_write(self, k: int) -> str:
         """Write a key and delete it. Return what failed, or "" if nothing did."""

@@ -4,7 +4,6 @@ import os
 import re
 import tempfile
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -13,6 +12,7 @@ from orchestration import shell
 from orchestration.engines import journal
 from orchestration.engines.capabilities import ShowsQuorum, quorum_setting_of
 from orchestration.engines.context import ClusterContext
+from orchestration.engines.polling import holds_within
 from orchestration.errors import ClusterError
 from orchestration.load.contract.passwords import mask_urls
 from orchestration.system import user_command
@@ -22,7 +22,6 @@ COMMAND_TIMEOUT_S = 120.0
 EFFECT_TIMEOUT_S = 60.0
 # A manager can pass through other lists of followers on its way to the final one.
 STABLE_S: Final = 0.5
-POLL_S: Final = 0.05
 SHOWN_LINES: Final = 5
 SHOWN_CHARACTERS: Final = 1_000
 # The command inherits the manager's credentials as well as the database's, and may print them.
@@ -62,7 +61,7 @@ class QuorumCommand:
             return
         self._requested = -1
         output = self._run(k)
-        if not _holds_within(EFFECT_TIMEOUT_S, lambda: self._has_settled(k)):
+        if not holds_within(EFFECT_TIMEOUT_S, lambda: self._has_settled(k)):
             raise ClusterError(
                 f"The --set-quorum command succeeded for k={k}, but that k was not in effect after "
                 f"{exact(EFFECT_TIMEOUT_S)} s. Check that it changes this cluster, and that the "
@@ -112,21 +111,19 @@ class QuorumCommand:
         return None
 
     def _has_settled(self, k: int) -> bool:
-        with suppress(ClusterError):
-            setting = quorum_setting_of(self._cluster)
-            time.sleep(STABLE_S)
-            # While the original k is restored, its followers may be down.
-            has_followers = not setting or len(setting.names) >= k or k == self._original
-            is_stable = setting == quorum_setting_of(self._cluster)
-            return has_followers and is_stable and self._shown() == k
-        return False
+        setting = quorum_setting_of(self._cluster)
+        time.sleep(STABLE_S)
+        # While the original k is restored, its followers may be down.
+        has_followers = not setting or len(setting.names) >= k or k == self._original
+        is_stable = setting == quorum_setting_of(self._cluster)
+        return has_followers and is_stable and self._shown() == k
 
     def _run(self, k: int) -> str:
         """Run the command, and return its last lines as the end of an error message."""
         with tempfile.TemporaryFile("a+b") as output:
             child = user_command.start(self._command, self._variables(k), output)
             try:
-                is_in_time = _holds_within(
+                is_in_time = holds_within(
                     COMMAND_TIMEOUT_S,
                     lambda: (
                         child.poll() is not None
@@ -166,12 +163,3 @@ def refuse_unrestored(cluster: ShowsQuorum, key: str) -> None:
 
 def _journal_key(key: str) -> str:
     return f"k of {key}"
-
-
-def _holds_within(timeout_s: float, condition: Callable[[], bool]) -> bool:
-    deadline_s = time.monotonic() + timeout_s
-    while not condition():
-        if time.monotonic() > deadline_s:
-            return False
-        time.sleep(POLL_S)
-    return True

@@ -6,7 +6,7 @@ The state file is all that commands share.
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Self
 
@@ -23,7 +23,7 @@ from orchestration.engines.kv.client import Health, NodeClient, newest_leader
 from orchestration.engines.kv.compose import NODE_IDS, NODE_URLS, ComposeCluster
 from orchestration.engines.kv.local import HEALTH_TIMEOUT_S, LocalKvCluster, spawn_node
 from orchestration.engines.kv.state_file import ClusterRecord, KvStateFile, NodeRecord
-from orchestration.engines.polling import wait_until
+from orchestration.engines.polling import holds_within
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.spec import Attached, ClusterSpec, Compose
 from orchestration.engines.startup import running_cluster
@@ -162,12 +162,10 @@ class RecordedCluster(AttachedKvCluster):
             started = replace(node, process=processes.mark(child.pid))
             nodes = tuple(started if other is node else other for other in recorded.nodes)
             self._state.write(replace(recorded, nodes=nodes))
-        with suppress(ClusterError):  # a slow start is not an error: it may be loading data
-            wait_until(
-                lambda: child.poll() is not None or _answers(self._control, node),
-                "",
-                START_TIMEOUT_S,
-            )
+        # A slow start is not an error: the node may be loading data.
+        holds_within(
+            START_TIMEOUT_S, lambda: child.poll() is not None or _answers(self._control, node)
+        )
 
 
 def _answers(control: NodeClient, node: NodeRecord) -> bool:

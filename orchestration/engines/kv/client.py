@@ -387,7 +387,9 @@ class NodeClient:
             body = response.json()
         except (ValueError, RecursionError):  # not JSON, or nested too deeply
             body = None
-        kind = _kind_of(method, response.status_code, body)
+        error = body.get("error") if isinstance(body, dict) else None
+        error = error if isinstance(error, dict) else {}
+        kind = _kind_of(method, response.status_code, error)
         if not isinstance(body, dict):
             raise kind(
                 f"{url}{path} returned HTTP {response.status_code} without a JSON object. Check "
@@ -398,8 +400,9 @@ class NodeClient:
                 f"{url}{path} returned HTTP 401. Set {TOKEN_VARIABLE} to the cluster's token."
             )
         if response.is_error:
-            message = f"{url}{path} returned HTTP {response.status_code}: {_message(body)}"
-            if kind is RefusedError and isinstance(error := body.get("error"), dict):
+            reason = one_line(error.get("message", body))
+            message = f"{url}{path} returned HTTP {response.status_code}: {reason}"
+            if kind is RefusedError:
                 raise refusal_of(message, error)
             raise kind(message)
         return body
@@ -432,17 +435,9 @@ def _with_bucket(path: str, bucket: int | None) -> str:
     return path if bucket is None else f"{path}?bucket={bucket}"
 
 
-def _kind_of(method: str, status: int, body: object) -> type[ClusterError]:
+def _kind_of(method: str, status: int, error: Mapping[str, Any]) -> type[ClusterError]:
     """Return the error class for an unexpected response."""
-    error = body.get("error") if isinstance(body, dict) else None
-    is_definite = error.get("definite") is True if isinstance(error, dict) else False
+    is_definite = error.get("definite") is True
     if method != "GET" and status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_definite:
         return OutcomeUnknownError
     return NotNowError if status in _NOT_NOW else RefusedError
-
-
-def _message(body: Mapping[str, Any]) -> str:
-    error = body.get("error")
-    if isinstance(error, dict) and "message" in error:
-        return one_line(error["message"])
-    return one_line(body)

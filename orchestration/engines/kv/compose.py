@@ -18,6 +18,7 @@ from orchestration.engines.polling import wait_until
 from orchestration.engines.spec import Attached, ClusterSpec, Compose
 from orchestration.engines.status import Node
 from orchestration.errors import ClusterError, PortTakenError
+from orchestration.system.files import replace_file
 
 COMPOSE_FILE = Path(__file__).resolve().parents[3] / "docker-compose.yml"
 # As in docker-compose.yml: the number of followers, and the leader's port on the host. The
@@ -68,7 +69,7 @@ class ComposeCluster(AttachedKvCluster):
                 f"{COMPOSE_FILE} does not exist. Run --engine compose from a clone of the project."
             )
         self._command = find_compose()
-        self._compose("up", "--build", "-d", timeout_s=BUILD_TIMEOUT_S)
+        self._start_containers()
         self._wait_until_ready()
         self.find()
         if self.spec.custom_links:
@@ -84,7 +85,8 @@ class ComposeCluster(AttachedKvCluster):
             return
         if self.context.log_dir is not None:
             with suppress(OSError):  # even if the disk is full, remove the containers
-                self._keep_logs(self.context.log_dir)
+                logs = self._run("logs", "--no-color", timeout_s=DOWN_TIMEOUT_S).stdout
+                replace_file(self.context.log_dir / "compose.log", logs.encode())
         down = ("down", "-v", "--remove-orphans")
         process = self._run(*down, "-t", str(STOP_TIMEOUT_S), timeout_s=DOWN_TIMEOUT_S)
         if process.returncode:
@@ -119,8 +121,8 @@ class ComposeCluster(AttachedKvCluster):
             self._control.check_ready(url)
         return True
 
-    def _compose(self, *arguments: str, timeout_s: float) -> None:
-        process = self._run(*arguments, timeout_s=timeout_s)
+    def _start_containers(self) -> None:
+        process = self._run("up", "--build", "-d", timeout_s=BUILD_TIMEOUT_S)
         output = process.stdout + process.stderr
         if process.returncode and any(words in output for words in PORT_TAKEN_WORDS):
             raise PortTakenError(
@@ -130,14 +132,9 @@ class ComposeCluster(AttachedKvCluster):
             )
         if process.returncode:
             raise ClusterError(
-                f"{' '.join(self._command or [])} {arguments[0]} exited with code "
+                f"{' '.join(self._command or [])} up exited with code "
                 f"{process.returncode}. The last lines of its output:\n{_tail(output)}"
             )
-
-    def _keep_logs(self, folder: Path) -> None:
-        logs = self._run("logs", "--no-color", timeout_s=DOWN_TIMEOUT_S)
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / "compose.log").write_text(logs.stdout, encoding="utf-8")
 
     def _run(self, *arguments: str, timeout_s: float) -> "subprocess.CompletedProcess[str]":
         return _run([*(self._command or []), *self._file, *arguments], timeout_s, self._environment)

@@ -41,7 +41,8 @@ def runbook(policy: Policy) -> Runbook:
                     "On an existing cluster, send this request to the leader instead. Replace "
                     "NODE_URL with the leader's URL."
                 ),
-                _set_quorum(policy.k),
+                "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
+                f"-d '{{\"write_quorum\": {policy.k}}}'",
                 "sh",
             ),
             *[disk] * (policy.ack == "fsync"),
@@ -73,11 +74,4 @@ def runbook(policy: Policy) -> Runbook:
         rollback=(
             Step("Repeat the request under Configuration, with the previous `write_quorum`."),
         ),
-    )
-
-
-def _set_quorum(k: int) -> str:
-    return (
-        "curl NODE_URL/admin/quorum -H 'Content-Type: application/json' "
-        f"-d '{{\"write_quorum\": {k}}}'"
     )

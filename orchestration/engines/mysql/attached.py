@@ -125,7 +125,8 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
             self._ask(self.leader_url, "DROP DATABASE quorumeter")
 
     def identify(self) -> Engine:
-        return MARIADB if "MariaDB" in self._version() else MYSQL
+        ((version,),) = self._ask(self.leader_url, "SELECT version()")
+        return MARIADB if "MariaDB" in version else MYSQL
 
     def examine(self) -> None:
         no_table = f"none_{secrets.token_hex(8)}"
@@ -245,9 +246,6 @@ class AttachedSemiSync(SemiSyncQueries, AttachedCluster):
     def _last_logged(self) -> str | None:
         """Return the GTID of this session's last transaction; None if none is reported."""
         return None
-
-    def _version(self) -> str:
-        return str(self._ask(self.leader_url, "SELECT version()")[0][0])
 
     def _settings_now(self) -> dict[str, int]:
         names = self._settings_for(1)

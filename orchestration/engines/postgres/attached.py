@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from orchestration.engines.base.attached import AttachedCluster, Replica
-from orchestration.engines.polling import wait_until
+from orchestration.engines.polling import holds_within, wait_until
 from orchestration.engines.postgres import runbook, safety
 from orchestration.engines.postgres.address import host_and_port, server_urls
 from orchestration.engines.postgres.queries import (
@@ -225,10 +224,8 @@ class AttachedPostgres(PostgresServers, AttachedCluster):
             standbys = self._counted_standbys()
             return [s.name for s in standbys if (s.replayed or 0) < goal <= (s.flushed or 0)]
 
-        with suppress(ClusterError):
-            wait_until(have_flushed, "", FLUSH_TIMEOUT_S)
-        with suppress(ClusterError):
-            wait_until(lambda: not delayed(), "", DELAYED_S)
+        holds_within(FLUSH_TIMEOUT_S, have_flushed)
+        holds_within(DELAYED_S, lambda: not delayed())
         if names := delayed():
             raise ClusterError(
                 f"{series(names)} did not apply a commit within {exact(DELAYED_S)} s, so "

@@ -83,7 +83,8 @@ class PostgresSession:
         for_writes: bool,
         accepts_read_only: bool,
     ) -> None:
-        self._table, self._address = table, _address_of(parameters)
+        host = parameters.get("host") or parameters.get("hostaddr") or "default socket"
+        self._table, self._address = table, join_host(host, parameters.get("port"))
         self._canceled_waits, self._prefix = 0, _TO_PRIMARY if for_writes else ""
         parameters = {"fallback_application_name": APPLICATION, **parameters}
         parameters["password"] = secret or None
@@ -235,11 +236,6 @@ class PostgresSession:
         symptoms = (symptom for words, symptom in _SYMPTOMS.items() if re.search(words, text))
         detail = f"{self._address}: {text}"
         return ProbeError(next(symptoms, fallback), detail, is_definite=is_definite)
-
-
-def _address_of(parameters: dict[str, Any]) -> str:
-    host = parameters.get("host") or parameters.get("hostaddr") or "default socket"
-    return join_host(host, parameters.get("port"))
 
 
 class PostgresProbe(Probe):

@@ -169,10 +169,8 @@ class ValkeyCluster(ValkeyServers, LocalCluster):
         check_rule(rule, self.engine.promotes)
         offsets: dict[str, int] = {}
         for url in self.follower_urls:
-            try:
+            with suppress(ClusterError, KeyError):  # it is unreachable, or has no primary
                 offsets[url] = int(self._info(url)[OFFSETS.get(rule, runbook.RECEIVED)])
-            except (ClusterError, KeyError):
-                continue  # the replica is unreachable, or has no primary
         chosen = choose(rule, offsets, self.quorum(), "replica")
         ask(chosen, "REPLICAOF", "NO", "ONE")
         self.lead(chosen)

@@ -242,7 +242,9 @@ def parse_url(url: str) -> Options:
     if not hosts:
         return options
     options = replace(options, hosts=tuple(map(_host_and_port, match["hosts"].split(","))))
-    if options.socket and not all(is_local(host) for host, _ in options.hosts):
+    if options.socket and not all(
+        host in {LOCALHOST, "127.0.0.1", "::1"} for host, _ in options.hosts
+    ):
         raise ValueError("The URL names both a socket and a remote host. Remove one of them")
     return options
 
@@ -258,10 +260,6 @@ def with_database(url: str, database: str) -> str:
     if match is None or not database:
         return url
     return f"{url[: match.start('path')]}/{quote(database, safe='')}{url[match.end('path') :]}"
-
-
-def is_local(host: str) -> bool:
-    return host in {LOCALHOST, "127.0.0.1", "::1"}
 
 
 def _host_and_port(text: str) -> tuple[str, int]:
