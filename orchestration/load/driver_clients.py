@@ -12,7 +12,8 @@ from gevent.queue import SimpleQueue
 
 from orchestration.load.arrival_times import ArrivalTimes
 from orchestration.load.client import NS_PER_MS, NS_PER_S, TURN_NS, Client, now_ns, select
-from orchestration.load.drivers.base import PENDING, Driver, PollableDriver, Read, Write
+from orchestration.load.drivers.base import Driver, Read, Write
+from orchestration.load.drivers.pool import PENDING, PollableDriver
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

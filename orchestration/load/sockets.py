@@ -26,13 +26,8 @@ from orchestration.load.client import (
 )
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.driver_clients import GreenletClient, PollingClient
-from orchestration.load.drivers.base import (
-    DriverError,
-    PollableDriver,
-    Read,
-    WireProtocol,
-    client_of,
-)
+from orchestration.load.drivers.base import DriverError, Read, WireProtocol, client_of
+from orchestration.load.drivers.pool import PollableDriver
 from orchestration.load.drivers.tls import TlsConnection
 from orchestration.load.watches import make_watch
 

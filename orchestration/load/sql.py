@@ -21,7 +21,8 @@ from locust.user.task import LOCUST_STATE_RUNNING, LOCUST_STATE_WAITING
 from orchestration.load import hooks
 from orchestration.load.client import NS_PER_S, Request, now_ns
 from orchestration.load.contract.rehearsal import ATTEMPTS, REHEARSAL_VARIABLE
-from orchestration.load.drivers.base import CONNECTIONS, DriverError
+from orchestration.load.drivers.base import DriverError
+from orchestration.load.drivers.pool import CONNECTIONS
 from orchestration.load.drivers.sql import (
     DEADLOCK,
     LOCK_TIMEOUT,

@@ -28,8 +28,8 @@ from orchestration.runs.folder import (
     gather_timelines,
 )
 from orchestration.system import processes
+from orchestration.system.cores import Cores, divide_cores
 from orchestration.system.machine import usable_memory
-from orchestration.system.processes import Cores, divide_cores
 from orchestration.system.terminal import make_console, print_note, print_problem
 from orchestration.trials import pgbench
 from orchestration.trials.locust import make_runner, secret_variables

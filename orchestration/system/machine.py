@@ -12,7 +12,7 @@ from typing import Any
 
 import psutil
 
-from orchestration.system.processes import physical_cores, usable_cores
+from orchestration.system.cores import physical_cores, usable_cores
 
 _PACKAGES = ("quorumeter", "fastapi", "hdrhistogram", "httpx", "locust", "uvicorn", "uvloop")
 MACHINE_ID = Path("/etc/machine-id")

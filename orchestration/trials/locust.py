@@ -39,9 +39,9 @@ from orchestration.load.contract.results import (
     timeline_path,
 )
 from orchestration.system import processes
+from orchestration.system.cores import Cores
 from orchestration.system.forking import Process
 from orchestration.system.network import HOST, free_ports
-from orchestration.system.processes import Cores
 from orchestration.trials.locust_process import LocustProcesses, Spawn, describe_exit
 from orchestration.trials.workers import Workers
 

@@ -31,8 +31,9 @@ from orchestration.load.contract.results import (
     timeline_path,
 )
 from orchestration.system import processes
+from orchestration.system.cores import Cores
 from orchestration.system.encoding import encoding_advice, to_utf8, utf8_file
-from orchestration.system.processes import Child, Cores
+from orchestration.system.processes import Child
 from orchestration.text import count, series
 from orchestration.trials.locust import POLL_INTERVAL_S, LoadgenError, OnPoll, TrialRunner
 from orchestration.trials.machine import Counters

@@ -18,7 +18,7 @@ import pytest
 from orchestration.cli.main import run
 from orchestration.engines.background import lookup
 from orchestration.engines.background.messages import Call, Reply, read_record
-from orchestration.engines.base import programs
+from orchestration.engines.base import ownership
 from orchestration.engines.base.operations import change_keys
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.registry import find
@@ -73,7 +73,7 @@ def assert_gone(state, record):
     assert record.processes
     assert not any(map(processes.find_own, (record.supervisor, *record.processes)))
     assert not any(path.exists() for path in (state.path, state.password_path, state.data_dir))
-    assert not [*Path(programs.OPEN_FOLDER).glob(f"{programs.PREFIX}{record.supervisor.pid}-*")]
+    assert not [*Path(ownership.OPEN_FOLDER).glob(f"{ownership.PREFIX}{record.supervisor.pid}-*")]
 
 
 def test_postgres_from_up_to_down(tool, state, require_server, tmp_path):

@@ -11,7 +11,7 @@ import httpx
 
 from kv_app.api.schemas import NodeOutlook, PromotionOutlook
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.promotion import Member, NodeStatus
+from orchestration.engines.kv.inspection import Member, NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

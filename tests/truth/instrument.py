@@ -12,7 +12,7 @@ from orchestration.engines.spec import ClusterSpec
 from orchestration.engines.status import ClusterInfo
 from orchestration.findings.validity import refusal
 from orchestration.runs.records import MachineUse, TrialRow
-from orchestration.system.processes import Cores
+from orchestration.system.cores import Cores
 from orchestration.trials.locust import LoadgenError, load_plan, make_runner
 from orchestration.trials.machine import MachineWatch, Observations
 from orchestration.trials.row import empty_result, trial_row

@@ -25,7 +25,7 @@ from orchestration.engines.capabilities import (
 )
 from orchestration.engines.derived_status import status_of
 from orchestration.engines.engine import OWN_RULE, Engine
-from orchestration.engines.faults import REPAIRS, apply_action
+from orchestration.engines.node_actions import REPAIRS, apply_action
 from orchestration.engines.polling import wait_until
 from orchestration.engines.protocol import Cluster
 from orchestration.engines.status import ClusterStatus, NodeState, NodeStatus, Promotion

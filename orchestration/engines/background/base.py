@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import ClassVar, Self
 
-from orchestration.engines import faults
+from orchestration.engines import node_actions
 from orchestration.engines.administration import Administration
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.protocol import Cluster
@@ -83,9 +83,9 @@ class Background(ABC):
     def administer(self) -> AbstractContextManager[Administration]: ...
 
     def apply_action(self, action: str, name: str) -> str:
-        """Apply one of `faults.ACTIONS` to a node, and return a sentence on the outcome."""
+        """Apply one of `node_actions.ACTIONS` to a node, and return a sentence on the outcome."""
         with self.state.locked(), self.connect(ClusterContext()) as cluster:
-            return faults.apply_action(action, cluster, name)
+            return node_actions.apply_action(action, cluster, name)
 
     @abstractmethod
     def stop(self) -> str:

@@ -16,7 +16,7 @@ from orchestration.engines.administration import Administration
 from orchestration.engines.background.base import Background, already_running, why_not_visible
 from orchestration.engines.background.messages import Failure, Launch, Record, Reply, read_record
 from orchestration.engines.background.proxy import ClusterProxy
-from orchestration.engines.base import programs
+from orchestration.engines.base import ownership
 from orchestration.engines.base.administration import ClusterAdministration
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.polling import holds_within
@@ -221,9 +221,9 @@ def _marks_of(members: list[psutil.Process]) -> list[ProcessMark]:
 
 
 def _remove_data_outside_state_folder(supervisor: ProcessMark) -> None:
-    """Remove the folder that `programs.make_home` creates if the servers run as another user."""
+    """Remove the folder that `ownership.make_home` creates if the servers run as another user."""
     with suppress(psutil.NoSuchProcess):
         if processes.mark(supervisor.pid) != supervisor:
             return  # the folder may belong to the process that has this pid now
-    for folder in Path(programs.OPEN_FOLDER).glob(f"{programs.PREFIX}{supervisor.pid}-*"):
+    for folder in Path(ownership.OPEN_FOLDER).glob(f"{ownership.PREFIX}{supervisor.pid}-*"):
         shutil.rmtree(folder, ignore_errors=True)

@@ -17,13 +17,8 @@ from msgspec.structs import replace
 
 from orchestration.engines.base.cluster import BaseCluster
 from orchestration.engines.base.delayed_links import DelayedLinks
-from orchestration.engines.base.programs import (
-    find_program,
-    make_home,
-    reachable,
-    unprivileged,
-    version_of,
-)
+from orchestration.engines.base.ownership import make_home, reachable, unprivileged
+from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.derived_status import observe
 from orchestration.engines.engine import Engine

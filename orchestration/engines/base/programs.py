@@ -1,25 +1,17 @@
-"""Finds other vendors' servers on this machine, and the account that they run as."""
+"""Finds other vendors' servers on this machine, and says why an engine cannot start."""
 
 import os
 import re
 import shutil
-import stat
 import subprocess
-import sys
 import sysconfig
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-import psutil
-
 from orchestration.engines.engine import Engine, Program
 from orchestration.errors import ClusterError
 from orchestration.installation import command_to_install
-
-# --------------------------------------------------------------------------------------------------
-# Finds the programs of engines: on the PATH, or where systems install them.
 
 VERSION_TIMEOUT_S = 10.0
 _VERSION = re.compile(r"\d+\.\d+[\w.]*")
@@ -97,10 +89,6 @@ def _numbers(text: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", text)]
 
 
-# --------------------------------------------------------------------------------------------------
-# Which engines can start on this machine, with which program, and why others cannot.
-
-
 class Availability(NamedTuple):
     """Whether an engine can start here.
 
@@ -130,130 +118,3 @@ def availability(engine: Engine) -> Availability:
         why = f"{program} is version {version}, but {oldest} or later is required. Upgrade it."
         return Availability(str(program), version, why)
     return Availability(str(program), version)
-
-
-# --------------------------------------------------------------------------------------------------
-# The account for servers that refuse to run as root, and the files that it needs.
-
-NOBODY = 65_534
-# Not /tmp, which may be in memory, where a sync costs nothing.
-OPEN_FOLDER = "/var/tmp"  # noqa: S108 - a private folder is created there
-PREFIX = "quorumeter-"
-
-
-class Account(NamedTuple):
-    """The user and group of a process."""
-
-    uid: int
-    gid: int
-
-
-def unprivileged() -> Account | None:
-    """The account for servers that refuse to run as root; None if we are not root."""
-    if sys.platform == "win32" or os.geteuid() != 0:
-        return None
-    owner = Path(__file__).stat()
-    return Account(owner.st_uid, owner.st_gid) if owner.st_uid else Account(NOBODY, NOBODY)
-
-
-def make_home(wanted: Path, account: Account | None) -> Path:
-    """Create an empty folder owned by this account, at ``wanted`` if the account can reach it."""
-    if account is None:
-        wanted.mkdir(parents=True, mode=0o700)
-        return wanted
-    wanted.parent.mkdir(parents=True, exist_ok=True)
-    if can_enter(wanted.parent, account):
-        wanted.mkdir(mode=0o700)
-    else:
-        _remove_left_over()
-        wanted = Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=OPEN_FOLDER))
-    os.chown(wanted, *account)
-    return wanted
-
-
-def _remove_left_over() -> None:
-    """Remove folders of processes that were killed."""
-    for folder in Path(OPEN_FOLDER).glob(f"{PREFIX}*"):
-        pid = folder.name.removeprefix(PREFIX).partition("-")[0]
-        if pid.isdecimal() and not psutil.pid_exists(int(pid)):
-            shutil.rmtree(folder, ignore_errors=True)
-
-
-def give(path: Path, account: Account | None) -> None:
-    """Make the account the owner of a file or a folder tree."""
-    if account is not None:
-        for entry in (path, *path.rglob("*")):
-            os.chown(entry, *account, follow_symlinks=False)
-
-
-def write_secret(path: Path, text: str, account: Account | None) -> Path:
-    """Write a file that only the account can read, and return its path."""
-    path.touch(mode=0o600)
-    path.write_text(text, encoding="utf-8")
-    give(path, account)
-    return path
-
-
-def reachable(program: Path, account: Account | None, home: Path, *without: str) -> Path:
-    """The program, or a copy of its whole installation in ``home`` if the account cannot run it.
-
-    The copy omits folders whose names are in ``without``.
-    """
-    # Symbolic links are kept, because some programs depend on the name that they are invoked by.
-    if account is None or can_enter(program.parent, account):
-        return program
-    program = program.resolve()  # PREFIX/bin/NAME, which may need all of PREFIX
-    prefix = program.parents[1]
-    copy = Path(tempfile.mkdtemp(prefix="program-", dir=home))
-    ignore = shutil.ignore_patterns(*without)
-    shutil.copytree(
-        prefix, copy, symlinks=True, ignore=ignore, copy_function=_link_or_copy, dirs_exist_ok=True
-    )
-    return copy / program.relative_to(prefix)
-
-
-def reachable_script(
-    script: Path, account: Account | None, home: Path
-) -> tuple[list[str | Path], dict[str, str]]:
-    """The command and variables with which the account can run a `reachable` Python script.
-
-    The script's first line names its interpreter, which may be in root's home, as with pyenv.
-    """
-    with script.open("rb") as file:
-        # If that line would be too long, pip writes the name on the second line.
-        named = re.search(rb"/[^\s'\"]*/python[\d.]*", file.readline() + file.readline())
-    if account is None or named is None:
-        return [script], {}
-    python = Path(os.fsdecode(named[0]))
-    if can_enter(python.parent, account) and can_enter(python.resolve().parent, account):
-        return [script], {}
-    python = reachable(python.resolve(), account, home, "site-packages", "test")
-    packages = script.parents[1].glob("lib/python*/site-packages")
-    return [python, script], {
-        "PYTHONPATH": os.pathsep.join(map(str, packages)),
-        "LD_LIBRARY_PATH": str(python.parents[1] / "lib"),
-    }
-
-
-def _link_or_copy(source: str, target: str) -> None:
-    """Prefer a hard link, which is instant, because an installation has hundreds of MB."""
-    try:
-        os.link(source, target)
-    except OSError:
-        shutil.copy2(source, target)
-
-
-def can_enter(folder: Path, account: Account) -> bool:
-    """Whether the account can open files in a folder."""
-    return all(
-        _may_pass(ancestor.stat(), account)
-        for ancestor in (folder.resolve(), *folder.resolve().parents)
-    )
-
-
-def _may_pass(folder: os.stat_result, account: Account) -> bool:
-    if folder.st_uid == account.uid:
-        return bool(folder.st_mode & stat.S_IXUSR)
-    if folder.st_gid == account.gid:
-        return bool(folder.st_mode & stat.S_IXGRP)
-    return bool(folder.st_mode & stat.S_IXOTH)

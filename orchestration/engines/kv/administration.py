@@ -14,10 +14,11 @@ from orchestration.engines.administration import (
     StatusReport,
 )
 from orchestration.engines.context import ClusterContext
-from orchestration.engines.kv import failover, promotion
+from orchestration.engines.kv import failover
 from orchestration.engines.kv.client import NodeClient
 from orchestration.engines.kv.description import Target, describe_target, recorded_target, target_at
 from orchestration.engines.kv.digests import check_parity
+from orchestration.engines.kv.inspection import inspect
 from orchestration.engines.kv.state_file import ClusterRecord
 from orchestration.engines.replica_check import Parity
 from orchestration.engines.spec import Attached, ClusterSpec
@@ -63,7 +64,7 @@ class KvAdministration(Administration):
 
     def reachable_nodes(self) -> NodeTable | None:
         with suppress(ClusterError):
-            view = promotion.inspect(self._control, self._urls)
+            view = inspect(self._control, self._urls)
             return failover.node_table(view, view.leader)
         return None
 
@@ -87,10 +88,10 @@ class KvAdministration(Administration):
         )
 
     def plan_failover(self, request: FailoverRequest) -> FailoverPlan:
-        return failover.plan(self._control, promotion.inspect(self._control, self._urls), request)
+        return failover.plan(self._control, inspect(self._control, self._urls), request)
 
     def check_leader(self) -> LeaderPresent | LeaderMissing:
-        view = promotion.inspect(self._control, self._urls)
+        view = inspect(self._control, self._urls)
         # The nodes that were named first may be the ones that fail.
         self._urls = tuple(dict.fromkeys([*self._urls, *view.nodes]))
         return failover.check_leader(self._control, view)

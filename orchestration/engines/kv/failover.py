@@ -19,13 +19,14 @@ from orchestration.engines.administration import (
 )
 from orchestration.engines.kv import KV, promotion
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.promotion import (
+from orchestration.engines.kv.inspection import (
     ClusterView,
     NodeStatus,
-    PromotionPreview,
     has_channel,
+    name_of,
     named,
 )
+from orchestration.engines.kv.promotion import PromotionPreview
 from orchestration.errors import UsageError
 from orchestration.system.terminal import one_line
 from orchestration.text import count, ms, series
@@ -121,7 +122,7 @@ def node_table(view: ClusterView, target: NodeStatus | None) -> NodeTable:
         numbers = (node.epoch, node.base_epoch, node.contiguous, node.max_seq, node.holes)
         rows.append((node.node_id, url, role, *map(str, numbers)))
     for url in view.silent:
-        name = promotion.name_of(url, view.nodes)
+        name = name_of(url, view.nodes)
         rows.append(("?" if name == one_line(url) else name, url, "unreachable", *[""] * 5))
     return NodeTable(
         headings=("node", "url", "role", "epoch", "log epoch", "position", "newest", "gaps"),

@@ -20,7 +20,7 @@ from orchestration.engines.engine import Engine
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import BATCH_OPERATIONS
-from orchestration.engines.kv.promotion import Member
+from orchestration.engines.kv.inspection import Member
 from orchestration.engines.probe import (
     CONNECT_TIMEOUT_S,
     RESPONSE_TIMEOUT_S,

@@ -17,7 +17,7 @@ from orchestration.engines.base.attached import AttachedCluster, Replica
 from orchestration.engines.base.cluster import by_location
 from orchestration.engines.base.connections import ConnectedCluster, close_all
 from orchestration.engines.base.local import ElectingCluster
-from orchestration.engines.base.programs import write_secret
+from orchestration.engines.base.ownership import write_secret
 from orchestration.engines.mongodb import MONGODB, runbook
 from orchestration.engines.mongodb.address import ConnectionString
 from orchestration.engines.mongodb.client import (

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.local import LocalCluster, check_rule, choose, promoted
-from orchestration.engines.base.programs import give, write_secret
+from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.mysql import LOCAL_DATABASE
 from orchestration.engines.mysql import runbook as semisync

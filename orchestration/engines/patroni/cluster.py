@@ -15,13 +15,8 @@ import httpx
 import psutil
 
 from orchestration.engines.base.local import ElectingCluster
-from orchestration.engines.base.programs import (
-    find_program,
-    reachable,
-    reachable_script,
-    version_of,
-    write_secret,
-)
+from orchestration.engines.base.ownership import reachable, reachable_script, write_secret
+from orchestration.engines.base.programs import find_program, version_of
 from orchestration.engines.etcd import ETCD
 from orchestration.engines.etcd import cluster as etcd
 from orchestration.engines.patroni import runbook

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, ClassVar
 from urllib.parse import urlsplit
 
 from orchestration.engines.base.local import NOWHERE, LocalCluster, check_rule, choose, promoted
-from orchestration.engines.base.programs import give, write_secret
+from orchestration.engines.base.ownership import give, write_secret
 from orchestration.engines.base.scripts import run_client
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import runbook

@@ -8,15 +8,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from orchestration.load.drivers.base import (
-    HTTP_OK,
-    Committed,
-    Delete,
-    DriverError,
-    HttpProtocol,
-    Read,
-    Write,
-)
+from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
+from orchestration.load.drivers.http import HTTP_OK, HttpProtocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -22,14 +22,8 @@ from orchestration.load.contract.mysql.connector import (
 from orchestration.load.contract.mysql.url import server_of
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
-from orchestration.load.drivers.base import (
-    Committed,
-    Delete,
-    DriverError,
-    PollableDriver,
-    Read,
-    Write,
-)
+from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write
+from orchestration.load.drivers.pool import PollableDriver
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

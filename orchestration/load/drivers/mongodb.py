@@ -28,7 +28,6 @@ from orchestration.load.contract.mongodb import (
 from orchestration.load.contract.passwords import has_password
 from orchestration.load.contract.plan import CLIENT_TIMEOUT_S
 from orchestration.load.drivers.base import (
-    CONNECTIONS,
     Committed,
     Delete,
     Driver,
@@ -38,6 +37,7 @@ from orchestration.load.drivers.base import (
     Write,
     parse_target,
 )
+from orchestration.load.drivers.pool import CONNECTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

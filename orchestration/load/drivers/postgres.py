@@ -26,16 +26,15 @@ from orchestration.load.contract.postgres import (
     is_canceled_wait,
 )
 from orchestration.load.drivers.base import (
-    PENDING,
     Committed,
     Delete,
     DriverError,
-    PollableDriver,
     Read,
     UnderAcknowledgedError,
     Write,
 )
 from orchestration.load.drivers.libpq import Statements
+from orchestration.load.drivers.pool import PENDING, PollableDriver
 
 if TYPE_CHECKING:
     from collections.abc import Callable

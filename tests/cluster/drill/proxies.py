@@ -13,7 +13,7 @@ from pathlib import Path
 
 import psutil
 
-from orchestration.engines.base.programs import give, unprivileged
+from orchestration.engines.base.ownership import give, unprivileged
 from orchestration.system import processes
 from orchestration.system.network import HOST, free_ports
 from tests.cluster.drill.drills import TIMEOUT_S, wait_for

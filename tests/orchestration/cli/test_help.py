@@ -21,7 +21,8 @@ from orchestration.config.cluster import FIELDS
 from orchestration.config.request import to_scenario
 from orchestration.config.scenario_file import shipped_scenarios
 from orchestration.engines.engine import OWN_RULE
-from orchestration.engines.faults import ACTIONS, FAULTS
+from orchestration.engines.faults import FAULTS
+from orchestration.engines.node_actions import ACTIONS
 from orchestration.engines.registry import ENGINES
 from orchestration.errors import MEANINGS, ExitCode
 from tests.orchestration.requests import chaos_request, sweep_request

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from orchestration.config import limits
 from orchestration.config.cluster import ACKS
-from orchestration.engines.faults import ACTIONS
+from orchestration.engines.node_actions import ACTIONS
 from orchestration.engines.registry import ENGINES
 from orchestration.errors import UsageError
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from orchestration.engines import faults
+from orchestration.engines import faults, node_actions
 from orchestration.engines.base.local import NOWHERE
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import NodeClient
@@ -233,12 +233,12 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
         wait_whole(cluster)
 
         def act(action, node, *states):
-            assert node in faults.apply_action(action, cluster, node)
+            assert node in node_actions.apply_action(action, cluster, node)
             wait_until(lambda: tuple(states_of(cluster)) == states, f"{action} had no effect")
 
         def refuse(action, node, words, error=ClusterError):
             with pytest.raises(error, match=words):
-                faults.apply_action(action, cluster, node)
+                node_actions.apply_action(action, cluster, node)
 
         refuse("kill", "nobody", "Choose one of leader, follower1, follower2", UsageError)
         refuse("start", "leader", "already running")
@@ -255,7 +255,7 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
             act("freeze", "leader", "frozen", "up", "partitioned")
             act("thaw", "leader", "up", "up", "partitioned")
         act("reconnect", "follower2", "up", "up", "up")
-        faults.apply_action("isolate", cluster, "leader")
+        node_actions.apply_action("isolate", cluster, "leader")
         assert states_of(cluster)[0] == "partitioned"
         act("reconnect", "leader", "up", "up", "up")
         act("freeze", "leader", "frozen", "up", "up")
@@ -263,8 +263,8 @@ def test_actions_have_the_same_effect_on_every_engine(name, tmp_path, require_se
         if name == VALKEY.name:
             refuse("slow-disk", "follower1", "does not support slow-disk", UsageError)
             cluster.promote("most-received")
-            faults.apply_action("thaw", cluster, "leader")
+            node_actions.apply_action("thaw", cluster, "leader")
             assert "missed a failover" in cluster.status().node("leader").detail
             new = next(node.name for node in cluster.status().nodes if node.is_leader)
-            faults.apply_action("kill", cluster, new)
+            node_actions.apply_action("kill", cluster, new)
             refuse("start", new, "quorumeter failover")

@@ -12,17 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.load.drivers.base import (
-    Committed,
-    Delete,
-    DriverError,
-    Encoded,
-    PooledDriver,
-    Read,
-    Write,
-    client_of,
-)
+from orchestration.load.drivers.base import Committed, Delete, DriverError, Read, Write, client_of
+from orchestration.load.drivers.http import Encoded
 from orchestration.load.drivers.kv import Call, KvProtocol
+from orchestration.load.drivers.pool import PooledDriver
 
 URL = "http://127.0.0.1:8000/store"
 

@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.errors import UsageError
-from orchestration.system import processes as system
-from orchestration.system.processes import Cores, divide_cores
+from orchestration.system import cores as system
+from orchestration.system.cores import Cores, divide_cores
 
 
 @given(st.sets(st.integers(0, 127), min_size=2, max_size=20), st.integers(1, 30))

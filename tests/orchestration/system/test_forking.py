@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from orchestration.system import processes
+from orchestration.system.cores import usable_cores
 from orchestration.system.forking import ForkServer
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="Windows cannot fork")
@@ -92,7 +93,7 @@ def test_concurrent_processes_report_their_own_exit_codes(launch):
 
 @linux_only
 def test_cores_apply_to_one_process_only(launch):
-    cores = processes.usable_cores()
+    cores = usable_cores()
     pinned, unpinned = launch("sleeper", cores=cores[-1:]), launch("sleeper")
     assert os.sched_getaffinity(pinned.pid) == {cores[-1]}
     assert os.sched_getaffinity(unpinned.pid) == set(cores)

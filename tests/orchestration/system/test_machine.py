@@ -6,7 +6,7 @@ import psutil
 import pytest
 
 from orchestration.system import machine
-from orchestration.system.processes import usable_cores
+from orchestration.system.cores import usable_cores
 
 
 @pytest.fixture

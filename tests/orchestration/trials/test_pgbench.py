@@ -15,7 +15,7 @@ from orchestration.engines.registry import find
 from orchestration.engines.spec import Attached
 from orchestration.errors import ClusterError, UsageError
 from orchestration.load.contract.results import TimelineTail, timeline_path
-from orchestration.system.processes import Cores
+from orchestration.system.cores import Cores
 from orchestration.trials import pgbench
 from orchestration.trials.locust import LoadgenError
 from tests.orchestration.clusters import cluster_of

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from orchestration.engines.base import programs
-from orchestration.engines.base.programs import NOBODY, Account
+from orchestration.engines.base import ownership, programs
+from orchestration.engines.base.ownership import NOBODY, Account
 from orchestration.engines.engine import Program
 from orchestration.engines.valkey import REDIS
 from orchestration.errors import ClusterError
@@ -100,15 +100,15 @@ def test_a_server_that_refuses_root_gets_a_home_and_a_program_that_it_can_reach(
     account = Account(NOBODY, NOBODY)
     killed = subprocess.Popen(["true"])
     killed.wait()
-    left_over = Path(programs.OPEN_FOLDER) / f"{programs.PREFIX}{killed.pid}-test"
+    left_over = Path(ownership.OPEN_FOLDER) / f"{ownership.PREFIX}{killed.pid}-test"
     left_over.mkdir()
-    home = programs.make_home(closed / "data" / "servers", account)
+    home = ownership.make_home(closed / "data" / "servers", account)
     assert not left_over.exists()
     try:
         assert not home.is_relative_to(closed)
         assert stat.S_IMODE(home.stat().st_mode) == 0o700
         assert (home.stat().st_uid, home.stat().st_gid) == account
-        accessible = programs.reachable(program, account, home)
+        accessible = ownership.reachable(program, account, home)
         assert accessible.is_relative_to(home)
         assert programs.version_of(accessible) == "1.2.3"
     finally:
@@ -122,7 +122,7 @@ def test_a_server_of_another_account_has_a_place_for_temporary_files(tmp_path, m
     (tmp_path / "closed").mkdir(mode=0o700)
     monkeypatch.setenv("TMPDIR", str(tmp_path / "closed"))
     cluster = cluster_of("mariadb", log_dir=tmp_path)
-    cluster.home = programs.make_home(tmp_path / "closed" / "servers", cluster.account)
+    cluster.home = ownership.make_home(tmp_path / "closed" / "servers", cluster.account)
     try:
         cluster.run("sh", "-c", 'touch "$TMPDIR/file"')
     finally:
@@ -131,7 +131,7 @@ def test_a_server_of_another_account_has_a_place_for_temporary_files(tmp_path, m
 
 def test_an_ordinary_user_runs_servers_as_they_are(tmp_path):
     """Nothing is copied."""
-    home = programs.make_home(tmp_path / "data" / "servers", None)
+    home = ownership.make_home(tmp_path / "data" / "servers", None)
     program = make_program(tmp_path / "bin" / "serve-it")
     assert home == tmp_path / "data" / "servers"
-    assert programs.reachable(program, None, home) == program
+    assert ownership.reachable(program, None, home) == program

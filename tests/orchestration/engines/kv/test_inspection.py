@@ -9,13 +9,7 @@ import httpx
 import pytest
 
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.promotion import (
-    find,
-    inspect,
-    name_of,
-    read_status,
-    view_of,
-)
+from orchestration.engines.kv.inspection import find, inspect, name_of, read_status, view_of
 from orchestration.errors import ClusterError
 from tests.orchestration.members import MEMBERS, NAMELESS, outside, published, status
 

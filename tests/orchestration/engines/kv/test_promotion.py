@@ -8,7 +8,8 @@ import httpx
 import pytest
 
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.promotion import preview, view_of
+from orchestration.engines.kv.inspection import view_of
+from orchestration.engines.kv.promotion import preview
 from orchestration.errors import ClusterError, OutcomeUnknownError, RefusedError
 from tests.orchestration.members import outlook, status
 

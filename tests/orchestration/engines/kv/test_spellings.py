@@ -10,7 +10,7 @@ from orchestration.commands.cluster import failover as failover_command
 from orchestration.commands.cluster import status as status_command
 from orchestration.engines.kv.addresses import endpoint
 from orchestration.engines.kv.client import NodeClient
-from orchestration.engines.kv.promotion import Member, inspect, name_of, named
+from orchestration.engines.kv.inspection import Member, inspect, name_of, named
 from tests.orchestration.members import outlook, status
 
 FIRST_PORT = 9000

@@ -10,7 +10,7 @@ import pytest
 
 from orchestration.config.target import parse_target
 from orchestration.engines import journal
-from orchestration.engines.base.programs import give
+from orchestration.engines.base.ownership import give
 from orchestration.engines.lifecycle import inspect_cluster
 from orchestration.errors import ClusterError
 from orchestration.load.drivers.base import DriverError, client_of

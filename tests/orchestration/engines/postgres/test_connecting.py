@@ -18,7 +18,7 @@ import pytest
 
 from orchestration.cli import main
 from orchestration.config.target import parse_probe_address, parse_target
-from orchestration.engines.base.programs import give
+from orchestration.engines.base.ownership import give
 from orchestration.engines.lifecycle import inspect_cluster, open_cluster
 from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.local import PARAMETERS, PostgresCluster

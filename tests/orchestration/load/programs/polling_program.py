@@ -14,14 +14,8 @@ import gevent
 
 from orchestration.load.client import NS_PER_S, Client, Exchange, Request, Series, now_ns
 from orchestration.load.driver_clients import PollingClient
-from orchestration.load.drivers.base import (
-    MAX_POLLED_VALUE,
-    PENDING,
-    DriverError,
-    PollableDriver,
-    Read,
-    Write,
-)
+from orchestration.load.drivers.base import DriverError, Read, Write
+from orchestration.load.drivers.pool import MAX_POLLED_VALUE, PENDING, PollableDriver
 
 POOL = 2
 
