@@ -266,8 +266,8 @@ class AttachedCluster(BaseCluster):
         noun = self.engine.follower_noun
         return (
             "The run changes the write quorum for all clients of this cluster. At k=0, their "
-            f"commits wait for no {noun}. At a larger k, their commits block while fewer than "
-            f"k {plural(noun)} are connected. Afterward, the run restores {now}"
+            f"commits wait for no {noun}. If fewer than k {plural(noun)} are connected, "
+            f"{self.engine.manual.too_few}. Afterward, the run restores {now}"
         )
 
     def start(self) -> None:

@@ -120,7 +120,7 @@ POSTGRES: Final = Postgres(
     has_sql=True,
     url_parameters=dict.fromkeys(LIBPQ_PARAMETERS, ()),
     manual=Manual(
-        too_few="commits block",
+        too_few="commits block, unless a manager such as Patroni lowers k",
         next_leader=(
             "Promote a standby manually, or use a tool such as Patroni to automate failover."
         ),

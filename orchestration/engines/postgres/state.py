@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.analysis.guarantees import QuorumSetting
+from orchestration.engines.postgres import POSTGRES
 from orchestration.engines.postgres.queries import listed_names, quorum_of
 from orchestration.engines.postgres.runbook import SYNCHRONOUS_COMMIT, literal
 from orchestration.engines.revealed import Revealed
@@ -191,4 +192,4 @@ def _survival(state: State) -> Iterator[str]:
     if spare := guaranteed.failures_without_blocking:
         yield f"Commits continue if {spare} of the synchronous standbys fail{'s' * (spare == 1)}."
     else:
-        yield "Commits will block if one more synchronous standby fails."
+        yield f"If one more synchronous standby fails, {POSTGRES.manual.too_few}."

@@ -144,6 +144,7 @@ def test_users_command_sets_k_only_where_it_is_a_server_setting(theirs, tmp_path
             cluster.set_quorum(k)
             assert cluster.revealed().quorum == k
     assert calls.read_text() == "01"
+    assert theirs.engine.manual.too_few in cluster.warning()
     assert cluster.revealed().quorum == 1
     theirs.set_quorum(1)  # the command has rewritten PostgreSQL's list of names
 
