@@ -96,13 +96,17 @@ class PostgresServers(ConnectedCluster["psycopg.Connection[Any]"]):
         streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
         if self._ask(self.leader_url, streaming)[0][0] < self.spec.followers:
             return False
+        self.ensure_table()
+        return True
+
+    def ensure_table(self) -> None:
+        """Create the test table of a local cluster if it is missing, and wait until all have it."""
         if not self.has_table(self.leader_url):
             self.create_table(node.url for node in self.nodes)
             wait_until(
                 lambda: all(map(self.has_table, self.follower_urls)),
                 "a standby has not applied the test table",
             )
-        return True
 
     def written(self) -> Written:
         """Rows written; the server may count a write up to a second later."""

@@ -198,7 +198,7 @@ def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_
         ("", "on", "async async", "", "Commits wait for no standby"),
         ("ANY 1 (*)", "local", "quorum quorum", "", "Commits wait for no standby"),
         ("ANY 1 (*)", "on", "quorum quorum", "", "continue if 1 of the synchronous standbys fails"),
-        ("FIRST 1 (*)", "on", "sync async", "", "will block if one more"),
+        ("FIRST 1 (*)", "on", "sync async", "", "commits block, unless"),
         ("ANY 2 (*)", "on", "quorum async", "", "requires 2 synchronous standbys, but 1 is"),
         ("ANY 1 (*)", "on", "quorum", "quorum", "other than a standby can acknowledge"),
         ("ANY 2 (*)", "on", "quorum quorum", "quorum", "is on at least 1 standby"),
