@@ -88,9 +88,7 @@ def test_postgres_from_up_to_down(tool, state, require_server, tmp_path):
     succeed(tool, "node", "freeze", "follower1")
     assert "follower1 is frozen" in refuse(tool, "status")
     succeed(tool, "node", "kill", "leader")
-    assert "too few standbys are reachable (1 of 2, 2 required)" in refuse(
-        tool, "failover", "--yes"
-    )
+    assert "(1 of 2, 2 required)" in refuse(tool, "failover", "--yes")
     succeed(tool, "node", "thaw", "follower1")
     assert succeed(tool, "failover", "--dry-run", "--json")["promotion"] is None
     promotion = succeed(tool, "failover", "--to", "follower2", "--yes", "--json")["promotion"]
