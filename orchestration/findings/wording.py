@@ -65,7 +65,7 @@ def workload(manifest: Manifest) -> str:
     """Return "the locustfile shop.py against http://shop", or "the built-in workload writes"."""
     custom = manifest.custom
     if custom is None:
-        return f"the built-in workload {manifest.scenario.get('workload') or 'writes'}"
+        return f"the built-in workload {manifest.settings.workload or 'writes'}"
     if custom.kind == "pgbench":
         return f"the pgbench script {custom.name}"
     return f"the locustfile {custom.name}" + f" against {custom.host}" * bool(custom.host)
@@ -84,8 +84,7 @@ def piloted_options(manifest: Manifest) -> dict[str, str]:
 
 def load_options(manifest: Manifest) -> dict[str, str]:
     """Return the rate and the trial duration of an open loop as options."""
-    names = {"--rate": "rate_per_s", "--duration": "duration_s"}
-    values = {option: manifest.scenario.get(name) for option, name in names.items()}
+    values = {"--rate": manifest.settings.rate_per_s, "--duration": manifest.settings.duration_s}
     return {option: exact(value).replace(",", "") for option, value in values.items() if value}
 
 
@@ -147,7 +146,7 @@ def is_attached(manifest: Manifest) -> bool:
 
 def cores(manifest: Manifest) -> str:
     """Return a sentence on which processes shared cores."""
-    if manifest.scenario.get("is_pinned"):
+    if manifest.settings.is_pinned:
         if manifest.machine.get("physical_cores") == 1:
             return (
                 "The nodes and the load generator ran on separate threads of one core, so they "

@@ -6,6 +6,7 @@ Unknown fields are ignored, so that an older version can make the report of a ne
 import csv
 import dataclasses
 import math
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, cast, get_args
 
@@ -214,7 +215,12 @@ class Settings(msgspec.Struct, frozen=True):
     thresholds: list[str] = []
     acks: list[str] = []
     quorums: list[int] = []
-    settings: list[str] = []
+    workload: str = ""
+    rate_per_s: float | None = None
+    duration_s: float | None = None
+    record_count: int | None = None
+    is_pinned: bool = False
+    is_quick: bool = False
     custom: CustomWorkload | None = None
 
 
@@ -232,10 +238,11 @@ class RunHeader(msgspec.Struct, kw_only=True):
     message: str = ""
 
 
-class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+class Manifest(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """``manifest.json``: the settings of a run, its cluster and machine, and how it ended.
 
     Attributes:
+        scenario: all stored settings, for listing and comparing them. Read one from `settings`.
         clusters: what the run asked for, one for each acknowledgment level and size. Never empty.
         ack: what the nodes reported, like ``delay_ms``, ``links`` and ``delay_model``.
     """
@@ -270,7 +277,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     pilot: Pilot | None = None
 
     def __post_init__(self) -> None:
-        msgspec.convert(self.scenario, Settings)
+        _ = self.settings  # a damaged scenario must fail while the file is read
         if not self.clusters:
             clusters = manifests.clusters_of_sweep(
                 self.scenario,
@@ -281,9 +288,13 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
             )
             force_setattr(self, "clusters", clusters)
 
+    @cached_property
+    def settings(self) -> Settings:
+        return msgspec.convert(self.scenario, Settings)
+
     @property
     def custom(self) -> CustomWorkload | None:
-        return msgspec.convert(self.scenario, Settings).custom
+        return self.settings.custom
 
     @property
     def cluster(self) -> ClusterSpec:

@@ -266,7 +266,7 @@ def _compare_requests(
 def _different_rates(base: Run, new: Run) -> str:
     """Return what to do if the runs have different rates, of which a pilot chose at least one."""
     runs = {"BASE": base.manifest, "NEW": new.manifest}
-    rates = [manifest.scenario.get("rate_per_s") for manifest in runs.values()]
+    rates = [manifest.settings.rate_per_s for manifest in runs.values()]
     piloted = [name for name, manifest in runs.items() if manifest.pilot]
     if not piloted or not rates[0] or not rates[1] or rates[0] == rates[1]:
         return ""

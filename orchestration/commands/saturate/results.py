@@ -143,7 +143,7 @@ def summarise(search_run: SearchRun) -> SaturationSummary:
         followers=manifest.followers,
         seed=manifest.seed,
         ack=manifest.ack,
-        workload=str(manifest.scenario.get("workload", "")),
+        workload=manifest.settings.workload,
         operation=run.rows[0].operation if run.rows else WRITE,
         verdict=_verdict(run.rows, results),
         status=manifest.status,
@@ -450,7 +450,7 @@ def ended_by(point: Point, manifest: Manifest) -> str:
         return ""
     if wording.is_attached(manifest):
         return "the store"
-    is_writes = manifest.scenario.get("workload") == "writes"
+    is_writes = manifest.settings.workload == "writes"
     request = "write" if is_writes else wording.request_noun(manifest)
     used = [
         "" if point.store_cpu_us is None else f"{point.store_cpu_us:,.0f} CPU-µs a {request}",

@@ -135,7 +135,7 @@ def _has_stalled(configuration: Configuration) -> bool:
 
 def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
     manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
-    if manifest.scenario.get("is_quick"):
+    if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
     labeled = zip(wording.labels([cell.key for cell in cells]), cells, strict=True)
     if counts := [f"{sections.errors(cell)} at {label}" for label, cell in labeled if cell.errors]:

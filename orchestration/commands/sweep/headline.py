@@ -54,7 +54,7 @@ def main_configuration(
     k; with fsync, if that was measured. Its results may be invalid: a headline about another k
     would answer another question.
     """
-    planned = [] if manifest.status == "complete" else manifest.scenario.get("quorums") or []
+    planned = [] if manifest.status == "complete" else manifest.settings.quorums
     ks = {*planned, *(configuration.k for configuration in configurations)}
     if not configurations:
         return None

@@ -55,7 +55,7 @@ def suggest(run: Run, configurations: Sequence[Configuration]) -> Suggestion:
 def _change(run: Run, configurations: Sequence[Configuration]) -> tuple[str, Mapping[str, object]]:
     """Return the change in words and as options."""
     first, rejected = run.rows[0], [row for row in run.rows if row.stamp != "ok"]
-    is_seed = run.manifest.scenario.get("workload") == "seed"
+    is_seed = run.manifest.settings.workload == "seed"
     if first.users and rejected and all(row.stamp == "generator-bound" for row in rejected):
         processes = min(2 * first.processes, first.users, _cores(run) or 1, limits.PROCESSES.high)
         has_workers = any(shell.value_of(run.manifest.command, name) for name in WORKER_OPTIONS)
@@ -97,7 +97,7 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     if any(has_password(word) for word in (*command, run.manifest.leader_url)):
         return None
     # The seed workload takes its settings from the environment, and has no fixed rate.
-    if command[1:2] == ["sweep"] and run.manifest.scenario.get("workload") != "seed":
+    if command[1:2] == ["sweep"] and run.manifest.settings.workload != "seed":
         return ["quorumeter", *command[1:]]
     manifest, first, engine = run.manifest, run.rows[0], wording.engine_of(run.manifest)
     delay = shell.value_of(command, "--delay")
@@ -114,7 +114,7 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
     else:
         options["--k"] = format_quorums(ks)
     has_model = first.delay_model in engine.delay_models[1:] and not manifest.cluster.attached
-    workload = manifest.scenario.get("workload")
+    workload = manifest.settings.workload
     options |= {
         "--attach": manifest.cluster.attached and manifest.leader_url,
         "--delay": delay,
@@ -122,12 +122,12 @@ def _original_command(run: Run, configurations: Sequence[Configuration]) -> list
         "--password-file": shell.value_of(command, "--password-file"),
         **(workload_options(manifest.custom) if manifest.custom else {}),
         "--workload": None if manifest.custom or workload in {"writes", "seed"} else workload,
-        "--record-count": manifest.scenario.get("record_count") or None,
+        "--record-count": manifest.settings.record_count or None,
         "--rate": first.rate,
         "--users": None if first.rate else first.users,
         "--duration": first.duration_s or None,
     }
-    pin = ["--pin"] if manifest.scenario.get("is_pinned") else []
+    pin = ["--pin"] if manifest.settings.is_pinned else []
     return ["quorumeter", "sweep", *shell.to_words(options), *pin]
 
 

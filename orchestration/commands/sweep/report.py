@@ -147,7 +147,7 @@ def method(run: Run) -> Terms:
     order = "Each block ran one trial at every k, in random order."
     terms = {
         "Latency": CLOSED_LOOP if any(row.users for row in run.rows) else OPEN_LOOP,
-        "Trials": f"{QUICK if run.manifest.scenario.get('is_quick') else order} Results and their "
+        "Trials": f"{QUICK if run.manifest.settings.is_quick else order} Results and their "
         "intervals are computed over trials, and differences within blocks.",
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
         "Tables": f"{LEGEND} A marked difference can err in either direction.",
@@ -358,9 +358,8 @@ def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
     def name(k: int, ack: str) -> str:
         return f"k={k}, {ack}" if len(acks) > 1 else f"k={k}"
 
-    scenario = run.manifest.scenario
-    acks = scenario.get("acks") or []
-    planned = [name(k, ack) for ack in acks or [""] for k in scenario.get("quorums") or []]
+    acks, quorums = run.manifest.settings.acks, run.manifest.settings.quorums
+    planned = [name(k, ack) for ack in acks or [""] for k in quorums]
     measured = {name(configuration.k, configuration.ack) for configuration in summary.cells}
     stopped = summary.status == "interrupted"
     fault: Fault = "skipped" if stopped else "error"

@@ -87,7 +87,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 def summarise(run: Run) -> Summary:
     manifest, rows = run.manifest, run.rows
     configurations = configurations_of(rows, manifest.ack)
-    outcomes = evaluate_all(manifest.scenario.get("thresholds") or [], configurations, rows)
+    outcomes = evaluate_all(manifest.settings.thresholds, configurations, rows)
     main = main_configuration(configurations, manifest)
     is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
     cells = [*map(_without_costs, configurations)] if is_hidden else configurations
