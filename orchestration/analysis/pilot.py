@@ -43,18 +43,19 @@ def decide(rates_per_s: Sequence[float], probes: int, strains: Sequence[float]) 
             invalid because of its rate, where `LIMIT` is the boundary.
     """
     probe, is_sustained = 0, True
-    rates = list(rates_per_s)
     tried: dict[float, list[float]] = {}
-    rate = rates[0]
+    rate = rates_per_s[0]
     for strain in strains:
         tried.setdefault(rate, []).append(strain)
         # One bad trial may be due to another program. It must not cost the default, nor end the
         # search at the floor. In between, the next rate is the safer choice.
-        is_valid = _is_sustained(tried[rate], forgiven=int(rate in {rates_per_s[0], rates[-1]}))
+        is_valid = _is_sustained(
+            tried[rate], forgiven=int(rate in {rates_per_s[0], rates_per_s[-1]})
+        )
         if is_valid is None:
             continue
-        if not is_valid and rate != rates[-1]:
-            rate = rates[rates.index(rate) + 1]
+        if not is_valid and rate != rates_per_s[-1]:
+            rate = rates_per_s[rates_per_s.index(rate) + 1]
             continue
         if not is_valid:
             rate, is_sustained = _least_bad(tried), False

@@ -132,21 +132,10 @@ def describe_ms(histogram: HdrHistogram) -> dict[str, float | None]:
     """Return ``mean``, ``p50``, ``p95``, ``p99`` and ``max`` in ms; each None without values."""
     if not histogram.get_total_count():
         return dict.fromkeys(FIGURES)
-    figures: dict[str, float | None] = {"mean": mean_ms(histogram)}
-    values_ns = percentiles_ns(histogram, PERCENTILES)
-    for level, value_ns in zip(PERCENTILES, values_ns, strict=True):
-        figures[f"p{level:.0f}"] = value_ns / NS_PER_MS
-    figures["max"] = histogram.get_max_value() / NS_PER_MS
-    return figures
-
-
-def mean_ms(histogram: HdrHistogram) -> float:
-    """Return the mean, from bucket midpoints."""
     lowest_ns, width_ns, counts = filled_buckets(histogram)
-    if not len(counts):
-        raise ValueError("an empty histogram has no mean: look at its count first")
-    midpoint_ns = lowest_ns + (width_ns - 1) / 2
-    return float(np.average(midpoint_ns, weights=counts)) / NS_PER_MS
+    mean_ns = float(np.average(lowest_ns + (width_ns - 1) / 2, weights=counts))
+    values_ns = (mean_ns, *percentiles_ns(histogram, PERCENTILES), histogram.get_max_value())
+    return {name: value_ns / NS_PER_MS for name, value_ns in zip(FIGURES, values_ns, strict=True)}
 
 
 def percentiles_ns(histogram: HdrHistogram, levels: Sequence[float]) -> list[int]:

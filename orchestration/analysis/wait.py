@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 from functools import lru_cache
-from statistics import NormalDist
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -110,8 +109,8 @@ class QuorumWait:
         """Return the mean and the variance, by integrals of 1 - F."""
         if not self.write_quorum:
             return 0.0, 0.0
-        times_ms, shares = _distribution(self.links, self.write_quorum, self.spacing_ms)
-        beyond_ms, later = times_ms - times_ms[0], 1.0 - shares
+        times_ms, shares = _distributions(self.links, self.spacing_ms)
+        beyond_ms, later = times_ms - times_ms[0], 1.0 - shares[self.write_quorum]
         mean = float(np.trapezoid(later, beyond_ms))
         second_moment = float(np.trapezoid(2 * beyond_ms * later, beyond_ms))
         return float(times_ms[0]) + mean, max(0.0, second_moment - mean * mean)
@@ -120,8 +119,8 @@ class QuorumWait:
         """Return the waits that these percentages (0 to 100) of all writes do not exceed."""
         if not self.write_quorum:
             return [0.0] * len(percents)
-        times_ms, shares = _distribution(self.links, self.write_quorum, self.spacing_ms)
-        waits_ms = np.interp(np.array(percents) / 100, shares, times_ms)
+        times_ms, shares = _distributions(self.links, self.spacing_ms)
+        waits_ms = np.interp(np.array(percents) / 100, shares[self.write_quorum], times_ms)
         return [round(float(wait_ms), DECIMALS) for wait_ms in waits_ms]
 
     def independent_writes(self, writes: int) -> int:
@@ -140,19 +139,11 @@ class QuorumWait:
         return self.deviation_ms / math.sqrt(self.independent_writes(writes))
 
 
-def _distribution(
-    links: tuple[Link, ...], k: int, spacing_ms: float | None
-) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return times in ms, and the fraction of writes that k followers have acknowledged by then."""
-    times_ms, at_least = _distributions(links, spacing_ms)
-    return times_ms, at_least[k]
-
-
 @lru_cache(maxsize=16)
 def _distributions(
     links: tuple[Link, ...], spacing_ms: float | None
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return times in ms, and a row of `_distribution` for every k.
+    """Return times in ms, and in row k the fraction of writes with k acknowledgments by then.
 
     With F_i(t) the distribution of link i, the number of acknowledgments by t has a Poisson
     binomial distribution. A link adds to row k the writes that lacked exactly one acknowledgment.
@@ -195,20 +186,3 @@ def _share_by(
     integral = np.append(np.cumsum(steps[::-1])[::-1], 0.0)
     fifo_shares: NDArray[np.float64] = np.exp(integral / spacing_ms + logs / 2)
     return fifo_shares
-
-
-# --------------------------------------------------------------------------------------------------
-# Simultaneous confidence bands: how far noise alone moves several metrics from a model.
-#
-# If each of 6 bands contains its metric in 95% of runs, one of them fails in every fourth run. The
-# Bonferroni correction divides the 5% among the bands, so that they hold simultaneously.
-
-
-def tail_of(bands: int, confidence: float) -> float:
-    """Return the tail probability at each end of a band, if all bands hold with this confidence."""
-    return (1.0 - confidence) / (2 * bands)
-
-
-def standard_errors(tail: float) -> float:
-    """Return the half-width of a normally distributed metric's band, in standard errors."""
-    return -NormalDist().inv_cdf(tail)

@@ -95,13 +95,6 @@ class Assumptions:
     def spacing_ms(self) -> float | None:
         return MS_PER_S / self.writes_per_s if self.cluster.delay_model == "fifo" else None
 
-    @property
-    def possible_quorums(self) -> Sequence[int]:
-        followers = self.cluster.followers
-        if self.engine.axis == "size":
-            return [followers // 2]
-        return self.engine.quorums(followers, [self.cluster.ack])
-
     def counting_links(self, k: int) -> tuple[Link, ...]:
         return self.engine.counting_links(self.links, k, self.cluster.assignments) or self.links
 
@@ -110,12 +103,12 @@ class Assumptions:
         counting = self.counting_links(k)
         return (*counting, *(replace(link, ack_ms=inf) for link in self.links[len(counting) :]))
 
-    def guarantees_at(self, k: int) -> Guarantees:
-        return guarantees(layout_of(self.links, needs_majority=self.engine.needs_majority), k)
-
 
 def predict(assumed: Assumptions, k: int) -> Prediction:
-    links, guaranteed = assumed.links_at(k), assumed.guarantees_at(k)
+    links = assumed.links_at(k)
+    guaranteed = guarantees(
+        layout_of(assumed.links, needs_majority=assumed.engine.needs_majority), k
+    )
     wait = QuorumWait(assumed.counting_links(k), k, assumed.spacing_ms)
     p50_ms, p99_ms = wait.percentiles_ms([50, 99])
     shares = kth_ack_fractions(links, k, assumed.spacing_ms) if k else [0.0]

@@ -50,15 +50,27 @@ class Note(msgspec.Struct, frozen=True):
 
 def notes_on(trials: Sequence[TrialRow]) -> list[Note]:
     """Return the notes on the trials of one configuration."""
-    caveats = [
-        *_few_samples(trials),
-        *_send_lag(trials),
-        *_unknown_contention(trials),
-        *_replica_problems(trials),
-    ]
-    if isinstance(why := model_of(trials[0]), str):
-        caveats.append(Reason(Code.NO_MODEL, {"text": why}))
-    return [*_missing(trials), *(Note(reason, trials[0].engine) for reason in caveats)]
+    caveats = merge_reasons((reason, None) for reason in _caveats(trials))
+    return [*_missing(trials), *(Note(reason, trials[0].engine) for reason, _ in caveats)]
+
+
+def _caveats(trials: Sequence[TrialRow]) -> Iterator[Reason]:
+    yield from _few_samples(trials)
+    model = model_of(trials[0])
+    if worst_status(trials) == "ok":
+        # An ok trial can have a long lag after a stall, or if an old version measured it.
+        wait_ms = 0.0 if isinstance(model, str) else model.mean_ms
+        lags = (excessive_send_lag(row.send_delay_ms, row.headline_ok, wait_ms) for row in trials)
+        yield from filter(None, lags)
+        if any(
+            row.machine.leader_wait is None or (row.k and row.machine.followers_wait is None)
+            for row in trials
+        ):
+            yield Reason(Code.CONTENTION_UNKNOWN)
+    replicas = (replica for row in trials for replica in row.parity.replicas)
+    yield from (_replica_problem(replica) for replica in replicas if replica.status != "match")
+    if isinstance(model, str):
+        yield Reason(Code.NO_MODEL, {"text": model})
 
 
 def why_missing(notes: Iterable[Note], statistic: str) -> str:
@@ -71,11 +83,11 @@ def _missing(trials: Sequence[TrialRow]) -> list[Note]:
     refusals = {name: refused for name in STATISTICS if (refused := refusal(trials, name))}
     mean, engine = refusals.get("mean"), trials[0].engine
     if mean is not None and mean.because not in {"generator", "absent"}:
-        return [Note(reason, engine, tuple(FIGURES)) for reason in mean.reasons(trials)]
+        return [Note(reason, engine, tuple(FIGURES)) for reason in mean.reasons]
     return [
         Note(reason, engine, (name,))
         for name, refused in refusals.items()
-        for reason in refused.reasons(trials)
+        for reason in refused.reasons
     ]
 
 
@@ -98,32 +110,6 @@ def _few_samples(trials: Sequence[TrialRow]) -> Iterator[Reason]:
                 "fewest": fewest,
             },
         )
-
-
-def _send_lag(trials: Sequence[TrialRow]) -> list[Reason]:
-    """Return caveats on ok trials with a long lag: after a stall, or from an old version."""
-    if worst_status(trials) != "ok":
-        return []
-    model = model_of(trials[0])
-    wait_ms = 0.0 if isinstance(model, str) else model.mean_ms
-    lags = (excessive_send_lag(row.send_delay_ms, row.headline_ok, wait_ms) for row in trials)
-    return [reason for reason, _ in merge_reasons((lag, None) for lag in lags if lag)]
-
-
-def _unknown_contention(trials: Sequence[TrialRow]) -> Iterator[Reason]:
-    is_known = all(
-        row.machine.leader_wait is not None
-        and (row.k == 0 or row.machine.followers_wait is not None)
-        for row in trials
-    )
-    if not is_known and worst_status(trials) == "ok":
-        yield Reason(Code.CONTENTION_UNKNOWN)
-
-
-def _replica_problems(trials: Sequence[TrialRow]) -> list[Reason]:
-    replicas = (replica for row in trials for replica in row.parity.replicas)
-    problems = (_replica_problem(replica) for replica in replicas if replica.status != "match")
-    return [reason for reason, _ in merge_reasons((problem, None) for problem in problems)]
 
 
 def _replica_problem(replica: ReplicaParity) -> Reason:

@@ -42,7 +42,7 @@ def shown_latency(trials: Sequence[TrialRow], statistic: str) -> Shown | None:
     # If every trial is ok, the load generator's lag has distorted only this statistic.
     marks = {_mark_of(row) for row in trials if row.stamp != "ok"} or {TOO_HIGH}
     mark = marks.pop() if len(marks) == 1 else UNRELIABLE
-    return Shown(latency.value, mark=mark, reasons=refused.reasons(trials))
+    return Shown(latency.value, mark=mark, reasons=refused.reasons)
 
 
 def _mark_of(row: TrialRow) -> str:

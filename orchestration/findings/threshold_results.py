@@ -102,21 +102,15 @@ def evaluate(
     limit.
     """
     wanted = threshold.quorums
-    if why := why_no_request(threshold, rows):
-        return ThresholdResult(
-            text=threshold.text,
-            status="unknown",
-            limit=threshold.limit,
-            unit=threshold.unit,
-            reason=why,
-            checks=[],
-        )
+    no_request = why_no_request(threshold, rows)
     checks = [
         _check(threshold, configuration, [row for row in rows if configuration.has(row)])
         for configuration in configurations
-        if wanted is None or configuration.k in wanted
+        if not no_request and (wanted is None or configuration.k in wanted)
     ]
-    reason = _why_absent(wanted, {configuration.k for configuration in configurations})
+    reason = no_request or _why_absent(
+        wanted, {configuration.k for configuration in configurations}
+    )
     statuses: set[ThresholdStatus] = {check.status for check in checks}
     return ThresholdResult(
         text=threshold.text,
@@ -244,7 +238,7 @@ def _response_time(
         operation = threshold.request
         rows = [with_headline(row, operation) for row in trials]
         if refused := refusal(rows, reported):
-            return _Unmeasured(f"no {reported}", refused.why(rows))
+            return _Unmeasured(f"no {reported}", refused.why(rows[0].engine))
     elif operation == configuration.operation:
         value: float | None = getattr(configuration.response_ms, reported)
         if value is None:

@@ -54,28 +54,14 @@ class Refusal(NamedTuple):
         because: A trial was not ok, had too few samples, or did not record the statistic; the load
             generator caused too much of it; or the trials measured different operations, whose
             latencies cannot be combined.
-        fewest: The smallest number of samples in any trial.
-        late: The fraction of the statistic that the load generator added.
     """
 
     because: Because
-    stamp: TrialStatus
-    fewest: int
-    needed: int
-    late: float
+    reasons: list[Reason]
 
-    def reasons(self, trials: Sequence[TrialRow]) -> list[Reason]:
-        if self.because == "stamp":
-            return reasons_of(trials, self.stamp)
-        if self.because == "samples":
-            return [too_few_samples(trials[0].operation, self.fewest, self.needed)]
-        if self.because == "generator":
-            return [Reason(Code.LAG_IN_STATISTIC, {"share": self.late})]
-        return [Reason(Code.MIXED_OPERATIONS if self.because == "operations" else Code.NO_VALUE)]
-
-    def why(self, trials: Sequence[TrialRow]) -> str:
+    def why(self, engine: str) -> str:
         """Return the reasons as a clause."""
-        return "; ".join(reason.describe(trials[0].engine) for reason in self.reasons(trials))
+        return "; ".join(reason.describe(engine) for reason in self.reasons)
 
 
 def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
@@ -135,15 +121,17 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
     status, fewest = worst_status(trials), min(row.headline_ok for row in trials)
     needed, is_rate = samples_needed(trials).get(name, 1), name == RATE
     late = 0.0 if is_rate else generator_share(trials, name)
-    applies: dict[Because, bool] = {
-        "stamp": status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}),
-        "operations": not is_rate and len({row.operation for row in trials}) > 1,
-        "samples": fewest < needed,
-        "generator": late > FOREIGN_SHARE,
-        "absent": any(metric_of(row, name) is None for row in trials),
-    }
-    because = next((why for why, is_true in applies.items() if is_true), None)
-    return because and Refusal(because, status, fewest, needed, late)
+    if status not in (STATUSES_WITH_VALID_RATE if is_rate else {"ok"}):
+        return Refusal("stamp", reasons_of(trials, status))
+    if not is_rate and len({row.operation for row in trials}) > 1:
+        return Refusal("operations", [Reason(Code.MIXED_OPERATIONS)])
+    if fewest < needed:
+        return Refusal("samples", [too_few_samples(trials[0].operation, fewest, needed)])
+    if late > FOREIGN_SHARE:
+        return Refusal("generator", [Reason(Code.LAG_IN_STATISTIC, {"share": late})])
+    if any(metric_of(row, name) is None for row in trials):
+        return Refusal("absent", [Reason(Code.NO_VALUE)])
+    return None
 
 
 def is_upper_bound(trials: Sequence[TrialRow], name: str) -> bool:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from orchestration.analysis.stats import Estimate
     from orchestration.engines.engine import Engine
     from orchestration.engines.spec import ClusterSpec
-    from orchestration.findings.configurations import ThroughputChange
+    from orchestration.findings.configurations import Configuration, ThroughputChange
     from orchestration.runs.records import ConfigurationKey, Manifest, Run, TrialRow
 
 
@@ -132,11 +132,9 @@ def network(run: Run) -> str:
         return f"The results include the cluster's own network as it was during this run{added}."
     if not has_delays:
         return "No link delays were injected, so the results do not include a real network."
-    injector = "The leader" if engine_of(manifest).delays_own_links else "A TCP relay"
-    ends = "containers" if manifest.cluster.place == "compose" else "processes on one machine"
     return (
-        f"{injector} injected the link delays between {ends}. On a real network, delays are "
-        "correlated and have long tails, which these results do not show."
+        "The link delays were simulated. On a real network, delays are correlated and have long "
+        "tails, which these results do not show."
     )
 
 
@@ -266,6 +264,11 @@ def labels(keys: Sequence[ConfigurationKey]) -> list[str]:
     ]
     distinct = [texts for index, texts in enumerate(parts) if not index or len(set(texts)) > 1]
     return [", ".join(filter(None, texts)) for texts in zip(*distinct, strict=True)]
+
+
+def labeled(configurations: Sequence[Configuration]) -> list[tuple[str, Configuration]]:
+    keys = [configuration.key for configuration in configurations]
+    return list(zip(labels(keys), configurations, strict=True))
 
 
 def listed(named: Collection[ConfigurationKey], *, among: Sequence[ConfigurationKey]) -> str:

@@ -237,20 +237,6 @@ def quorum_colour(k: int, followers: int) -> str:
     return f"#{bytes(mixed).hex()}"
 
 
-def readable(colour: str) -> str:
-    """Return the colour, darkened if text on white needs that for a contrast of 4.5 (WCAG)."""
-    from matplotlib.colors import to_hex, to_rgb
-
-    gamma, luminance = 2.2, 0.175
-    light = sum(
-        weight * part**gamma
-        for weight, part in zip((0.2126, 0.7152, 0.0722), to_rgb(colour), strict=True)
-    )
-    share = (luminance / max(light, luminance)) ** (1 / gamma)
-    red, green, blue = (share * part for part in to_rgb(colour))
-    return to_hex((red, green, blue))
-
-
 def faded(colour: str, share: float) -> str:
     """Mix a colour with white; a transparent one would show the lines below it."""
     from matplotlib.colors import to_hex, to_rgb
@@ -277,15 +263,12 @@ def spread(positions: Sequence[float], gap: float, low: float, high: float) -> l
     return placed
 
 
-def label_line_ends(
-    axes: Axes, ends: Sequence[LineEnd], *, size: float, linestyle: str = "-"
-) -> None:
+def label_line_ends(axes: Axes, ends: Sequence[LineEnd], *, size: float) -> None:
     """Write labels right of the axes at the height of their lines' ends, kept apart.
 
     Args:
         axes: with final limits: later changes would move the lines away from their labels.
         ends: one for each line.
-        linestyle: of the connector between a line and its label.
     """
     to_axes = axes.transData + axes.transAxes.inverted()
     heights = [float(to_axes.transform((x, y))[1]) for x, y, _, _ in ends]
@@ -297,17 +280,11 @@ def label_line_ends(
             xy=(x, y),
             xytext=(1.03, height),
             textcoords="axes fraction",
-            color=readable(colour),
+            color=colour,
             size=size,
             va="center",
             annotation_clip=False,
-            arrowprops={
-                "arrowstyle": "-",
-                "color": colour,
-                "lw": 0.7,
-                "alpha": 0.6,
-                "ls": linestyle,
-            },
+            arrowprops={"arrowstyle": "-", "color": colour, "lw": 0.7, "alpha": 0.6},
         )
 
 
@@ -330,11 +307,11 @@ def curve_of(histogram: HdrHistogram) -> tuple[np.ndarray, np.ndarray]:
     return below[is_drawn] / max(total, 1), latency_ms[is_drawn]
 
 
-def set_percent_axis(axes: Axes, furthest: float, ticks: Sequence[float] = TICK_PERCENTS) -> None:
+def set_percent_axis(axes: Axes, furthest: float, ticks: Sequence[float]) -> None:
     """Space percentiles by the number of nines, as HdrHistogram's plots do."""
     from matplotlib.ticker import FixedLocator, NullLocator
 
-    axes.set_xscale("log")
+    axes.set(xscale="log", xlim=(1, 1 / (1 - furthest)))
     shown = [percent for percent in ticks if percent / 100 <= furthest]
     axes.xaxis.set_major_locator(FixedLocator([100 / (100 - percent) for percent in shown]))
     axes.xaxis.set_major_formatter(lambda x, _: f"{100 - 100 / x:.6g}")

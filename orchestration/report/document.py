@@ -18,16 +18,6 @@ if TYPE_CHECKING:
 Tone = Literal["good", "bad", "doubtful", "absent"]
 
 
-class Marked(NamedTuple):
-    """A part of a text that looks different: a file's name, a term or a formula."""
-
-    text: str
-    mark: Literal["code", "i", "formula"]
-
-
-Words: TypeAlias = "str | tuple[str | Marked, ...]"
-
-
 @dataclass(frozen=True, slots=True)
 class Column:
     """One column of a table: its heading, and its texts from the first row to the last.
@@ -72,7 +62,6 @@ class Table:
         caption: What the columns mean. A terminal omits it, so headings must have their units.
         look: ``main`` takes the whole width, ``words`` has sentences in its cells, and
             ``named`` has a user's names in its first column, which wraps and stays in view.
-        is_grouped: Whether rows with the same first text belong together.
     """
 
     kind: ClassVar = "table"
@@ -80,7 +69,6 @@ class Table:
     heading: str = ""
     caption: str = ""
     look: Literal["", "main", "words", "named"] = ""
-    is_grouped: bool = False
 
     @property
     def rows(self) -> list[tuple[str, ...]]:
@@ -93,7 +81,6 @@ class Chart:
 
     Attributes:
         shows: A description for screen readers.
-        caption: An explanation below the chart.
         is_empty: Whether there is nothing to draw; a page then leaves the chart out.
     """
 
@@ -102,7 +89,6 @@ class Chart:
     shows: str
     draw: Callable[[], Figure]
     heading: str = ""
-    caption: Words = ""
     is_empty: bool = False
 
 
@@ -142,7 +128,7 @@ class Curves:
 class Prose:
     kind: ClassVar = "prose"
     heading: str
-    paragraphs: Sequence[Words]
+    paragraphs: Sequence[str]
 
     @property
     def is_empty(self) -> bool:
@@ -155,7 +141,7 @@ class Terms:
 
     kind: ClassVar = "terms"
     heading: str
-    terms: Mapping[str, Words]
+    terms: Mapping[str, str]
 
 
 class Passage(NamedTuple):

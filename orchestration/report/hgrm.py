@@ -45,15 +45,11 @@ def percentile_steps(histogram: HdrHistogram) -> Iterator[tuple[float, float, in
     for value_ms, count in zip(highest_ms, below, strict=True):
         while 100.0 * count / total >= percentile:
             yield value_ms, percentile, count
-            percentile += _step(percentile)
+            half_distance = math.pow(2, math.log(100 / (100.0 - percentile)) / math.log(2) + 1)
+            percentile += 100.0 / (TICKS_PER_HALF_DISTANCE * half_distance)
             if count == total:
                 break
     yield highest_ms[-1], 100.0, total
-
-
-def _step(percentile: float) -> float:
-    half_distance = math.pow(2, math.log(100 / (100.0 - percentile)) / math.log(2) + 1)
-    return 100.0 / (TICKS_PER_HALF_DISTANCE * half_distance)
 
 
 def _line(value_ms: float, percentile: float, count: int) -> str:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rich.console import Console
 
-    from orchestration.report.document import Block, Column, Document, Result, Tone, Words
+    from orchestration.report.document import Block, Column, Document, Result, Tone
 
 
 # --------------------------------------------------------------------------------------------------
@@ -73,8 +73,7 @@ def print_document(console: Console, document: Document) -> None:
     if document.results:
         console.print(_results_grid(document.results, console.width))
     if document.table and any(document.table.rows):
-        columns = fitting_columns(console, document.table)
-        console.print(drawn(columns, is_grouped=document.table.is_grouped))
+        console.print(drawn(fitting_columns(console, document.table)))
     for warning in document.warnings:
         console.print(_line(str(warning), "yellow"))
     if document.next_command:
@@ -108,8 +107,7 @@ def fitting_columns(console: Console, table: Table) -> list[Column]:
     unbounded = console.options.update(width=UNBOUNDED)
     choices = list(_choices(table.columns))
     for columns in choices:
-        shown = drawn(columns, is_grouped=table.is_grouped)
-        if Measurement.get(console, unbounded, shown).maximum <= console.width:
+        if Measurement.get(console, unbounded, drawn(columns)).maximum <= console.width:
             return columns
     return choices[-1]
 
@@ -125,9 +123,9 @@ def _choices(columns: Sequence[Column]) -> Iterator[list[Column]]:
         yield from ([c for c in steps[step] if c.rank <= rank] for rank in ranks)
 
 
-def drawn(columns: Sequence[Column], *, is_grouped: bool = False) -> RichTable:
-    """Return a table for a terminal; rows with the same first text are a group if `is_grouped`."""
-    is_dense = is_grouped or any("\n" in column.heading for column in columns)
+def drawn(columns: Sequence[Column]) -> RichTable:
+    """Return a table for a terminal."""
+    is_dense = any("\n" in column.heading for column in columns)
     padding = (0, 1, 0, 0) if is_dense else (0, 1)
     table = RichTable(box=box.SIMPLE_HEAD, pad_edge=False, padding=padding)
     for column in columns:
@@ -136,13 +134,8 @@ def drawn(columns: Sequence[Column], *, is_grouped: bool = False) -> RichTable:
             justify="right" if column.is_number else "left",
             overflow="fold",
         )
-    rows = list(zip(*(column.texts for column in columns), strict=True))
-    for index, texts in enumerate(rows):
-        cells = [_styled(text, column) for text, column in zip(texts, columns, strict=True)]
-        if is_grouped and index and rows[index - 1][0] == texts[0]:
-            cells[0] = Text()
-        ends_group = is_grouped and index + 1 < len(rows) and rows[index + 1][0] != texts[0]
-        table.add_row(*cells, end_section=ends_group)
+    for texts in zip(*(column.texts for column in columns), strict=True):
+        table.add_row(*map(_styled, texts, columns))
     return table
 
 
@@ -206,9 +199,8 @@ def _content(block: Block) -> Iterator[str]:
     elif isinstance(block, Chart):
         description = _escape_plain(" ".join(printable(block.shows).split())).replace("]", r"\]")
         yield f"![{description}]({block.name}.png)"
-        yield _words(block.caption)
     elif isinstance(block, Prose):
-        yield from map(_words, block.paragraphs)
+        yield from map(escaped, block.paragraphs)
     elif isinstance(block, Section):
         yield from _passages(block)
 
@@ -223,14 +215,6 @@ def _passages(section: Section) -> Iterator[str]:
 def _code_block(text: str, language: str = "") -> str:
     ticks = fence(text, shortest=3)
     return f"{ticks}{language}\n{printable(text)}\n{ticks}" if text else ""
-
-
-def _words(words: Words) -> str:
-    text = "".join(
-        part if isinstance(part, str) else (code if part.mark == "code" else literal)(part.text)
-        for part in ([words] if isinstance(words, str) else words)
-    )
-    return escaped(text)
 
 
 def table(columns: Sequence[Column]) -> str:

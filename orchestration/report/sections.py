@@ -147,7 +147,6 @@ def every_trial(run: Run) -> Table:
 # --------------------------------------------------------------------------------------------------
 # What the tables of configurations and trials share.
 
-RESPONSE = ("mean", "p50", "p95", "p99")
 MARGIN = "The value after ± is the margin of the 95% confidence interval."
 NAME_CHARACTERS = 30
 STATUS_TONES: Mapping[str, Tone] = {

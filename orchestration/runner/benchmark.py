@@ -14,7 +14,6 @@ from orchestration.config.scenario import records_bytes, written_bytes
 from orchestration.engines import manifests
 from orchestration.engines.context import ClusterContext
 from orchestration.engines.lifecycle import open_cluster
-from orchestration.engines.spec import ClusterSpec
 from orchestration.errors import UsageError
 from orchestration.load.contract.results import require_histograms
 from orchestration.runner import custom

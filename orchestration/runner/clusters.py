@@ -77,9 +77,12 @@ def identify_cluster(
         _check_describes(request, background.spec)
         location = Attached(request.attach_url, tuple(background.follower_urls.values()))
         return replace(background.spec, location=location)
-    if _is_unambiguous(request):
+    if request.attach_url is None or len(engines_of(request.attach_url)) <= 1:
         return request.to_spec(default_delay_ms=default_delay_ms)
-    return _identified(request).to_spec()
+    spec = replace(request, settings=()).to_spec()
+    with inspect_cluster(spec, _context_of(spec, request)) as cluster:
+        engine = cluster.identify() if isinstance(cluster, AttachedCluster) else find(spec.engine)
+    return replace(request, engine=engine.name).to_spec()
 
 
 def _check_describes(request: ClusterRequest, running: ClusterSpec) -> None:
@@ -117,18 +120,6 @@ def differing_option(request: ClusterRequest, running: ClusterSpec) -> str:
         "--set": not wanted.settings.items() <= {**defaults, **running.settings}.items(),
     }
     return next((option for option, differs in differences.items() if differs), "")
-
-
-def _is_unambiguous(request: ClusterRequest) -> bool:
-    return request.attach_url is None or len(engines_of(request.attach_url)) <= 1
-
-
-def _identified(request: ClusterRequest) -> ClusterRequest:
-    """Return the request with the engine that runs at its URL, whose scheme several engines use."""
-    spec = replace(request, settings=()).to_spec()
-    with inspect_cluster(spec, _context_of(spec, request)) as cluster:
-        engine = cluster.identify() if isinstance(cluster, AttachedCluster) else find(spec.engine)
-    return replace(request, engine=engine.name)
 
 
 def _context_of(spec: ClusterSpec, request: ClusterRequest) -> ClusterContext:

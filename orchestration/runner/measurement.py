@@ -154,14 +154,8 @@ class Measurement:
         self.scenario = scenario
         self._run.record(scenario=scenario.as_dict(), pilot=pilot)
 
-    def measure(self, trial: PlannedTrial) -> dict[str, Any]:
-        """Run one trial, write its row, and return it."""
-        row = self.run(trial)
-        self.keep(row)
-        return row
-
     def run(self, trial: PlannedTrial) -> dict[str, Any]:
-        """Like `measure`, but the caller decides to `keep` the row or to `set_aside` it."""
+        """Run one trial and return its row, which the caller passes to `keep` or `set_aside`."""
         spec = self.scenario.cluster_of(trial)
         cluster = self._clusters.use(spec)
         self.progress.trial_started(trial, self.trials_done)
@@ -194,15 +188,11 @@ class Measurement:
         try:
             self._clusters.used.check()
         except ClusterError as problem:
+            where = "" if self.scenario.cluster.attached else f" in {self._folder.node_logs}"
             raise ClusterError(
                 f"The run cannot continue because the {self._engine.leader_noun} is unreachable "
-                f"({str(problem).removesuffix('.')}). {self._where_logs_are()}"
+                f"({str(problem).removesuffix('.')}). Its log{where} may show the cause."
             ) from problem
-
-    def _where_logs_are(self) -> str:
-        if self.scenario.cluster.place == "attached":
-            return "Its log may show the cause."
-        return f"Its log in {self._folder.node_logs} may show the cause."
 
     def _on_clusters(self, schedule: TrialSchedule) -> None:
         try:

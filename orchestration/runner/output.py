@@ -8,12 +8,11 @@ from typing import TYPE_CHECKING
 
 from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
-from orchestration.runner.outcome import explain_end, explanation
 from orchestration.runner.run_types import run_type_of
 from orchestration.runs.folder import publish, to_json
 from orchestration.shell import quote
 from orchestration.system.files import replace_file
-from orchestration.system.terminal import make_console, print_json, print_note
+from orchestration.system.terminal import make_console, print_json, print_note, print_problem
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -43,15 +42,14 @@ def report_run(
     """
     run_type = run_type_of(folder)
     report, page = run_type.write(folder), folder / PAGE
-    conclusion = run_type.conclude(report.summary, is_strict=output.is_strict)
+    exit_code, reason = run_type.conclude(report.summary, is_strict=output.is_strict)
+    # A printed document gives the reason itself, and the outcome's exit code overrides this one.
+    if (output.prints_report and not output.is_json) or outcome.exit_code is not None:
+        reason = ""
+    problem = f"{reason} {outcome.message}".strip()
     if output.prints_report:
-        if not output.is_json:
-            conclusion = (conclusion[0], "")  # the document's answer gives the reason
-        # An explanation of the exit code names the report itself.
-        names_page = not output.is_quiet and not explanation(outcome, conclusion)
-        print_results(
-            report.summary, report.document, page, replace(output, is_quiet=not names_page)
-        )
+        is_quiet = output.is_quiet or bool(problem)  # the problem names the report
+        print_results(report.summary, report.document, page, replace(output, is_quiet=is_quiet))
     if root is not None:
         for refusal in publish(root, folder):
             print_note(refusal)
@@ -59,7 +57,10 @@ def report_run(
     hint = ""
     if outcome.status != "complete" and run_type.to_finish:
         hint = run_type.to_finish.format(folder=quote(str(folder)), seed=report.summary.seed)
-    return explain_end(outcome, conclusion, page, hint)
+    if problem:
+        # The hint comes last and on its own line, because it may end with a command to paste.
+        print_problem(f"{problem}\nReport: {page}\n{hint}".rstrip())
+    return exit_code if outcome.exit_code is None else outcome.exit_code
 
 
 def print_plan(plan: Mapping[str, object], text: str, *, is_json: bool) -> int:
@@ -67,7 +68,7 @@ def print_plan(plan: Mapping[str, object], text: str, *, is_json: bool) -> int:
     if is_json:
         print_json(f"{json.dumps(plan, indent=2)}\n")
     else:
-        make_console().print(text, soft_wrap=True)
+        make_console().print(text, soft_wrap=True, markup=False)
     return 0
 
 

@@ -49,10 +49,6 @@ class Progress:
         soft_wrap = not (is_result and self._console.is_terminal)
         self._console.print(text, markup=False, emoji=False, highlight=False, soft_wrap=soft_wrap)
 
-    def announce(self, what: str, expected_s: float, *, at_most: bool = False) -> None:
-        """Say how long it will take to measure ``what``, such as "30 trials"."""
-        self.say(announcement(what, expected_s, at_most=at_most))
-
     @contextmanager
     def running(
         self, total: int, expected_s: float | None = None, *, done: int = 0, at_most: bool = False

@@ -80,14 +80,13 @@ class RunType(Generic[Records, Summary]):
             label=str(read_manifest(run_dir).get("label") or ""),
             index_url=url_of_index(run_dir, document.name),
         )
-        report = Report(summary, document)
-        files = self.files(records, summary) | pages(report.document)
+        files = self.files(records, summary) | pages(document)
         for name, content in files.items():
             replace_file(run_dir / name, content)
         for stale in run_dir.glob(self.may_be_stale) if self.may_be_stale else ():
             if stale.name not in files:
                 stale.unlink()
-        return report
+        return Report(summary, document)
 
 
 def run_type_of(run_dir: Path) -> RunType[Any, Any]:

@@ -399,7 +399,12 @@ def read_manifest(run_dir: Path) -> dict[str, Any]:
 
 
 def _read_rows(path: Path) -> tuple[list[TrialRow], bool]:
-    lines = _read_lines(path)
+    try:
+        lines = path.read_bytes().splitlines()
+    except FileNotFoundError:
+        return [], False
+    except OSError as error:
+        raise _unreadable(path, error) from error
     numbered = [(number, line) for number, line in enumerate(lines, 1) if line.strip()]
     rows: list[TrialRow] = []
     for number, line in numbered:
@@ -430,15 +435,6 @@ def _with_current_reason(row: TrialRow) -> TrialRow:
     except KeyError:  # a newer version wrote a code or values that this one does not know
         return replace(row, reason_code="", reason_values={})
     return replace(row, reason=text, reason_code=cause.code, reason_values=dict(cause.values))
-
-
-def _read_lines(path: Path) -> list[bytes]:
-    try:
-        return path.read_bytes().splitlines()
-    except FileNotFoundError:
-        return []
-    except OSError as error:
-        raise _unreadable(path, error) from error
 
 
 def _unreadable(path: Path, error: OSError) -> UnreadableRunError:

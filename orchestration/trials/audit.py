@@ -7,12 +7,12 @@ that the load generator, the machine, the schedule or the data were not as plann
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final
 
 from orchestration.analysis.stats import SAMPLES_NEEDED, least_share
 from orchestration.engines.replica_check import ParityStatus
 from orchestration.runs.reasons import Code, Reason
-from orchestration.runs.records import MachineUse, TrialLatency, TrialStatus
+from orchestration.runs.records import MachineUse, TrialLatency, TrialRow, TrialStatus
 
 # At most this share of a reported latency may be due to the load generator or to a busy machine.
 FOREIGN_SHARE: Final = 0.2
@@ -40,25 +40,6 @@ BLOCKED_LAG_MS: Final = 10.0
 BLOCKED_SHARE: Final = 0.5
 
 
-class Timed(Protocol):
-    """The latencies of a trial's main operation."""
-
-    @property
-    def response_ms(self) -> TrialLatency:
-        """From the intended start to the answer."""
-        ...
-
-    @property
-    def service_ms(self) -> TrialLatency:
-        """From the actual start to the answer."""
-        ...
-
-    @property
-    def receive_delay_ms(self) -> TrialLatency:
-        """How late the generator read answers, which the response and the service time include."""
-        ...
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
     """What is known of a trial; counts are of requests due after the warm-up.
@@ -69,6 +50,7 @@ class Evidence:
     Attributes:
         samples: successes of all operations.
         headline_ok: successes of the headline operation.
+        receive_delay_ms: how late the generator read answers; both other latencies include it.
         usually_open: how many requests would be in flight on average, by Little's law.
         k: how many followers the headline operation waits for.
         link_wait_ms: how long it waits for them on average if only the links take time.
@@ -126,7 +108,7 @@ def audit(evidence: Evidence) -> tuple[TrialStatus, Reason | None]:
     )
 
 
-def generator_share(trials: Sequence[Timed], name: str) -> float:
+def generator_share(trials: Sequence[Evidence | TrialRow], name: str) -> float:
     """The share of a response time that the load generator has added, 0 to 1.
 
     It sends requests late (response time minus service time), and may read answers late. `name` is
@@ -137,7 +119,7 @@ def generator_share(trials: Sequence[Timed], name: str) -> float:
     return min(max(late_ms / total_ms, 0.0), 1.0) if total_ms else 0.0
 
 
-def generator_ms(trial: Timed, name: str) -> float:
+def generator_ms(trial: Evidence | TrialRow, name: str) -> float:
     """What the load generator has added to a response time; 0 if unknown."""
     response_ms, service_ms = getattr(trial.response_ms, name), getattr(trial.service_ms, name)
     if response_ms is None or service_ms is None:

@@ -220,14 +220,12 @@ class LocustRun:
         else:
             # The worst case is that all requests time out.
             planned_s = math.ceil(plan.total_requests / self.users) * CLIENT_TIMEOUT_S
-        return planned_s + self._loading_s + DEADLINE_SLACK_S
-
-    @property
-    def _loading_s(self) -> float:
-        if self.scenario not in SCENARIOS_WITH_RECORDS:
-            return 0.0
-        records, size = self.plan.record_count, self.plan.value_bytes[1]
-        return max(records / SLOW_LOADING_KEYS_PER_S, records * size / SLOW_LOADING_BYTES_PER_S)
+        if self.scenario in SCENARIOS_WITH_RECORDS:
+            records, size = plan.record_count, plan.value_bytes[1]
+            planned_s += max(
+                records / SLOW_LOADING_KEYS_PER_S, records * size / SLOW_LOADING_BYTES_PER_S
+            )
+        return planned_s + DEADLINE_SLACK_S
 
 
 def run_locust(

@@ -370,11 +370,9 @@ class ProcessTree:
         if sys.platform != "linux":
             return _ran_ns(self._pid), math.nan, math.nan
         for pid, thread in _threads(self._pid):
-            try:
+            with suppress(OSError, ValueError):  # the thread has ended
                 ran, waited, turns = _read_counters(f"/proc/{pid}/task/{thread}/schedstat")
-            except (OSError, ValueError):
-                continue  # the thread has ended
-            self._seen[thread] = (ran, waited, turns)
+                self._seen[thread] = (ran, waited, turns)
         seen = self._seen.values()
         return (
             sum(ran for ran, _, _ in seen),

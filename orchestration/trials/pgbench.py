@@ -9,7 +9,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
@@ -502,7 +502,8 @@ class _Trial:
             while process.poll() is None and not has_failed:
                 if time.monotonic() > deadline_s:
                     raise LoadgenError(_too_slow(limit_s), self._output)
-                has_failed = self._has_printed_error()
+                # After a client has aborted, pgbench would continue with the others until the end.
+                has_failed = bool(_ERROR.search(_read_output(self._output)))
                 on_poll([process.pid])
                 cpu_ns.sample()
                 self._read_logs(on_row)
@@ -511,16 +512,14 @@ class _Trial:
         if process.returncode:
             raise LoadgenError(self._failure(process.returncode), self._output)
         self._read_logs(on_row)
-        self._write_timeline()
+        with closing(TimelineWriter(timeline_path(self._folder, 0))) as timeline:
+            for row in self._recorder.timeline():
+                timeline.append(row)
         result = self._recorder.result()
         start_ns, end_ns = (at_us * NS_PER_US - epoch_ns for at_us in self._recorder.window_us)
         (cpu_share,) = cpu_ns.speeds(start_ns, end_ns)
         cpu_share = 0.0 if math.isnan(cpu_share) else min(cpu_share / self._threads, 1.0)
         return replace(result, window_start_ns=start_ns, generator_cpu_share=cpu_share)
-
-    def _has_printed_error(self) -> bool:
-        """After a client has aborted, pgbench would continue with the others until the end."""
-        return bool(_ERROR.search(_read_output(self._output)))
 
     def _failure(self, exit_code: int) -> str:
         output = _read_output(self._output)
@@ -569,11 +568,3 @@ class _Trial:
                     raise LoadgenError(
                         f"the log of {self._pgbench.program} has an unknown format ({problem})"
                     ) from problem
-
-    def _write_timeline(self) -> None:
-        timeline = TimelineWriter(timeline_path(self._folder, 0))
-        try:
-            for row in self._recorder.timeline():
-                timeline.append(row)
-        finally:
-            timeline.close()

@@ -21,7 +21,6 @@ from orchestration.load.contract.results import (
     QUANTITIES,
     OperationResult,
     TrialResult,
-    new_histogram,
 )
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
@@ -59,9 +58,13 @@ def trial_row(
     ``receive_delay_ms`` are of one operation, the headline; counts and rates are of all operations.
     """
     headline, followers = scenario.headline, scenario.cluster_of(trial).followers
-    operations = _with_all_requests(result.operations) if scenario.custom else result.operations
-    main = operations.get(headline)
-    latencies = _latencies(main) | {"receive_delay_ms": _receive_delay(result, observed.machine)}
+    total = OperationResult.merged(result.operations.values())
+    operations = _with_total(result.operations, total) if scenario.custom else result.operations
+    main = operations.get(headline) or OperationResult.merged([])
+    latencies = {
+        f"{name}_ms": TrialLatency(**describe_ms(main.histograms[name])) for name in QUANTITIES
+    }
+    latencies["receive_delay_ms"] = _receive_delay(result, observed.machine)
     if scenario.custom is not None:
         # A request may write any number of times, so no count of writes can be expected.
         observed = observed._replace(stored=None, chunks=None)
@@ -71,14 +74,35 @@ def trial_row(
     links = facts.links or same_links(followers, facts.delay_ms or (0.0, 0.0))
     k = 0 if headline == "read" else trial.k
     wait = QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
-    evidence = _evidence(result, observed, latencies, wait, main.ok if main else 0)
-    if scenario.custom is not None:
-        evidence = replace(
-            evidence,
-            is_custom=True,
-            has_think_time=scenario.has_plain_users,
-            is_pgbench=not scenario.uses_locust,
-        )
+    mean_s = (describe_ms(total.histograms["response"])["mean"] or 0.0) / 1_000
+    evidence = Evidence(
+        offered=result.offered,
+        completed=result.completed,
+        dropped=result.dropped,
+        samples=total.ok,
+        headline_ok=main.ok,
+        response_ms=latencies["response_ms"],
+        service_ms=latencies["service_ms"],
+        receive_delay_ms=latencies["receive_delay_ms"],
+        generator_cpu_share=result.generator_cpu_share,
+        pause_ms=result.pause_ms,
+        open_at_start=result.open_at_start,
+        open_at_end=result.open_at_end,
+        usually_open=usually_open(result.ok_rate_per_s, mean_s, result.measured_s),
+        k=k,
+        link_wait_ms=wait.mean_ms,
+        machine=observed.machine,
+        written=result.written,
+        sent=result.sent + observed.late if observed.is_alone else None,
+        stored=observed.stored,
+        has_ended_early=result.ended_early,
+        parity=observed.parity.status,
+        unconfirmed=observed.unconfirmed,
+        send_delay_ms=latencies["send_delay_ms"],
+        is_custom=scenario.custom is not None,
+        has_think_time=scenario.has_plain_users,
+        is_pgbench=not scenario.uses_locust,
+    )
     status, reason = audit(evidence)
     return {
         "scenario": scenario.name,
@@ -90,7 +114,13 @@ def trial_row(
         "block": trial.block,
         "attempt": trial.attempt,
         "k": trial.k,
-        **_load(scenario, trial),
+        "arrivals": scenario.arrivals,
+        "rate": trial.rate_per_s or scenario.rate_per_s,
+        "users": scenario.users,
+        "processes": scenario.processes,
+        "seed": trial.seed,
+        "warmup_s": scenario.warmup_s,
+        "duration_s": trial.duration_s or scenario.duration_s or 0.0,
         "delay_ms": list(facts.delay_ms) if facts.delay_ms else None,
         "links": msgspec.to_builtins(
             _in_zones(facts.links, links_per_follower(scenario.cluster.custom_links, followers))
@@ -99,9 +129,9 @@ def trial_row(
         "followers": followers,
         "started_at": started_at,
         **{name: getattr(result, name) for name in _COPIED},
-        "uncorrected_samples": main.histograms["uncorrected"].get_total_count() if main else 0,
-        "samples": _samples(result),
-        "errors": _merged_errors(result.operations),
+        "uncorrected_samples": main.histograms["uncorrected"].get_total_count(),
+        "samples": total.ok,
+        "errors": dict(total.errors),
         "offered_rate": result.offered_rate_per_s,
         "achieved_rate": result.ok_rate_per_s,
         **{name: msgspec.to_builtins(latency) for name, latency in latencies.items()},
@@ -117,13 +147,15 @@ def trial_row(
     }
 
 
-def _with_all_requests(operations: Mapping[str, OperationResult]) -> dict[str, OperationResult]:
+def _with_total(
+    operations: Mapping[str, OperationResult], total: OperationResult
+) -> dict[str, OperationResult]:
     """Add the operation that merges all others. A request that has its name gets another one."""
     free_name = ALL_REQUESTS
     while free_name in operations:
         free_name += " (request)"
     named = {free_name if name == ALL_REQUESTS else name: part for name, part in operations.items()}
-    return {ALL_REQUESTS: OperationResult.merged(operations.values()), **named}
+    return {ALL_REQUESTS: total, **named}
 
 
 def reason_fields(reason: Reason | None, engine: str) -> dict[str, Any]:
@@ -146,18 +178,6 @@ def _in_zones(cluster_links: Sequence[Link], scenario_links: Sequence[Link]) -> 
         replace(configured, delay_ms=link.delay_ms, ack_ms=link.ack_ms)
         for link, configured in pairs
     ]
-
-
-def _load(scenario: Scenario, trial: PlannedTrial) -> dict[str, Any]:
-    return {
-        "arrivals": scenario.arrivals,
-        "rate": trial.rate_per_s or scenario.rate_per_s,
-        "users": scenario.users,
-        "processes": scenario.processes,
-        "seed": trial.seed,
-        "warmup_s": scenario.warmup_s,
-        "duration_s": trial.duration_s or scenario.duration_s or 0.0,
-    }
 
 
 def _chunks_per_write(result: TrialResult, observed: Observations) -> float | None:
@@ -213,18 +233,6 @@ def append_row(path: Path, row: Mapping[str, Any]) -> None:
         file.write(json.dumps(renamed.with_old_names(row), allow_nan=False) + "\n")
 
 
-def _samples(result: TrialResult) -> int:
-    return sum(operation.ok for operation in result.operations.values())
-
-
-def _latencies(operation: OperationResult | None) -> dict[str, TrialLatency]:
-    if operation is None:
-        return {f"{name}_ms": TrialLatency() for name in QUANTITIES}
-    return {
-        f"{name}_ms": TrialLatency(**describe_ms(operation.histograms[name])) for name in QUANTITIES
-    }
-
-
 def _receive_delay(result: TrialResult, machine: MachineUse) -> TrialLatency:
     """How late the generator read answers; empty if the system has recorded when they arrived.
 
@@ -240,49 +248,3 @@ def _receive_delay(result: TrialResult, machine: MachineUse) -> TrialLatency:
         usual_ms = max(result.generator_mean_lag_ms - LOOP_TIMER_MS, 0.0)
     worst_ms = max(usual_ms, result.generator_lag_ms - LOOP_TIMER_MS)
     return TrialLatency(mean=usual_ms, p50=usual_ms, p95=worst_ms, p99=worst_ms)
-
-
-def _evidence(
-    result: TrialResult,
-    observed: Observations,
-    latencies: Mapping[str, TrialLatency],
-    wait: QuorumWait,
-    headline_ok: int,
-) -> Evidence:
-    responses = new_histogram()
-    for operation in result.operations.values():
-        responses.add(operation.histograms["response"])
-    mean_s = (describe_ms(responses)["mean"] or 0.0) / 1_000
-    return Evidence(
-        offered=result.offered,
-        completed=result.completed,
-        dropped=result.dropped,
-        samples=_samples(result),
-        headline_ok=headline_ok,
-        response_ms=latencies["response_ms"],
-        service_ms=latencies["service_ms"],
-        receive_delay_ms=latencies["receive_delay_ms"],
-        generator_cpu_share=result.generator_cpu_share,
-        pause_ms=result.pause_ms,
-        open_at_start=result.open_at_start,
-        open_at_end=result.open_at_end,
-        usually_open=usually_open(result.ok_rate_per_s, mean_s, result.measured_s),
-        k=wait.write_quorum,
-        link_wait_ms=wait.mean_ms if wait.write_quorum else 0.0,
-        machine=observed.machine,
-        written=result.written,
-        sent=result.sent + observed.late if observed.is_alone else None,
-        stored=observed.stored,
-        has_ended_early=result.ended_early,
-        parity=observed.parity.status,
-        unconfirmed=observed.unconfirmed,
-        send_delay_ms=latencies["send_delay_ms"],
-    )
-
-
-def _merged_errors(operations: Mapping[str, OperationResult]) -> dict[str, int]:
-    merged: dict[str, int] = {}
-    for operation in operations.values():
-        for code, count in operation.errors.items():
-            merged[code] = merged.get(code, 0) + count
-    return merged

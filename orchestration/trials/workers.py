@@ -40,10 +40,6 @@ ARRIVAL_TIMEOUT_S = 600.0
 END_TIMEOUT_S = 15.0
 
 
-class MissingWorkersError(QuorumeterError):
-    """Not all workers of a sweep have joined."""
-
-
 class Workers:
     """The Locust workers of a sweep, which stay connected from one trial to the next.
 
@@ -121,12 +117,12 @@ class Workers:
             self._admit(server)
             for child in self._children[-missing:]:
                 if child.process.poll() is not None:
-                    raise MissingWorkersError(
+                    raise QuorumeterError(
                         "A worker exited before it joined the sweep. Its log ends with:\n"
                         f"{processes.tail(child.log_path)}"
                     )
             if time.monotonic() > deadline_s:
-                raise MissingWorkersError(
+                raise QuorumeterError(
                     f"Only {len(self._joined)} of {count(self._count, 'worker')} joined the sweep "
                     "in time. Start all workers, and check that they can reach this machine."
                 )
@@ -153,7 +149,7 @@ class Workers:
     def end(self) -> None:
         """Stop the load of all workers, and wait until their Locust processes have exited."""
         for worker in self._joined:
-            worker.end()
+            worker.send(End())
         deadline_s = time.monotonic() + END_TIMEOUT_S
         for worker in self._joined:
             worker.wait(deadline_s)
@@ -217,10 +213,7 @@ class _Worker:
     def begin(self, message: Begin) -> None:
         self.pid = self._exit_code = None
         self._refusal = ""
-        self._send(message)
-
-    def end(self) -> None:
-        self._send(End())
+        self.send(message)
 
     def wait(self, deadline_s: float) -> None:
         """Return once the worker's Locust has exited; after the deadline the worker is lost."""
@@ -248,7 +241,7 @@ class _Worker:
             return f"Worker {self._name} was lost: {describe_exit(self.pid or 0, self._exit_code)}"
         return ""
 
-    def _send(self, message: Begin | End) -> None:
+    def send(self, message: Begin | End) -> None:
         try:
             self.channel.send(message)
         except ChannelError:

@@ -7,12 +7,13 @@ import secrets
 from typing import TYPE_CHECKING, Any
 
 from orchestration.analysis.links import same_links
-from orchestration.analysis.wait import QuorumWait, standard_errors, tail_of
+from orchestration.analysis.wait import QuorumWait
 from orchestration.runs.records import read_manifest, read_run
 from orchestration.text import fixed
 from tests.bench.command import run_quorumeter
 from tests.bench.part import new_table
 from tests.bench.store import why_unavailable
+from tests.orchestration.analysis.bands import standard_errors, tail_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -85,10 +85,7 @@ def read(run_dir: Path) -> Run:
     """Read the run in a folder, and reject run types that cannot be compared."""
     if why := run_type_of(run_dir).why_incomparable:
         raise UsageError(f"{run_dir} is {why}.")
-    try:
-        return read_run(run_dir)
-    except UnreadableRunError as problem:
-        raise UsageError(f"{problem}.") from problem
+    return read_run(run_dir)
 
 
 def _calibration(

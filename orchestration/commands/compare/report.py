@@ -373,7 +373,6 @@ def _draw_spectra_panel(
     for (share, latency_ms), colour in zip(curves, RUN_COLOURS.values(), strict=True):
         axes.plot(1 / (1 - share), latency_ms, lw=1.8, color=colour)
     furthest = max(share[-1] for share, _ in curves)
-    axes.set_xlim(1, 1 / (1 - furthest))
     axes.set_ylim(0, 1.05 * max(latency_ms[-1] for _, latency_ms in curves))
     report_charts.set_percent_axis(axes, furthest, TICK_PERCENTS)
     axes.yaxis.set_major_locator(MaxNLocator(4))

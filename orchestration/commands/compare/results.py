@@ -143,11 +143,6 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
             for name, metric in metrics.items()
         ]
 
-    def figures(self) -> Iterator[tuple[ConfigurationComparison, str, MetricChange]]:
-        for configuration in self.cells:
-            for name, metric in configuration.figures.items():
-                yield configuration, name, metric
-
     @property
     def metrics(self) -> list[MetricChange]:
         return [row.metric for row in self.rows]
@@ -203,7 +198,7 @@ def compare(
         new_label=new.manifest.label,
         sentence="",
         margin_percent=margin_percent,
-        differences=differences(base, new),
+        differences=settings_that_differ(_conditions(base), _conditions(new), ("BASE", "NEW")),
         notes=[],
         cells=configurations,
         only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
@@ -322,7 +317,7 @@ def _notes(comparison: Comparison, base: Run, new: Run) -> Iterator[str]:
         yield "BASE and NEW are the same run."
     elif not all(run.manifest.machine.get("machine_id") for run in (base, new)):
         yield "A machine ID is missing, so the machines may differ."
-    if any(metric.floor_source == "assumed" for _, _, metric in comparison.figures()):
+    if any(row.metric.floor_source == "assumed" for row in comparison.rows if not row.request):
         margin = " and `--margin` has no effect" * (comparison.margin_percent is not None)
         yield (
             f"Without a matching calibration, changes below {exact(ASSUMED_PERCENT)}% count as "
@@ -375,9 +370,9 @@ def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
     """Return a metric's value in each trial of a configuration, or why it is not valid."""
     for part in PERCENTILES_OF.get(name, (name,)):
         if refused := refusal(trials, part):
-            why = refused.why(trials)
+            why = refused.why(trials[0].engine)
             if refused.because == "stamp":
-                return MetricValues([], f"has the status {refused.stamp} ({why})")
+                return MetricValues([], f"has the status {worst_status(trials)} ({why})")
             return MetricValues([], f"has no valid {metric_name(part)} ({why})")
     values = [value for row in trials if (value := _value_of(row, name))]
     if len(values) < len(trials):
@@ -539,15 +534,9 @@ TRIAL_FACTS = (
     "warmup_s",
     "duration_s",
 )
-MACHINE_PARTS = (*HARDWARE, "kernel", "python")
-GENERATOR_PACKAGES = ("locust", "hdrhistogram")
+ENVIRONMENT = (*HARDWARE, "kernel", "python", "locust", "hdrhistogram")
 # A difference in these explains a change less often than any other, so it is listed last.
 MINOR_SETTINGS = ("duration_s", "warmup_s")
-
-
-def differences(base: Run, new: Run) -> list[str]:
-    """Return the settings that differ: "link delay: 0 to 20 ms in BASE, 0 to 22 ms in NEW"."""
-    return settings_that_differ(_conditions(base), _conditions(new), ("BASE", "NEW"))
 
 
 def settings_that_differ(
@@ -570,13 +559,9 @@ def _conditions(run: Run) -> dict[str, Any]:
     conditions = flattened(manifest)
     if run.rows:
         conditions |= {name: getattr(run.rows[0], name) for name in TRIAL_FACTS}
-    conditions |= _select(manifest.machine, MACHINE_PARTS)
-    conditions |= _select(manifest.versions, GENERATOR_PACKAGES)
+    recorded = manifest.versions | manifest.machine
+    conditions |= {name: recorded[name] for name in ENVIRONMENT if name in recorded}
     return conditions | {"ack": " and ".join(sorted({row.ack or manifest.ack for row in run.rows}))}
-
-
-def _select(values: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
-    return {name: values[name] for name in names if name in values}
 
 
 # --------------------------------------------------------------------------------------------------

@@ -181,25 +181,23 @@ def _find(goal: Goal, measurement: Measurement, attempts: Mapping[int, list[Atte
 
 
 def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], step: Next) -> None:
-    trial = _planned(goal, measurement.scenario, k, len(attempts), step)
-    row = msgspec.convert(measurement.measure(trial), TrialRow)
-    measurement.check_leader()
-    answer = check_slo(row, goal.threshold)
-    attempts.append(Attempt(step.rung, step.purpose, answer))
-    measurement.progress.say(describe(row, goal, answer), is_result=True)
-
-
-def _planned(goal: Goal, scenario: Scenario, k: int, index: int, step: Next) -> PlannedTrial:
-    rate_per_s = goal.search.rate_per_s(step.rung)
+    scenario, rate_per_s = measurement.scenario, goal.search.rate_per_s(step.rung)
     is_search = step.purpose == "search"
-    return PlannedTrial(
-        block=index,
+    trial = PlannedTrial(
+        block=len(attempts),
         k=k,
-        seed=(scenario.seed + index) % (limits.SEED.high + 1),
+        seed=(scenario.seed + len(attempts)) % (limits.SEED.high + 1),
         ack=scenario.acks[0],
         rate_per_s=rate_per_s,
         duration_s=goal.search_duration_s(scenario, rate_per_s) if is_search else None,
     )
+    fields = measurement.run(trial)
+    measurement.keep(fields)
+    row = msgspec.convert(fields, TrialRow)
+    measurement.check_leader()
+    answer = check_slo(row, goal.threshold)
+    attempts.append(Attempt(step.rung, step.purpose, answer))
+    measurement.progress.say(describe(row, goal, answer), is_result=True)
 
 
 def describe(row: TrialRow, goal: Goal, answer: Answer) -> str:

@@ -267,14 +267,11 @@ def _draw_objective(axes: Axes, summary: SaturationSummary) -> None:
 def read(run_dir: Path) -> SearchRun:
     run = read_run(run_dir)
     try:
-        stored_goal = read_manifest(run_dir).get("saturation")
-        goal = None if stored_goal is None else msgspec.convert(stored_goal, Goal)
+        goal = msgspec.convert(read_manifest(run_dir).get("saturation"), Goal)
     except msgspec.MsgspecError as error:
-        raise UnreadableRunError(f"{run_dir / 'manifest.json'} is damaged: {error}") from error
-    if goal is None:
         raise UnreadableRunError(
-            f"{run_dir} is not a run of quorumeter saturate, because its manifest has no SLO"
-        )
+            f"{run_dir / 'manifest.json'} is damaged, or has no SLO of quorumeter saturate: {error}"
+        ) from error
     return SearchRun(run, goal, _stored(run_dir, run) if run.manifest.schema == 1 else {})
 
 

@@ -176,7 +176,7 @@ def _result(
         share=None,
         share_is=None,
         next_rate=above.rate if above else None,
-        next_because=": ".join(why_not_met(above, goal.threshold)) if above else "",
+        next_because=why_not_met(above, goal.threshold) if above else "",
         ended_by=ended_by(above, search_run.run.manifest) if above else "",
         confirmed=finding.votes,
         trials=len(trace.rows),
@@ -340,17 +340,11 @@ def replay(k: int, rows: Sequence[TrialRow], goal: Goal) -> Trace:
 
 def _rung_of(row: TrialRow, number: int, goal: Goal) -> int:
     """Return the rung of a trial's rate; ``number`` counts the trials of its k from 0."""
-    if row.block != number:
-        raise UnreadableRunError(
-            f"Trial {number + 1} of k={row.k} is missing from trials.jsonl, so the search cannot "
-            "be replayed. Run `quorumeter saturate` again"
-        )
     rung = None if row.rate is None else goal.search.rung_of(row.rate)
-    if rung is None:
-        rate = "no rate" if row.rate is None else f"a rate of {exact(row.rate)}/s"
+    if row.block != number or rung is None:
         raise UnreadableRunError(
-            f"Trial {number + 1} of k={row.k} has {rate}, so it cannot belong to this search. "
-            "Either trials.jsonl or manifest.json was edited. Run `quorumeter saturate` again"
+            f"Trial {number + 1} of k={row.k} is missing from trials.jsonl, or has a rate that "
+            "cannot belong to this search. Run `quorumeter saturate` again"
         )
     return rung
 
@@ -489,15 +483,15 @@ def share_in_words(result: QuorumResult, base: QuorumResult) -> str:
     return f"{'≥ ' * is_low}{'≤ ' * is_high}{result.share:.0%}"
 
 
-def why_not_met(point: Point, objective: Threshold) -> list[str]:
-    """Return why a rate missed the SLO: a short text such as "p99 61.2 ms", then any details."""
+def why_not_met(point: Point, objective: Threshold) -> str:
+    """Return why a rate missed the SLO, such as "p99 61.2 ms"."""
     latency_ms = getattr(point.response_ms, objective.quantity)
     if latency_ms is not None and not objective.is_met_by(latency_ms):
-        return [f"{objective.quantity} {ms(latency_ms)}"]
+        return f"{objective.quantity} {ms(latency_ms)}"
     if point.answer == "missed" and point.stamp in {"ok", "machine-bound", "generator-bound"}:
         # The median over all trials meets it, or a distorted trial leaves no valid median.
-        return ["most trials missed the SLO"]
-    return [point.stamp, *filter(None, [point.reason])]
+        return "most trials missed the SLO"
+    return ": ".join(filter(None, [point.stamp, point.reason]))
 
 
 def why_unknown(trace: Trace) -> str:

@@ -9,6 +9,7 @@ from orchestration.commands.sweep.results import Summary
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration
 from orchestration.findings.shown import TOO_HIGH, UNRELIABLE
+from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import marks, sections
 from orchestration.report.document import Caution, Judgement
@@ -95,7 +96,7 @@ def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
 def _marks(run: Run, cells: Sequence[Configuration], main_k: int | None) -> Iterator[Caution]:
     is_by_request = run.manifest.custom and any(len(cell.operations) > 1 for cell in cells)
     values, matters = [], False
-    for label, cell in zip(wording.labels([cell.key for cell in cells]), cells, strict=True):
+    for label, cell in labeled(cells):
         for statistic in cell.shown_ms.keys() & (["mean"] if is_by_request else STATISTICS):
             values.append((label, cell.shown_ms[statistic]))
             matters |= _is_doubtful(cells, cell, statistic)
@@ -137,8 +138,9 @@ def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
     manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
     if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
-    labeled = zip(wording.labels([cell.key for cell in cells]), cells, strict=True)
-    if counts := [f"{sections.errors(cell)} at {label}" for label, cell in labeled if cell.errors]:
+    if counts := [
+        f"{sections.errors(cell)} at {label}" for label, cell in labeled(cells) if cell.errors
+    ]:
         yield Caution(f"Latencies exclude these errors: {'; '.join(counts)}.")
     if any(OTHER_REQUESTS in cell.operations for cell in cells):
         yield Caution(f"Rare names count as {OTHER_REQUESTS}.", "Group them with Locust's `name=`.")

@@ -52,13 +52,17 @@ def _main_figure(run: Run, summary: Summary, subtitle: str) -> Figure:
     )
 
 
+def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
+    subtitle = f"Latency of {samples_noun(run, configurations[:1])}"
+    if any(configuration.theory_ms.max for configuration in configurations):
+        subtitle += "; dashed lines are predicted from the link delays"
+    return f"{subtitle}."
+
+
 def draw_quorums(run: Run, summary: Summary) -> Figure:
     cells = summary.cells
-    subtitle = f"Latency of {samples_noun(run, cells[:1])}"
-    if any(cell.theory_ms.max for cell in cells):
-        subtitle += "; dashed lines are predicted from the link delays"
     with report_charts.style():
-        figure = _main_figure(run, summary, f"{subtitle}.")
+        figure = _main_figure(run, summary, _subtitle(run, cells))
         if not (panels := _panels(cells)):
             return figure
         place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2, "wspace": 0.08}
@@ -202,7 +206,10 @@ def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
     """Write a name below each k: wrapped at hyphens if it fits that way, and otherwise slanted."""
     gap = min((right - left for left, right in pairwise(names)), default=1)
     room = max(gap * _characters_per_k(axes), 1)
-    short = {k: " ".join(map(_shortened, name.split(" "))) for k, name in names.items()}
+    short = {
+        k: " ".join(shortened(word, LONGEST_NAME) for word in name.split(" "))
+        for k, name in names.items()
+    }
     wrapped = [textwrap.wrap(name, room, break_long_words=False) for name in short.values()]
     fits = all(
         len(lines) <= NAME_LINES and all(len(line) <= room for line in lines) for lines in wrapped
@@ -224,10 +231,6 @@ def _name_ticks(axes: Axes, names: dict[int, str]) -> None:
             for name in short.values()
         ]
         axes.set_xticks([*short], labels, minor=True, **slant)
-
-
-def _shortened(word: str) -> str:
-    return word if len(word) <= LONGEST_NAME else f"{word[:11]}\N{HORIZONTAL ELLIPSIS}{word[-12:]}"
 
 
 def _shade_zone(axes: Axes, run: Run, *, has_label: bool) -> None:
@@ -294,7 +297,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     configurations = [configuration for configuration in summary.cells if configuration.is_quotable]
     with report_charts.style():
         figure = report_charts.new_figure(
-            "Latency distribution", _spectrum_subtitle(run, configurations), wording.footnote(run)
+            "Latency distribution", _subtitle(run, configurations), wording.footnote(run)
         )
         groups = _panels(configurations) or [("", [])]
         place = {"left": 0.1, "right": 0.895, "top": 0.84 if len(groups) == 1 else 0.81}
@@ -305,21 +308,14 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
             axes.set_title(title, size=12, loc="left")
             drawn.append((axes, _draw_curves(axes, group, run, is_narrow=len(groups) > 1)))
             axes.label_outer()
-        for axes, ends in drawn:
-            if ends:
-                axes.set_ylim(0, 1.05 * max(y for _, others in drawn for _, y, _, _ in others))
+        grid[0, 0].set_ylim(
+            0, 1.05 * max((y for _, ends in drawn for _, y, _, _ in ends), default=1)
+        )
         for axes, ends in drawn:
             report_charts.label_line_ends(
                 axes, ends, size=12 if len(ends) <= report_charts.MANY_KS else 9
             )
     return figure
-
-
-def _spectrum_subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
-    operations = samples_noun(run, configurations[:1])
-    subtitle = f"Latency percentiles of {operations}, over all trials."
-    has_prediction = any(configuration.theory_ms.max for configuration in configurations)
-    return f"{subtitle} Dashed lines show the predicted latency." if has_prediction else subtitle
 
 
 def _draw_curves(
@@ -345,7 +341,6 @@ def _draw_curves(
         )
         return []
     furthest = max(share[-1] for _, share, _ in curves)
-    axes.set_xlim(1, 1 / (1 - furthest))
     report_charts.set_percent_axis(axes, furthest, FEW_TICKS if is_narrow else TICK_PERCENTS)
     ends = []
     for configuration, share, latency in curves:

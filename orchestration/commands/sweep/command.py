@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections import deque
 from dataclasses import replace
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import msgspec
-from rich import box
-from rich.table import Table
 
 from orchestration.commands.sweep.schedule import expected_measuring_s, in_plan_order
 from orchestration.compat import renamed
@@ -43,7 +41,7 @@ from orchestration.runner.clusters import confirm, workload_warning
 from orchestration.runner.custom import check_generator, check_same_host, check_unchanged
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.outcome import worst
-from orchestration.runner.output import OutputOptions
+from orchestration.runner.output import OutputOptions, print_plan
 from orchestration.runner.pilot import at_rate, forecast, planned_pilot
 from orchestration.runner.progress import announcement
 from orchestration.runner.run_types import run_type_of
@@ -51,11 +49,11 @@ from orchestration.runs.folder import SCHEMA
 from orchestration.runs.records import UnreadableRunError, read_manifest, read_run
 from orchestration.system.files import replace_file
 from orchestration.system.interrupt import Interrupted, SignalGuard
-from orchestration.system.terminal import make_console, print_json, print_note, print_problem
+from orchestration.system.terminal import print_note, print_problem
 from orchestration.text import count, exact
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Iterator, Mapping
     from pathlib import Path
 
     from orchestration.config.scenario import PlannedTrial
@@ -164,61 +162,47 @@ def dry_run(request: SweepRequest, *, fresh_seed: int, is_json: bool) -> int:
     scenario = resolve(request, fresh_seed=fresh_seed)
     check_machine(scenario)
     pilot = planned_pilot(request, scenario)
-    if is_json:
-        values = {
-            "scenario": scenario.as_dict(),
-            "clusters": msgspec.to_builtins(scenario.clusters()),
-            "records_bytes": records_bytes(scenario),
-            "expected_loading_s": round(expected_loading_s(scenario), 1),
-            "trials": [
-                {"block": trial.block, "k": trial.k, "ack": trial.ack} for trial in plan(scenario)
-            ],
-            "expected_duration_s": round(expected_duration_s(scenario), 1),
-            "undecidable": foreseen(scenario),
-            "pilot": msgspec.to_builtins(pilot),
-        }
-        values = renamed.with_old_names(values, renamed.PLAN_SINCE)
-        print_json(f"{json.dumps(values, indent=2)}\n")
-    else:
-        _print_plan(scenario, pilot)
-    return 0
+    values = {
+        "scenario": scenario.as_dict(),
+        "clusters": msgspec.to_builtins(scenario.clusters()),
+        "records_bytes": records_bytes(scenario),
+        "expected_loading_s": round(expected_loading_s(scenario), 1),
+        "trials": [
+            {"block": trial.block, "k": trial.k, "ack": trial.ack} for trial in plan(scenario)
+        ],
+        "expected_duration_s": round(expected_duration_s(scenario), 1),
+        "undecidable": foreseen(scenario),
+        "pilot": msgspec.to_builtins(pilot),
+    }
+    values = renamed.with_old_names(values, renamed.PLAN_SINCE)
+    return print_plan(values, "\n".join(_describe_plan(scenario, pilot)), is_json=is_json)
 
 
-def _print_plan(scenario: Scenario, pilot: Pilot | None) -> None:
-    stdout = make_console()
+def _describe_plan(scenario: Scenario, pilot: Pilot | None) -> Iterator[str]:
     load = (
         f"{exact(scenario.rate_per_s)} requests/s (open loop)"
         if scenario.rate_per_s is not None
         else f"{count(scenario.users or 1, 'client')} (closed loop)"
     )
     followers = count(scenario.cluster.followers, scenario.engine.follower_noun)
-    stdout.print(
+    yield (
         f"Plan for {scenario.name} on {scenario.engine.display_name}: {followers}, "
-        f"{wording.delays(scenario.cluster)}, {load}, seed {scenario.seed}.",
-        soft_wrap=True,
-        markup=False,
+        f"{wording.delays(scenario.cluster)}, {load}, seed {scenario.seed}."
     )
-    table = Table("block", "order of k", box=box.SIMPLE_HEAD)
-    for block in range(scenario.trials):
-        trials = [trial for trial in plan(scenario) if trial.block == block]
-        if len(scenario.acks) == 1:
-            order = " ".join(str(trial.k) for trial in trials)
-        else:
-            order = ", ".join(f"{trial.k} {trial.ack}" for trial in trials)
-        table.add_row(str(block + 1), order)
-    stdout.print(table)
+    has_acks = len(scenario.acks) > 1
+    for block, trials in groupby(plan(scenario), key=lambda trial: trial.block):
+        order = (f"{trial.k} {trial.ack}" if has_acks else str(trial.k) for trial in trials)
+        yield f"Order of k in block {block + 1}: {', '.join(order)}."
     if records_bytes(scenario):
-        stdout.print(
+        yield (
             f"Before the first trial, the run loads {count(records_of(scenario)[0], 'record')}. "
             f"That takes about {format_duration(expected_loading_s(scenario))}, and "
-            f"{in_gib(records_bytes(scenario))} of memory across all nodes.",
-            soft_wrap=True,
+            f"{in_gib(records_bytes(scenario))} of memory across all nodes."
         )
     if pilot:
-        stdout.print(forecast(scenario, pilot), soft_wrap=True)
-    stdout.print(announcement(count(len(plan(scenario)), "trial"), expected_duration_s(scenario)))
-    for sentence in foreseen(scenario):
-        stdout.print(sentence, soft_wrap=True, markup=False)
+        yield forecast(scenario, pilot)
+    yield announcement(count(len(plan(scenario)), "trial"), expected_duration_s(scenario))
+    yield from foreseen(scenario)
 
 
 # --------------------------------------------------------------------------------------------------

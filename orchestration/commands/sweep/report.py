@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep import requests, results, tables
 from orchestration.commands.sweep.cautions import QUICK, cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
@@ -18,7 +19,6 @@ from orchestration.errors import UsageError
 from orchestration.findings import threshold_results, wording
 from orchestration.findings.configurations import PARITIES, response_times
 from orchestration.findings.validity import has_failed
-from orchestration.findings.wording import labels
 from orchestration.report import sections
 from orchestration.report.document import (
     Chart,
@@ -291,8 +291,7 @@ def _default_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _cases(run: Run, summary: Summary) -> Iterator[Case]:
-    names = labels([configuration.key for configuration in summary.cells])
-    for name, configuration in zip(names, summary.cells, strict=True):
+    for name, configuration in wording.labeled(summary.cells):
         rows = [row for row in run.rows if configuration.has(row)]
         duration_s = sum(row.measured_s or 0.0 for row in rows)
         yield Case(
@@ -335,7 +334,7 @@ def _describe_results(configuration: Configuration, decimals: int) -> str:
     ]
     latencies = [
         f"{name} {fixed(value, decimals)} ms"
-        for name in sections.RESPONSE
+        for name in STATISTICS
         if (value := getattr(configuration.response_ms, name)) is not None
     ]
     counts = f"{count(configuration.trials, 'trial')}, {count(configuration.headline_ok, 'sample')}"

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from orchestration.analysis.stats import STATISTICS, merge_histograms
 from orchestration.findings.configurations import configurations_of, latency_effect
-from orchestration.findings.wording import labels
+from orchestration.findings.wording import labeled
 from orchestration.load.contract.results import OTHER_REQUESTS
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
@@ -88,7 +88,7 @@ def overview(
     decimals = [decimals_of(configurations, name) for name in names]
     columns = [sections.name_column(f"mean {noun} latency (ms)", names)]
     base_k = min(configuration.k for configuration in configurations)
-    for label, configuration in _labeled(configurations):
+    for label, configuration in labeled(configurations):
         is_added = configuration.k != base_k
         values = [
             (request.shown_cost_ms if is_added else request.shown_ms.get("mean"))
@@ -110,11 +110,6 @@ def overview(
     return Table(columns=columns, caption=caption, look="named")
 
 
-def _labeled(configurations: Sequence[Configuration]) -> list[tuple[str, Configuration]]:
-    keys = [configuration.key for configuration in configurations]
-    return list(zip(labels(keys), configurations, strict=True))
-
-
 def decimals_of(configurations: Sequence[Configuration], name: str) -> int:
     """Return the decimals of one name, because one can take 1,000 times as long as another."""
     requests = (cell.operations[name] for cell in configurations if name in cell.operations)
@@ -128,7 +123,7 @@ def percentiles(
     rows = [
         (name, label, configuration.operations[name])
         for name in names_by_cost(configurations, main)
-        for label, configuration in _labeled(configurations)
+        for label, configuration in labeled(configurations)
         if name in configuration.operations
     ]
     results = [(result, decimals_of(configurations, name)) for name, _, result in rows]

@@ -101,7 +101,11 @@ def summarise(run: Run) -> Summary:
     text = " ".join(f"{sentence}." for sentence in (title, second) if sentence)
     was_busy = main and not doubt and (is_hidden or _was_busy(configurations, main))
     advice, command = suggest(run, configurations) if was_busy else Suggestion("", None)
-    guarantees = _guarantees(run, main) if main and not doubt else []
+    guarantees = []
+    # A run in which replicas differ has refuted what its write quorum should guarantee.
+    if main and not doubt and verdict != "violated":
+        last_trial = next(row for row in reversed(rows) if main.has(row))
+        guarantees = protection(run, last_trial, main.ack)
     return Summary(
         run=manifest.run,
         engine=manifest.engine,
@@ -145,14 +149,6 @@ def _doubt_about_cost(main: Configuration) -> Doubt | None:
         latency_effect(request, "mean") == "higher" for request in main.operations.values()
     )
     return "noisy" if latency_effect(main, "mean") == "noisy" and not has_answer else None
-
-
-def _guarantees(run: Run, configuration: Configuration) -> list[str]:
-    # A run in which replicas differ has refuted what its write quorum should guarantee.
-    if any(row.parity.status == "mismatch" for row in run.rows):
-        return []
-    trial = next(row for row in reversed(run.rows) if configuration.has(row))
-    return protection(run, trial, configuration.ack)
 
 
 def _verdict(configurations: Sequence[Configuration], *, has_thresholds: bool) -> RunVerdict:

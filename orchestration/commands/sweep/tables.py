@@ -6,11 +6,12 @@ import math
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import links_per_follower, nearest_first
+from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep.cautions import METHOD_NOTES
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
-from orchestration.findings.wording import labels, with_interval
+from orchestration.findings.wording import with_interval
 from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
 from orchestration.report.marks import marked
@@ -49,23 +50,23 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
 
 def intervals_table(configurations: Sequence[Configuration]) -> Table:
     """Return the valid latencies and differences with their confidence intervals."""
-    names, decimals = labels([cell.key for cell in configurations]), page_decimals(configurations)
+    decimals = page_decimals(configurations)
     rows = [
         (name, quantity, latency)
-        for name, cell in zip(names, configurations, strict=True)
+        for name, cell in wording.labeled(configurations)
         for quantity, latency in {
             "latency": cell.response_ms,
             "added by k": cell.cost_ms,
             "added by the disk": cell.disk_cost_ms,
         }.items()
-        if latency and any(map(latency.estimate, sections.RESPONSE))
+        if latency and any(map(latency.estimate, STATISTICS))
     ]
     columns = [
         words("quorum", [name for name, _, _ in rows]),
         words("quantity (ms)", [quantity for _, quantity, _ in rows]),
         *(
             Column(name, [with_interval(latency.estimate(name), decimals) for *_, latency in rows])
-            for name in sections.RESPONSE
+            for name in STATISTICS
         ),
     ]
     return Table(heading="Confidence intervals of the valid results", columns=columns)

@@ -83,8 +83,6 @@ def test_empty_histogram_has_no_figures():
     empty = new_histogram()
     assert set(stats.describe_ms(empty).values()) == {None}
     with pytest.raises(ValueError, match="empty"):
-        stats.mean_ms(empty)
-    with pytest.raises(ValueError, match="empty"):
         stats.percentiles_ns(empty, [50])
 
 

@@ -12,10 +12,9 @@ from orchestration.analysis.links import Link, same_links
 from orchestration.analysis.wait import (
     QuorumWait,
     choose_wait,
-    standard_errors,
     steady_spacing_ms,
-    tail_of,
 )
+from tests.orchestration.analysis.bands import standard_errors, tail_of
 
 PERCENTS = [1, 50, 95, 99]
 SWEEPS, WRITES, FOLLOWERS = 2_000, 400, 5

@@ -10,7 +10,7 @@ from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.engines.status import FollowerPosition, Positions
 from orchestration.errors import ClusterError
 from orchestration.load.contract.results import TimelineRow
-from orchestration.runner.progress import LiveProgress, Progress, make_progress
+from orchestration.runner.progress import LiveProgress, Progress, announcement, make_progress
 from orchestration.system.terminal import _TolerantStream
 
 CELL = PlannedTrial(block=0, k=3, seed=1)
@@ -153,7 +153,7 @@ def test_time_remaining_starts_from_the_plan_and_follows_the_pace():
     out, text = console()
     now = [0.0]
     progress = Progress(out, clock=lambda: now[0])
-    progress.announce("10 trials", 100.0)
+    progress.say(announcement("10 trials", 100.0))
     with progress.running(10, 100.0):
         assert progress.time_left() == "about 100 s left"
         now[0] = 4.0

@@ -115,8 +115,8 @@ def test_without_calibration_a_floor_is_assumed_and_that_is_said(make, trials):
     base = make("base", simulated.sweep([1], trials))
     new = make("new", simulated.sweep([1], trials, seed=2))
     comparison = compare(base, new)
-    assert {figure.floor_source for _, _, figure in comparison.figures()} == {"assumed"}
-    assert all((figure.floor_percent or 0) > 9.99 for _, _, figure in comparison.figures())
+    assert {figure.floor_source for figure in comparison.metrics} == {"assumed"}
+    assert all((figure.floor_percent or 0) > 9.99 for figure in comparison.metrics)
     assert sum("10%" in note for note in comparison.notes) == 1
 
 
@@ -139,7 +139,7 @@ def test_calibrated_floor_stands_in_for_every_k(make):
     comparison = compare(make("base", calm), make("new", calm), floor(mean=0.03, p50=0.02))
     floors = {
         (cell.k, name): (figure.floor_percent, figure.floor_source)
-        for cell, name, figure in comparison.figures()
+        for cell, _, _, name, figure in comparison.rows
     }
     of_mean, of_p50 = (Calibrated(size, 10, 3).floor_percent((3, 3)) for size in (0.03, 0.02))
     assert floors[0, "mean"] == floors[5, "mean"] == (of_mean, "calibrated")
@@ -152,7 +152,9 @@ def test_floor_of_memory_is_none_of_fsync(make):
     """Cells on disk keep the assumed floor, with a note; those in memory have the calibrated."""
     rows = [row | {"ack": ack} for ack in ("memory", "fsync") for row in simulated.sweep([1])]
     comparison = compare(make("base", rows), make("new", rows), floor())
-    sources = {(cell.ack, name): figure.floor_source for cell, name, figure in comparison.figures()}
+    sources = {
+        (cell.ack, name): figure.floor_source for cell, _, _, name, figure in comparison.rows
+    }
     assert (sources["memory", "mean"], sources["fsync", "mean"]) == ("trials", "assumed")
     assert any("quorumeter calibrate" in note for note in comparison.notes)
 
@@ -444,6 +446,6 @@ def test_json_is_what_was_found(make):
         make("base", rows), make("new", simulated.sweep(range(4), trials=2, seed=3))
     )
     assert msgspec.json.decode(to_json(comparison), type=Comparison) == comparison
-    numbers = [end for _, _, f in comparison.figures() for end in f.change_percent or ()]
+    numbers = [end for f in comparison.metrics for end in f.change_percent or ()]
     assert numbers
     assert all(map(math.isfinite, numbers))
