@@ -35,7 +35,7 @@ from orchestration.config.thresholds import (
 from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.notes import why_missing
 from orchestration.findings.validity import refusal, too_few_samples, with_headline
-from orchestration.findings.wording import labels, with_interval
+from orchestration.findings.wording import labels, listed, with_interval
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
@@ -287,23 +287,22 @@ MOST_DECIMALS = 3
 
 
 def finding(outcome: ThresholdResult) -> str:
-    """Describe the configurations that did not pass, or else the one closest to the limit."""
-    named = list(zip(labels(outcome.checks), outcome.checks, strict=True))
-    if outcome.status == "passed":
-        name, check = min(named, key=lambda pair: abs((pair[1].measured or 0.0) - outcome.limit))
-        rest = (
-            f" (of {len(named)} configurations, the closest to the limit)" if len(named) > 1 else ""
-        )
-        return f"{_describe_value(check, outcome)} at {name}{rest}"
-    decisive = [
-        f"no result at {name} ({check.obstacle})"
-        if check.measured is None
-        else f"{_describe_value(check, outcome)} at {name}"
-        for status in ("breached", "unknown", "unclear")
-        for name, check in named
-        if check.status == status
-    ]
-    return "; ".join(filter(None, [*decisive, outcome.reason]))
+    """Return the worst value that decided the status, and where else that status applies."""
+    checks = outcome.checks
+    deciding = [check for check in checks if check.status == outcome.status]
+    measured = [check for check in deciding if check.measured is not None]
+    if not deciding:
+        return outcome.reason
+    if measured:
+        choose = max if outcome.status == "breached" else min
+        worst = choose(measured, key=lambda check: abs((check.measured or 0.0) - outcome.limit))
+        text = f"{_describe_value(worst, outcome)} at {listed([worst], among=checks)}"
+        if others := [check for check in deciding if check is not worst]:
+            text += f" (also {outcome.status} at {listed(others, among=checks)})"
+    else:
+        obstacles = ", ".join(dict.fromkeys(check.obstacle for check in deciding))
+        text = f"no result at {listed(deciding, among=checks)} ({obstacles})"
+    return f"{text}; {outcome.reason}" if outcome.reason else text
 
 
 def details(outcome: ThresholdResult) -> str:

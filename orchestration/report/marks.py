@@ -32,8 +32,14 @@ def point_style(shown: Shown, colour: str) -> dict[str, Any]:
     return {"color": colour, "mfc": "white" if shown.mark else colour, "mew": 1.5, "zorder": 4}
 
 
-def cautions(values: Iterable[tuple[str, Shown | None]], engine: str = "") -> list[Caution]:
-    """Return one warning per cause of the marks. Each value comes with its place, such as "k=0"."""
+def cautions(
+    values: Iterable[tuple[str, Shown | None]], engine: str = "", *, remedied: Iterable[Code] = ()
+) -> list[Caution]:
+    """Return one warning per cause of the marks. Each value comes with its place, such as "k=0".
+
+    Args:
+        remedied: The causes whose usual remedy is omitted, because the caller has a better one.
+    """
     causes: dict[tuple[str, str], list[tuple[Reason, str]]] = {}
     for place, shown in values:
         if shown is None:
@@ -41,7 +47,7 @@ def cautions(values: Iterable[tuple[str, Shown | None]], engine: str = "") -> li
         for reason in shown.reasons:
             code = Code.LAG_IN_STATISTIC if reason.code == Code.LAG_SHARE else reason.code
             causes.setdefault((shown.mark, code), []).append((Reason(code, reason.values), place))
-    warnings, given = [], set[str]()
+    warnings, given = [], {Reason(code).remedy for code in remedied}
     for (mark, _), group in causes.items():
         reasons = [reason for reason, _ in merge_reasons(group)]
         places = series(dict.fromkeys(place for _, place in group))

@@ -70,9 +70,9 @@ def cautions(run: Run, summary: Summary, cells: Sequence[Configuration]) -> list
     """Return the warnings; the last one introduces the next command, if there is one."""
     warnings = [
         *_risks(run, summary),
-        *_notes(run, cells),
+        *_notes(run, cells, summary),
         *_conditions(run, cells),
-        *_marks(run, cells, summary.main_k),
+        *_marks(run, cells, summary),
     ]
     if summary.missing:
         warnings.insert(0, Caution(summary.missing))
@@ -93,24 +93,27 @@ def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
         yield Caution(cause, mark=label)
 
 
-def _marks(run: Run, cells: Sequence[Configuration], main_k: int | None) -> Iterator[Caution]:
+def _marks(run: Run, cells: Sequence[Configuration], summary: Summary) -> Iterator[Caution]:
     is_by_request = run.manifest.custom and any(len(cell.operations) > 1 for cell in cells)
     values, matters = [], False
     for label, cell in labeled(cells):
         for statistic in cell.shown_ms.keys() & (["mean"] if is_by_request else STATISTICS):
             values.append((label, cell.shown_ms[statistic]))
             matters |= _is_doubtful(cells, cell, statistic)
-        for request in cell.operations.values() if is_by_request or cell.k == main_k else ():
+        for request in (
+            cell.operations.values() if is_by_request or cell.k == summary.main_k else ()
+        ):
             if mean := request.shown_ms.get("mean"):
                 values.append((label, mean))
                 matters |= bool((request.shown_cost_ms or mean).mark)
-    warnings = marks.cautions(values, run.manifest.engine)
+    remedied = [Code.CPU_CONTENTION, Code.BACKLOG] if summary.advice else []
+    warnings = marks.cautions(values, run.manifest.engine, remedied=remedied)
     yield from [HARMLESS] if warnings and not matters else warnings
     if _has_hidden_costs(cells):
         yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)
 
 
-def _notes(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
+def _notes(run: Run, cells: Sequence[Configuration], summary: Summary) -> Iterator[Caution]:
     """Yield the problems that no mark explains, such as a configuration without any latency."""
     keys = [cell.key for cell in cells]
     for reason, named in merge_reasons(
@@ -125,7 +128,8 @@ def _notes(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
         cause = f"The cluster stalled at {wording.listed(stalled, among=keys)}."
         yield Caution(cause, "See the report's chart of latency over time.")
     measured = [cell.shown_ms for cell in cells if cell.shown_ms]
-    if lacking := [name for name in STATISTICS if any(name not in shown for shown in measured)]:
+    lacking = [name for name in STATISTICS if any(name not in shown for shown in measured)]
+    if lacking and not summary.advice:  # longer trials of a distorted run would not help
         yield Caution(f"There are too few samples for {lacking[0]}.", "Increase --duration.")
 
 

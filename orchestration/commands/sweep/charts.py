@@ -272,9 +272,10 @@ def draw_requests(
                 continue
             y = row - 0.4 + (index + 0.5) * height
             colour = report_charts.quorum_colour(cell.k, run.manifest.followers)
-            axes.barh(y, cost.value, 0.8 * height, color=colour, ec=colour, fill=not cost.mark)
+            pale = report_charts.faded(colour, 0.65)  # a dark bar would hide its interval
+            axes.barh(y, cost.value, 0.8 * height, color=pale, ec=colour, fill=not cost.mark)
             ends = cost.ci95 or (cost.value, cost.value)
-            axes.plot(ends, [y, y], color=INK, lw=1.5)
+            axes.plot(ends, [y, y], color=INK, lw=1.5, marker="|" if cost.ci95 else "")
             text = f"{marked(cost, decimals_of(configurations, name), sign=True)} (k={cell.k})"
             axes.annotate(text, (max(*ends, 0), y), (5, -4), textcoords="offset points", size=11)
         axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])

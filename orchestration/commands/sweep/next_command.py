@@ -76,7 +76,7 @@ def _change(run: Run, configurations: Sequence[Configuration]) -> tuple[str, Map
         and (options := lighter_cluster(run.manifest.cluster))
     ):
         dropped = {"--k": None} if "--followers" in options else {}
-        return "on a cluster that needs fewer CPU cores", options | dropped
+        return "with less CPU contention", options | dropped
     is_only_lag = all(
         row.cause.code == Code.LAG_SHARE and (row.generator_cpu_share or 0) < IDLE_GENERATOR_SHARE
         for row in rejected

@@ -31,7 +31,7 @@ from orchestration.report.document import (
 from orchestration.report.hgrm import to_hgrm
 from orchestration.report.junit import Case, Suite, render
 from orchestration.report.marks import LEGEND, marked
-from orchestration.report.markup import literal
+from orchestration.report.markup import code, literal
 from orchestration.report.settings import flattened
 from orchestration.runner.run_types import RunType
 from orchestration.runs.folder import CHART_FILE, PERF_SUMMARY_FILE, to_json
@@ -49,6 +49,10 @@ if TYPE_CHECKING:
     from orchestration.report.document import Block
     from orchestration.report.junit import Fault
     from orchestration.runs.records import Run, TrialRow
+
+
+# What a threshold limits, by its unit.
+MEASURES: Final = {"ms": "Latency", "/s": "Throughput", "%": "Error rate"}
 
 
 def document(run: Run, summary: Summary) -> Document:
@@ -105,6 +109,14 @@ def document(run: Run, summary: Summary) -> Document:
             sections.over_time(run),
         ],
         details=[
+            Prose(
+                heading="Thresholds at each k",
+                paragraphs=[
+                    f"{code(outcome.text)}, {literal(line)}"
+                    for outcome in summary.thresholds
+                    for line in threshold_results.details(outcome).splitlines()
+                ],
+            ),
             tables.intervals_table(cells),
             limits(run),
             sections.acknowledgment(run),
@@ -127,7 +139,9 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
     for outcome in summary.thresholds:
         word = "FAILED" if outcome.status == "breached" else outcome.status
         value, verdict = threshold_results.finding(outcome), f"{word}: {literal(outcome.text)}"
-        yield Result("Threshold", literal(value), verdict, sections.TONES[outcome.status])
+        yield Result(
+            MEASURES[outcome.unit], literal(value), verdict, sections.TONES[outcome.status]
+        )
 
 
 # --------------------------------------------------------------------------------------------------

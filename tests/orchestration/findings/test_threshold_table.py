@@ -66,7 +66,7 @@ def test_configurations_are_named_by_their_differences():
         (outcome(check(ci95=(44.0, 46.4))), "45.2 ±1.2 ms at k=3"),
         (
             outcome(check(9.0), check(40.0, k=5)),
-            "40.0 ms at k=5 (of 2 configurations, the closest to the limit)",
+            "40.0 ms at k=5 (also passed at k=3)",
         ),
         (outcome(check(99.8), unit="/s", limit=95.0), "99.8/s at k=3"),
         (outcome(check(0.0), unit="%", limit=1.0), "0.0% at k=3"),
@@ -82,13 +82,22 @@ def test_configurations_are_named_by_their_differences():
             "no result at k=3 (saturated)",
         ),
         (
+            outcome(
+                check(None, k=0, status="unknown", obstacle="invalid"),
+                check(61.0, k=1, status="breached"),
+                check(70.0, k=2, status="breached"),
+                check(None, status="breached", obstacle="saturated"),
+                status="breached",
+            ),
+            "70.0 ms at k=2 (also breached at k=1, 3)",
+        ),
+        (
             outcome(status="unknown", reason="nothing was measured"),
             "nothing was measured",
         ),
     ],
 )
 def test_finding_names_the_deciding_configurations(evaluated, text):
-    """It names the one closest to the limit if all pass, and otherwise all that do not."""
     assert finding(evaluated) == text
 
 

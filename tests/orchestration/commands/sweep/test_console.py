@@ -43,8 +43,16 @@ def test_a_busy_machine_gives_marked_numbers_and_one_warning(make_run):
     assert report.table.rows[3][1] in report.sentence
     (warning,) = report.warnings
     assert "30% to 50%" in warning.cause
-    assert "--pin" in warning.remedy
+    assert warning.remedy == summary.advice != ""
     assert (summary.result, exit_code(summary)) == ("unknown", 2)
+
+
+def test_a_distorted_sweep_at_a_low_rate_is_brief(make_run):
+    busy = BUSY | {"reason_values": {"share": 0.3}}
+    rows = [row | (busy if row["k"] else {}) for row in simulated.sweep([0, 1], writes=100)]
+    run = make_run(rows, command=["quorumeter", "sweep"], planned_trials=len(rows))
+    report = document(run, summarise(run))
+    assert len(printed(replace(report, table=None), 80).split()) <= 80
 
 
 def test_a_risk_of_data_loss_is_printed(make_run):
