@@ -47,6 +47,7 @@ PURE_MODULES = (
     "kv_app/settings.py",
     "orchestration/analysis/*.py",
     "orchestration/commands/estimate/results.py",
+    "orchestration/findings/foreseen.py",
     "orchestration/findings/threshold_results.py",
     "orchestration/histories/edn.py",
     "orchestration/histories/jepsen.py",

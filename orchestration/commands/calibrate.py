@@ -1,7 +1,7 @@
 """``quorumeter calibrate``: identical runs, and the noise floor that they show.
 
 Each run has new nodes and another seed, like two runs that a user compares. The file has the
-standard deviations of their means; ``analysis.stats`` computes noise floors from them.
+standard deviations of their means; ``analysis.changes`` computes noise floors from them.
 """
 
 import random
@@ -11,15 +11,14 @@ from pathlib import Path
 
 from msgspec.structs import asdict
 
-from orchestration.analysis.stats import RUNS_NEEDED, STATISTICS, Calibrated, percent_of
-from orchestration.commands.compare.results import (
+from orchestration.analysis.changes import RUNS_NEEDED, Calibrated, percent_of
+from orchestration.analysis.stats import STATISTICS
+from orchestration.commands.compare.metrics import metric_name, trials_by_configuration, values_of
+from orchestration.commands.compare.noise import (
     CALIBRATION_FOLDER,
     FILE_NAME,
     NoiseFloor,
-    metric_name,
     noise_floor_of,
-    trials_by_configuration,
-    values_of,
 )
 from orchestration.commands.sweep.command import sweep_all
 from orchestration.compat import renamed
@@ -28,7 +27,7 @@ from orchestration.config.limits import format_duration
 from orchestration.config.request import DEFAULT_OUT, SweepRequest
 from orchestration.config.scenario import expected_duration_s
 from orchestration.errors import ExitCode
-from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.foreseen import foreseen
 from orchestration.report.document import Caution, Column, Document, Table
 from orchestration.report.media import print_document
 from orchestration.runner.benchmark import resolve

@@ -24,7 +24,7 @@ from orchestration.engines.spec import NO_DELAY_MS
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
 from orchestration.findings.configurations import Configuration, configurations_of, latency_effect
-from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.foreseen import foreseen
 from orchestration.findings.wording import ack_meaning, load, with_interval
 from orchestration.report import charts as report_charts
 from orchestration.report.document import (

@@ -1,4 +1,4 @@
-"""Evaluates thresholds on a run's results, and warns of those that a plan cannot decide."""
+"""Evaluates thresholds on a run's results."""
 
 from __future__ import annotations
 
@@ -20,15 +20,11 @@ from orchestration.analysis.stats import (
     estimate,
     percentiles_ns,
 )
-from orchestration.analysis.wait import QuorumWait
-from orchestration.config.custom_workload import ALL_REQUESTS
-from orchestration.config.goal import requests_needed
 from orchestration.config.limits import format_quorums
 from orchestration.config.thresholds import (
     Threshold,
     ThresholdStatus,
     Unit,
-    nouns_of,
     parse_thresholds,
     quoted,
 )
@@ -36,17 +32,15 @@ from orchestration.errors import OF_THRESHOLD, ExitCode
 from orchestration.findings.notes import why_missing
 from orchestration.findings.validity import refusal, too_few_samples, with_headline
 from orchestration.findings.wording import labels, listed, with_interval
-from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import ConfigurationKey, OperationRow, response_histogram
-from orchestration.text import decimals_for, exact, latency_decimals, series
+from orchestration.text import decimals_for, latency_decimals, series
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Sequence
 
     from hdrh.histogram import HdrHistogram
 
-    from orchestration.config.scenario import Scenario
     from orchestration.findings.configurations import Configuration
     from orchestration.runs.records import TrialRow
 
@@ -332,87 +326,3 @@ def _decimals(measured: float, outcome: ThresholdResult) -> int:
         if (shown > limit, shown < limit) == (measured > limit, measured < limit):
             return decimals
     return MOST_DECIMALS
-
-
-# --------------------------------------------------------------------------------------------------
-# Warnings before a run: statistics that it cannot measure, and limits that it cannot meet.
-
-# Stands for all latencies: a mean needs the fewest samples, one per trial.
-ANY_LATENCY: Final = Threshold("mean", "<", math.inf, "s")
-
-
-def foreseen(scenario: Scenario) -> list[str]:
-    """Return warnings on what a planned run cannot determine, each with a remedy."""
-    return [*_too_slow(scenario), *_too_short(scenario)]
-
-
-def _too_short(scenario: Scenario) -> Iterator[str]:
-    """Yield a warning for each statistic for which trials may have too few requests."""
-    if scenario.rate_per_s is None or scenario.duration_s is None:
-        return  # the number of requests is not known
-    shares = scenario.shares
-    thresholds = parse_thresholds(scenario.thresholds, "--threshold")
-    named = {
-        f"The threshold {threshold.text} may stay unknown": threshold for threshold in thresholds
-    }
-    for risk, threshold in {"The run may report no latency": ANY_LATENCY, **named}.items():
-        if not threshold.is_response_time:
-            continue
-        operation = threshold.operation or scenario.headline
-        needed = samples_needed(threshold.quantity)
-        requests = requests_needed(needed, shares.get(operation, 1.0), scenario.arrivals)
-        if (needed_s := requests / scenario.rate_per_s) > scenario.duration_s:
-            noun = nouns_of(operation).plural if needed > 1 else nouns_of(operation).singular
-            yield (
-                f"{risk}, because the {threshold.quantity} requires {needed:,} {noun} per trial. "
-                f"Pass --duration {math.ceil(needed_s)}s or more."
-            )
-
-
-def link_waits(scenario: Scenario) -> list[QuorumWait]:
-    """Return how long the links alone delay a request at each k; nothing if that is unknown."""
-    # The requests of a custom workload may not commit at all.
-    if scenario.cluster.delay_ms is None or scenario.headline in {"read", ALL_REQUESTS}:
-        return []
-    # These are lower bounds: on a fifo link a write may wait longer.
-    links = scenario.cluster.link_per_follower
-    return [
-        QuorumWait(scenario.engine.counting_links(links, k, scenario.cluster.assignments), k)
-        for k in scenario.quorums
-    ]
-
-
-def _too_slow(scenario: Scenario) -> Iterator[str]:
-    """Yield the limits that link delays alone exceed, however fast the store is."""
-    waits = link_waits(scenario)
-    for consequence, limit, remedy in _limits(scenario):
-        late = [
-            wait.write_quorum
-            for wait in waits
-            if wait.write_quorum in (limit.quorums or scenario.quorums) and _is_late(wait, limit)
-        ]
-        if late:
-            yield (
-                f"At k={format_quorums(late)}, {consequence}, because the link delays alone exceed "
-                f"{exact(limit.value)} {limit.written_unit}. Use a smaller --delay{remedy}."
-            )
-
-
-def _limits(scenario: Scenario) -> Iterator[tuple[str, Threshold, str]]:
-    """Yield (consequence of a longer response time, the limit, a further remedy)."""
-    yield "writes will time out", Threshold("p99", "<=", STORE_TIMEOUT_S, "s"), ""
-    if scenario.users and scenario.warmup_s and scenario.duration_s:
-        trial_s = scenario.warmup_s + scenario.duration_s
-        consequence = "trials will end before clients receive their first response"
-        yield consequence, Threshold("mean", "<", trial_s, "s"), " or a longer --duration"
-    for limit in parse_thresholds(scenario.thresholds, "--threshold"):
-        if limit.is_response_time and limit.is_upper_bound and limit.operation in {"", "write"}:
-            yield f"the threshold {limit.text} is unlikely to be met", limit, " or a higher limit"
-
-
-def _is_late(wait: QuorumWait, limit: Threshold) -> bool:
-    if limit.is_met_by(wait.max_ms) or limit.quantity == "max":
-        return False
-    level = level_of(limit.quantity)
-    wait_ms = wait.mean_ms if level is None else wait.percentiles_ms([float(level)])[0]
-    return not limit.is_met_by(wait_ms)

@@ -31,9 +31,6 @@ if TYPE_CHECKING:
     from orchestration.runs.records import Run, TrialSecond
 
 
-# --------------------------------------------------------------------------------------------------
-# Blocks that the reports of all kinds of runs share: verdict, acknowledgments, settings, trials.
-
 VERDICTS: Mapping[str, tuple[str, Tone]] = {
     "valid": ("valid", "good"),
     "violated": ("violated (the replicas differ)", "bad"),
@@ -192,9 +189,6 @@ def counted(errors: Mapping[str, int]) -> str:
         ", ".join(f"{number:,} {literal(name)}" for name, number in sorted(errors.items())) or "0"
     )
 
-
-# --------------------------------------------------------------------------------------------------
-# The colors of the results of thresholds.
 
 TONES: Mapping[str, Tone] = {
     "passed": "good",

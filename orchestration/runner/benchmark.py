@@ -21,11 +21,8 @@ from orchestration.runner.clusters import ClusterGroup, ask_consent, password_of
 from orchestration.runner.lifecycle import ActiveRun
 from orchestration.runner.measurement import Measurement
 from orchestration.runner.progress import make_progress
-from orchestration.runs.folder import (
-    SCHEMA,
-    SWEEP,
-    gather_timelines,
-)
+from orchestration.runs.folder import SCHEMA, SWEEP
+from orchestration.runs.timeline import gather_timelines
 from orchestration.system import processes
 from orchestration.system.cores import Cores, divide_cores
 from orchestration.system.machine import usable_memory

@@ -17,7 +17,8 @@ from rich.text import Text
 from orchestration import shell
 from orchestration.report.document import Point, Tone
 from orchestration.report.media import STYLES, render_template, sentence_of
-from orchestration.runs.folder import DRILL, ESTIMATE, LATEST_NAME, SATURATE, run_type_name, to_json
+from orchestration.runs.folder import DRILL, ESTIMATE, SATURATE, run_type_name, to_json
+from orchestration.runs.latest import LATEST_NAME
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, one_line, print_json, print_note
 

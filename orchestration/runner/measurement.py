@@ -32,8 +32,8 @@ from orchestration.runs.reasons import Code, Reason
 from orchestration.system.interrupt import Interrupted
 from orchestration.text import count
 from orchestration.trials.locust import LoadgenError
-from orchestration.trials.machine import TrialWatch
 from orchestration.trials.row import append_row, at_quorum, empty_result, reason_fields, trial_row
+from orchestration.trials.watch import TrialWatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from orchestration.runner.outcome import RunOutcome
     from orchestration.runner.progress import Progress
     from orchestration.trials.locust import TrialRunner
-    from orchestration.trials.machine import Observations
+    from orchestration.trials.watch import Observations
 
     TrialSchedule = Callable[["Measurement"], None]
     """Measures one trial after the other, while the clusters run."""

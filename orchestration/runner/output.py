@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 from orchestration.report.media import pages, print_document
 from orchestration.runner.index import write_index
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.folder import publish, to_json
+from orchestration.runs.folder import to_json
+from orchestration.runs.latest import publish
 from orchestration.shell import quote
 from orchestration.system.files import replace_file
 from orchestration.system.terminal import make_console, print_json, print_note, print_problem

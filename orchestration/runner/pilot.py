@@ -14,7 +14,7 @@ from orchestration.config.goal import requests_needed
 from orchestration.config.request import DEFAULT_DURATION_S
 from orchestration.config.scenario import BURN_IN, burn_ins, plan
 from orchestration.engines.registry import known
-from orchestration.findings.threshold_results import link_waits
+from orchestration.findings.foreseen import link_waits
 from orchestration.findings.validity import is_upper_bound
 from orchestration.runs.pilot import Pilot
 from orchestration.runs.reasons import Code

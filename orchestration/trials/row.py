@@ -26,7 +26,7 @@ from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, TrialLatency
 from orchestration.trials.audit import Evidence, audit, core_wait_share, usually_open
-from orchestration.trials.machine import Observations
+from orchestration.trials.watch import Observations
 
 # The timers of the generator's event loop count in milliseconds: up to one is no lag.
 LOOP_TIMER_MS = 1.0

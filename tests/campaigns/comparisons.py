@@ -26,15 +26,9 @@ from typing import TYPE_CHECKING
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
 from orchestration.commands.calibrate import noise_floor_of
-from orchestration.commands.compare.results import (
-    BETTER,
-    FILE_NAME,
-    TAIL,
-    WORSE,
-    compare,
-    metric_name,
-    percent,
-)
+from orchestration.commands.compare.metrics import TAIL, metric_name
+from orchestration.commands.compare.noise import FILE_NAME
+from orchestration.commands.compare.results import BETTER, WORSE, compare, percent
 from orchestration.findings.wording import labels
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import read_run
@@ -42,7 +36,8 @@ from tests.campaigns.campaign import Stage, Violation, parser_of, run_campaign
 from tests.campaigns.variances import RUNS_NEEDED, as_constant, measured_noise
 
 if TYPE_CHECKING:
-    from orchestration.commands.compare.results import Comparison, NoiseFloor
+    from orchestration.commands.compare.noise import NoiseFloor
+    from orchestration.commands.compare.results import Comparison
     from orchestration.runs.records import Run
 
 FOLLOWERS, WRITE_QUORUM = 5, 1

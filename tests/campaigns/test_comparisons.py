@@ -16,7 +16,7 @@ from rich.console import Console
 
 from orchestration.analysis.links import same_links
 from orchestration.analysis.wait import QuorumWait
-from orchestration.commands.compare.results import FILE_NAME, read_noise_floor
+from orchestration.commands.compare.noise import FILE_NAME, read_noise_floor
 from orchestration.runs.records import read_run
 from tests.campaigns import comparisons
 from tests.campaigns.campaign import Stage, Violation

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from orchestration.commands.compare.results import FIGURES, trials_by_configuration, values_of
+from orchestration.commands.compare.metrics import FIGURES, trials_by_configuration, values_of
 from orchestration.system.machine import machine
 from tests.orchestration.analysis.simulated_tables import Noise
 

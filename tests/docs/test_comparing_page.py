@@ -5,10 +5,10 @@ from typing import get_args
 import msgspec
 import pytest
 
-from orchestration.analysis import stats
+from orchestration.analysis import changes
 from orchestration.commands.compare import results as compare_results
 from orchestration.commands.compare.drills import DrillComparison
-from orchestration.commands.compare.results import (
+from orchestration.commands.compare.noise import (
     NoiseFloor,
 )
 from orchestration.errors import ExitCode
@@ -46,6 +46,6 @@ def test_verdicts_are_all_explained():
 def test_floor_sources_and_exit_codes_are_those_of_the_code():
     """What a script reads."""
     rows = {row[0].strip("`"): row[1] for row in table_after(RUN_FILES, HEADING)}
-    assert all(f"`{source}`" in rows["floor_source"] for source in get_args(stats.FloorSource))
+    assert all(f"`{source}`" in rows["floor_source"] for source in get_args(changes.FloorSource))
     codes = {int(row[0]) for row in table_after(PAGE, "In CI")}
     assert codes == {ExitCode.OK, ExitCode.UNKNOWN, ExitCode.USAGE, ExitCode.BREACHED}

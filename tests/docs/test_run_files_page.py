@@ -20,7 +20,7 @@ from orchestration.engines import cluster
 from orchestration.errors import ExitCode, of_signal
 from orchestration.findings import configurations, threshold_results
 from orchestration.histories.operation import Operation
-from orchestration.runs import folder, records
+from orchestration.runs import records, timeline
 from tests.docs import example
 from tests.docs.pages import ROOT, fields_below, inline_code_of, table_after
 
@@ -113,7 +113,7 @@ def test_fields_that_a_drill_adds_to_a_history_are_explained():
 
 
 def test_timeline_columns_are_named_in_their_order():
-    names = ", ".join(f"`{name}`" for name in folder.TIMELINE_COLUMNS)
+    names = ", ".join(f"`{name}`" for name in timeline.TIMELINE_COLUMNS)
     assert names in " ".join(PAGE.read_text("utf-8").split())
 
 

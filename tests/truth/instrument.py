@@ -14,8 +14,9 @@ from orchestration.findings.validity import refusal
 from orchestration.runs.records import MachineUse, TrialRow
 from orchestration.system.cores import Cores
 from orchestration.trials.locust import LoadgenError, load_plan, make_runner
-from orchestration.trials.machine import MachineWatch, Observations
+from orchestration.trials.machine import MachineWatch
 from orchestration.trials.row import empty_result, trial_row
+from orchestration.trials.watch import Observations
 from tests.truth.conditions import WARMUP_S
 
 if TYPE_CHECKING:

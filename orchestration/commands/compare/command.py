@@ -7,16 +7,18 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.commands.compare import drills
-from orchestration.commands.compare.report import NAME, document
-from orchestration.commands.compare.results import (
+from orchestration.commands.compare.noise import (
     CALIBRATION_FOLDER,
     FILE_NAME,
     FIRST_SCHEMA,
-    FREE_OF_CALIBRATION,
-    Comparison,
     NoiseFloor,
     noise_floor_of,
     read_noise_floor,
+)
+from orchestration.commands.compare.report import NAME, document
+from orchestration.commands.compare.results import (
+    FREE_OF_CALIBRATION,
+    Comparison,
     settings_that_differ,
 )
 from orchestration.commands.compare.results import compare as compare_runs

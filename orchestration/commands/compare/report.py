@@ -8,17 +8,16 @@ from textwrap import fill
 from typing import TYPE_CHECKING
 
 from orchestration.analysis import stats
-from orchestration.analysis.stats import STATISTICS, TRIALS_NEEDED, both_ways
+from orchestration.analysis.changes import TRIALS_NEEDED, both_ways
+from orchestration.analysis.stats import STATISTICS
+from orchestration.commands.compare.metrics import SHAPES, metric_name, trials_by_configuration
 from orchestration.commands.compare.results import (
     BETTER,
-    SHAPES,
     WORSE,
     MetricChange,
     Row,
     largest_change,
-    metric_name,
     percent,
-    trials_by_configuration,
 )
 from orchestration.findings import wording
 from orchestration.findings.shown import Shown, shown_latency

@@ -1,53 +1,45 @@
-"""What changed between two runs, and by how much identical runs differ.
-
-``quorumeter compare`` writes ``comparison.json``, and ``quorumeter calibrate`` the noise floors in
-``noise_floor.json``. docs/reference/run-files.md explains each field of both.
-"""
+"""What changed between two runs: the content of ``comparison.json``."""
 
 from __future__ import annotations
 
-import math
-from dataclasses import dataclass
-from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 import msgspec
 from msgspec.structs import asdict, replace
 
-from orchestration.analysis.stats import (
+from orchestration.analysis.changes import (
     ASSUMED_PERCENT,
-    STATISTICS,
-    TRIALS_NEEDED,
     Calibrated,
-    calibrated,
     change,
-    effect_of,
-    geometric_mean,
     judge,
     noise_floor,
-    percentiles_ns,
 )
-from orchestration.compat import renamed
-from orchestration.findings.validity import RATE, metric_of, refusal, with_headline, worst_status
+from orchestration.analysis.stats import STATISTICS, effect_of
+from orchestration.commands.compare.metrics import (
+    FIGURES,
+    SHAPES,
+    MetricValues,
+    has_metric,
+    metric_name,
+    trials_by_configuration,
+    values_of,
+)
+from orchestration.commands.compare.noise import HARDWARE, NoiseFloor
+from orchestration.findings.validity import RATE, with_headline, worst_status
 from orchestration.findings.wording import differing, labels, load_options
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.report.settings import flattened, label_of, value_text
-from orchestration.runs.folder import timestamp
 from orchestration.runs.records import (
     ConfigurationKey,
     TrialStatus,
-    UnreadableRunError,
-    response_histogram,
 )
-from orchestration.system.machine import machine
 from orchestration.text import count, exact, fixed, series
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-    from pathlib import Path
 
-    from orchestration.analysis.stats import Direction
+    from orchestration.analysis.changes import Direction
     from orchestration.runs.records import Run, TrialRow
 
 
@@ -66,9 +58,6 @@ ChangeVerdict = Literal[
 ]
 
 SCHEMA = 2
-TAIL, SPREAD = "p99_over_p50", "spread"  # the spread is (p90 - p10) / p50
-SHAPES = (TAIL, SPREAD)
-FIGURES = (*STATISTICS, *SHAPES, RATE)
 WORSE: tuple[ChangeVerdict, ...] = ("slower", "wider", "lower")
 BETTER: tuple[ChangeVerdict, ...] = ("faster", "narrower", "higher")
 
@@ -330,193 +319,6 @@ def _sort_key(key: ConfigurationKey) -> tuple[str | float, ...]:
 
 
 # --------------------------------------------------------------------------------------------------
-# A metric of a configuration in one run: a value for each trial, or the reason why it is not valid.
-
-# A shape is valid only if these percentiles are.
-PERCENTILES_OF: Mapping[str, tuple[str, ...]] = {TAIL: ("p50", "p99"), SPREAD: ("p50",)}
-# Ten samples must lie beyond a percentile: p99 needs 1,000, p90 100. With fewer it is too low, and
-# scatters so much that a change of the shape does not show.
-SHAPE_SAMPLES: Mapping[str, int] = {TAIL: 1_000, SPREAD: 100}
-# Shapes scatter more than their percentiles: with three trials per run, no change would show.
-SHAPE_TRIALS = 4
-
-
-@dataclass(frozen=True, slots=True)
-class MetricValues:
-    values: list[float]
-    reason: str = ""
-
-    @property
-    def mean(self) -> float | None:
-        """The geometric mean over trials; None if it is not valid."""
-        return geometric_mean(self.values) if self.values else None
-
-
-def trials_by_configuration(run: Run) -> dict[ConfigurationKey, list[TrialRow]]:
-    """Return the trials of each configuration in block order; every key includes its ack."""
-    by_key: dict[ConfigurationKey, list[TrialRow]] = {}
-    for row in sorted(run.rows, key=lambda row: row.block):
-        by_key.setdefault(row.key.or_ack(run.manifest.ack), []).append(row)
-    return by_key
-
-
-def has_metric(trials: Sequence[TrialRow], name: str) -> bool:
-    """Whether a metric is compared: shapes need several trials and enough samples."""
-    fewest = min(row.headline_ok for row in trials)
-    return name not in SHAPES or (len(trials) >= SHAPE_TRIALS and fewest >= SHAPE_SAMPLES[name])
-
-
-def values_of(trials: Sequence[TrialRow], name: str) -> MetricValues:
-    """Return a metric's value in each trial of a configuration, or why it is not valid."""
-    for part in PERCENTILES_OF.get(name, (name,)):
-        if refused := refusal(trials, part):
-            why = refused.why(trials[0].engine)
-            if refused.because == "stamp":
-                return MetricValues([], f"has the status {worst_status(trials)} ({why})")
-            return MetricValues([], f"has no valid {metric_name(part)} ({why})")
-    values = [value for row in trials if (value := _value_of(row, name))]
-    if len(values) < len(trials):
-        return MetricValues([], f"has no valid {metric_name(name)} (one trial did not record it)")
-    if len(values) < TRIALS_NEEDED:
-        reason = f"has only one trial (a confidence interval requires {TRIALS_NEEDED})"
-        return MetricValues(values, reason)
-    return MetricValues(values)
-
-
-def _value_of(row: TrialRow, name: str) -> float | None:
-    if name == TAIL:
-        return (row.response_ms.p99 or 0.0) / (row.response_ms.p50 or 1.0)
-    if name != SPREAD:
-        return metric_of(row, name)
-    part = row.operations.get(row.operation)
-    if part is None or "response" not in part.histograms:
-        return None  # runs of early versions have no histograms
-    p10, p50, p90 = percentiles_ns(response_histogram(part), (10.0, 50.0, 90.0))
-    return (p90 - p10) / p50
-
-
-# --------------------------------------------------------------------------------------------------
-# The noise floor of a machine: how much the runs of one scenario scatter.
-
-FILE_NAME = "noise_floor.json"
-# The folder with the runs of the calibration.
-CALIBRATION_FOLDER = "calibration"
-FLOOR_SCHEMA = 3
-FIRST_SCHEMA = 1
-REMEDY = "Run quorumeter calibrate again"
-# A noise floor is valid as long as these are the same; kernel and Python may be newer.
-HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
-
-
-# By k, then by metric: {3: {"p99": 0.04}}.
-ByMetric: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
-
-
-class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
-    schema: int = FLOOR_SCHEMA
-    created_at: str
-    machine: dict[str, Any]
-    seed: int
-    runs: list[str]
-    conditions: dict[str, Any]
-    deviation: ByMetric
-
-    def of(self, k: int, ack: str, statistic: str) -> Calibrated | None:
-        """Return how much runs scatter at k; if k was not measured, the maximum over all k.
-
-        None if the calibration lacks the statistic, or used a different acknowledgment mode.
-        """
-        by_k = self.deviation.values() if k not in self.deviation else [self.deviation[k]]
-        deviation = max(
-            (by_metric[statistic] for by_metric in by_k if statistic in by_metric), default=None
-        )
-        if deviation is None or ack not in self.conditions["acks"]:
-            return None
-        return Calibrated(deviation, len(self.runs), self.conditions["trials"])
-
-    def is_of(self, machine: Mapping[str, Any]) -> bool:
-        """Whether the floor was measured on this hardware, as far as both are known."""
-        shared = [part for part in HARDWARE if part in self.machine and part in machine]
-        return all(self.machine[part] == machine[part] for part in shared)
-
-
-class _Conditions(msgspec.Struct):
-    """The conditions that `NoiseFloor` uses; a file without them is refused."""
-
-    trials: Annotated[int, msgspec.Meta(ge=1)]
-    acks: list[str]
-
-
-def read_noise_floor(path: Path) -> NoiseFloor:
-    """Return the noise floor in a file; `schema` keeps the file's value, even the oldest."""
-    try:
-        content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        schema = content.get("schema")
-        if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
-            raise UnreadableRunError(
-                f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "
-                f"requires schema {FLOOR_SCHEMA}. {REMEDY}"
-            )
-        if schema == FIRST_SCHEMA:
-            content |= _from_first_schema(content)
-        floor = msgspec.convert(content, NoiseFloor, str_keys=True)
-        msgspec.convert(floor.conditions, _Conditions)
-    except OSError as error:
-        raise UnreadableRunError(
-            f"Cannot read {path}: {error.strerror}. Run quorumeter calibrate to create the file"
-        ) from error
-    except msgspec.MsgspecError as error:
-        raise UnreadableRunError(
-            f"Cannot read {path}: it is not a noise floor file ({error}). {REMEDY}"
-        ) from error
-    return floor
-
-
-def _from_first_schema(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a file that stores the largest difference between runs, in percent.
-
-    Two runs that differ by d have a standard deviation of d / √2. With more runs it is smaller.
-    """
-    percent = msgspec.convert(content.get("percent"), ByMetric, str_keys=True)
-    settings = msgspec.convert(content.get("conditions"), dict[str, Any])
-    return {
-        "conditions": renamed.manifest({"scenario": settings})["scenario"],
-        "deviation": {
-            k: {
-                name: math.log1p(difference / 100) / math.sqrt(2)
-                for name, difference in by_metric.items()
-            }
-            for k, by_metric in percent.items()
-        },
-    }
-
-
-def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:
-    """Return the noise floor from at least 2 runs of one scenario."""
-    by_run = [trials_by_configuration(run) for run in runs]
-    deviation: dict[int, dict[str, float]] = {}
-    for key in by_run[0]:
-        trials = [by_key[key] for by_key in by_run]
-        names = [
-            name for name in FIGURES if all(has_metric(run_trials, name) for run_trials in trials)
-        ]
-        values = {
-            name: [values_of(run_trials, name).values for run_trials in trials] for name in names
-        }
-        noise = {name: calibrated(per_run) for name, per_run in values.items() if all(per_run)}
-        if noise:
-            deviation[key.k] = {name: scatter.deviation for name, scatter in noise.items()}
-    return NoiseFloor(
-        created_at=timestamp(datetime.now(UTC)),
-        machine=machine(),
-        seed=seed,
-        runs=[run.manifest.run for run in runs],
-        conditions=runs[0].manifest.scenario,
-        deviation=deviation,
-    )
-
-
-# --------------------------------------------------------------------------------------------------
 # Settings and conditions that differ between two runs, and should not.
 
 # Settings that may differ: names, seeds, and those that only change which trials are run.
@@ -575,10 +377,6 @@ def percent(value: float, *, sign: bool = True) -> str:
     """Return "+9.1%", or "+120%"."""
     decimals = 1 if round(abs(value), 1) < LARGE_PERCENT else 0
     return f"{fixed(value, decimals, sign=sign)}%"
-
-
-def metric_name(name: str) -> str:
-    return {RATE: "throughput", TAIL: "p99/p50"}.get(name, name)
 
 
 def largest_change(rows: Iterable[Row]) -> Row | None:

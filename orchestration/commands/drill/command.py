@@ -35,7 +35,8 @@ from orchestration.runner.clusters import confirm
 from orchestration.runner.lifecycle import ActiveRun, now
 from orchestration.runner.outcome import RunOutcome
 from orchestration.runner.output import OutputOptions, print_plan, report_run
-from orchestration.runs.folder import COPY_MARK, DRILL, LATEST_NAME
+from orchestration.runs.folder import DRILL
+from orchestration.runs.latest import COPY_MARK, LATEST_NAME
 from orchestration.shell import quote
 from orchestration.system.interrupt import Interrupted, SignalGuard
 from orchestration.system.terminal import make_console, print_problem

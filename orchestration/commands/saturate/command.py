@@ -15,7 +15,7 @@ from orchestration.config import limits
 from orchestration.config.goal import make_goal
 from orchestration.config.scenario import REPORT_S, TRIAL_OVERHEAD_S, PlannedTrial, Scenario
 from orchestration.findings import wording
-from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.foreseen import foreseen
 from orchestration.findings.validity import check_slo, for_slo
 from orchestration.runner.benchmark import begin, resolve, run_benchmark
 from orchestration.runner.output import print_plan

@@ -295,10 +295,6 @@ def files(_: SearchRun, summary: SaturationSummary) -> dict[str, bytes]:
     return {"saturation.json": to_json(summary)}
 
 
-# --------------------------------------------------------------------------------------------------
-# A search for the highest rate as a kind of run.
-
-
 def conclude(summary: SaturationSummary, **_: bool) -> tuple[ExitCode, str]:
     if summary.verdict == "violated":
         return ExitCode.VIOLATED, REPLICAS_DIFFER

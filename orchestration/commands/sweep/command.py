@@ -28,7 +28,7 @@ from orchestration.config.workers import Address
 from orchestration.engines import manifests
 from orchestration.errors import ExitCode, UsageError
 from orchestration.findings import wording
-from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.foreseen import foreseen
 from orchestration.runner.benchmark import (
     Benchmark,
     begin,

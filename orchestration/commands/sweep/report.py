@@ -1,24 +1,18 @@
-"""The report of a sweep: its page and its other files."""
+"""The report of a sweep."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep import requests, results, tables
 from orchestration.commands.sweep.cautions import QUICK, cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
+from orchestration.commands.sweep.files import files
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
 from orchestration.commands.sweep.results import summarise
-from orchestration.config.request import usual_settings
-from orchestration.config.scenario import BURN_IN, WORKLOADS
-from orchestration.errors import UsageError
+from orchestration.config.scenario import BURN_IN
 from orchestration.findings import threshold_results, wording
-from orchestration.findings.configurations import PARITIES, response_times
-from orchestration.findings.validity import has_failed
 from orchestration.report import sections
 from orchestration.report.document import (
     Chart,
@@ -28,27 +22,19 @@ from orchestration.report.document import (
     Result,
     Terms,
 )
-from orchestration.report.hgrm import to_hgrm
-from orchestration.report.junit import Case, Suite, render
 from orchestration.report.marks import LEGEND, marked
 from orchestration.report.markup import code, literal
-from orchestration.report.settings import flattened
 from orchestration.runner.run_types import RunType
-from orchestration.runs.folder import CHART_FILE, PERF_SUMMARY_FILE, to_json
-from orchestration.runs.reasons import Code, Reason
 from orchestration.runs.records import read_run
-from orchestration.system.files import MADE_BY
-from orchestration.text import count, fixed, plural
+from orchestration.text import count, plural
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator
 
     from orchestration.commands.sweep.results import Summary
-    from orchestration.engines.replica_check import ReplicaParity
     from orchestration.findings.configurations import Configuration
     from orchestration.report.document import Block
-    from orchestration.report.junit import Fault
-    from orchestration.runs.records import Run, TrialRow
+    from orchestration.runs.records import Run
 
 
 # What a threshold limits, by its unit.
@@ -144,9 +130,6 @@ def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator
         )
 
 
-# --------------------------------------------------------------------------------------------------
-# How a sweep was measured, and what it does not show.
-
 OPEN_LOOP: Final = (
     "It runs from a request's scheduled start to its response, so a stall counts in full. The "
     "uncorrected latency is what clients would measure if each waited for its last response."
@@ -206,186 +189,6 @@ def limits(run: Run) -> Prose:
         paragraphs.append("Latencies include your application, whose CPU contention is unknown.")
     return Prose(heading="Conditions and limitations", paragraphs=[*filter(None, paragraphs)])
 
-
-# --------------------------------------------------------------------------------------------------
-# The other files of a sweep: results for programs, latency histograms, and results for CI.
-
-
-def files(run: Run, summary: Summary) -> dict[str, bytes]:
-    spectra = {
-        f"response_{_file_name(configuration, summary)}.hgrm": to_hgrm(
-            response_times(run.rows, configuration)
-        )
-        for configuration in summary.cells
-        if configuration.is_quotable
-    }
-    return {
-        "summary.json": to_json(summary),
-        PERF_SUMMARY_FILE: to_json(perf_summary(run, summary)),
-        "junit.xml": render(suite(run, summary)),
-        **spectra,
-    }
-
-
-def _file_name(configuration: Configuration, summary: Summary) -> str:
-    """Return "k3", or "fsync_k3" if several configurations have this k."""
-    same_k = [other for other in summary.cells if other.k == configuration.k]
-    parts = [
-        configuration.ack if len({other.ack for other in same_k}) > 1 else "",
-        f"{configuration.rate:g}"
-        if configuration.rate and len({other.rate for other in same_k}) > 1
-        else "",
-        f"k{configuration.k}",
-    ]
-    return "_".join(filter(None, parts))
-
-
-def perf_summary(run: Run, summary: Summary) -> dict[str, Any]:
-    """Return the results in the original workload's format; a mean that is not valid is null."""
-    worst: dict[str, ReplicaParity] = {}  # by URL, over all trials
-    for replica in (replica for row in run.rows for replica in row.parity.replicas):
-        previous = worst.get(replica.url, replica)
-        worst[replica.url] = max(previous, replica, key=lambda check: PARITIES.index(check.status))
-    return {
-        "leader_url": run.manifest.leader_url,
-        "results": [
-            {"quorum": configuration.k, "avg_latency_ms": configuration.response_ms.mean}
-            for configuration in summary.cells
-        ],
-        "parity": [msgspec.to_builtins(replica) for replica in worst.values()],
-        "plot": CHART_FILE,
-        "made_by": MADE_BY,
-    }
-
-
-# --------------------------------------------------------------------------------------------------
-# A sweep as JUnit test cases.
-
-UNMEASURED: Final = "not measured"
-NOT_IN_CLASS_NAMES: Final = {"name", "quorums", "trials", "seed", "thresholds"}
-NO_CUSTOM_WORKLOAD: Final = {"workload_file": "", "workload_options": "", "host": ""}
-
-
-def suite(run: Run, summary: Summary) -> Suite:
-    """Return a test case for each configuration and each threshold."""
-    is_attached = wording.is_attached(run.manifest)
-    target = {"leader_url": run.manifest.leader_url} if is_attached else {}
-    return Suite(
-        name=summary.run,
-        label=run.manifest.label,
-        started_at=run.manifest.started_at or "1970-01-01T00:00:00",
-        properties={
-            "verdict": summary.verdict,
-            "result": summary.result or "none",
-            "status": summary.status,
-            "seed": str(summary.seed),
-            "engine": summary.engine,
-            "followers": str(summary.followers),
-            "ack": summary.ack,
-            "version": str(run.manifest.versions.get("quorumeter", "unknown")),
-        },
-        cases=list(_cases(run, summary)),
-        sentence=summary.sentence,
-        settings=flattened(run.manifest) | target,
-        usual=_default_settings(run.manifest.scenario) | NO_CUSTOM_WORKLOAD,
-    )
-
-
-def _default_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
-    if settings.get("custom"):
-        return {}  # a user's file has no usual settings
-    name = settings.get("name")
-    try:
-        usual = usual_settings(*(settings.get(key) for key in ("workload", "engine", "place")))
-    except UsageError:  # this version does not know the engine
-        return {}
-    workload = name if name in WORKLOADS else WORKLOADS[0]
-    usual |= {"engine": "local", "workload": workload, "leader_url": ""}
-    return {key: usual[key] for key in usual.keys() - NOT_IN_CLASS_NAMES}
-
-
-def _cases(run: Run, summary: Summary) -> Iterator[Case]:
-    for name, configuration in wording.labeled(summary.cells):
-        rows = [row for row in run.rows if configuration.has(row)]
-        duration_s = sum(row.measured_s or 0.0 for row in rows)
-        yield Case(
-            "cells",
-            name,
-            duration_s,
-            *_fault(configuration, rows),
-            _describe_results(configuration, page_decimals(summary.cells)),
-        )
-    yield from _unmeasured(run, summary)
-    for outcome in summary.thresholds:
-        fault: Fault | None = None
-        if outcome.status != "passed":
-            fault = "failure" if outcome.status == "breached" else "error"
-        texts = threshold_results.finding(outcome), threshold_results.details(outcome)
-        yield Case("thresholds", outcome.text, 0.0, fault, outcome.status, *texts)
-
-
-def _fault(configuration: Configuration, rows: Sequence[TrialRow]) -> tuple[Fault | None, str, str]:
-    """Return a configuration's problem: a failure of the store, or a measurement error."""
-    if configuration.parity == "mismatch":
-        return "failure", "parity", Reason(Code.REPLICAS_DIFFER).describe(rows[0].engine)
-    if configuration.stamp != "ok":
-        failed = any(row.stamp == "invalid" and has_failed(row) for row in rows)
-        is_store = configuration.stamp == "saturated" or failed
-        return "failure" if is_store else "error", configuration.stamp, configuration.reason
-    if configuration.parity == "error":
-        return "error", "parity", Reason(Code.REPLICAS_UNCHECKED).describe(rows[0].engine)
-    return None, "", ""
-
-
-def _describe_results(configuration: Configuration, decimals: int) -> str:
-    rates = [
-        f"{name} {rate:,.1f}/s"
-        for name, rate in (
-            ("offered", configuration.offered_rate),
-            ("achieved", configuration.achieved_rate),
-        )
-        if rate is not None
-    ]
-    latencies = [
-        f"{name} {fixed(value, decimals)} ms"
-        for name in STATISTICS
-        if (value := getattr(configuration.response_ms, name)) is not None
-    ]
-    counts = f"{count(configuration.trials, 'trial')}, {count(configuration.headline_ok, 'sample')}"
-    return "\n".join(
-        [
-            f"{counts}, errors: {sections.errors(configuration)}",
-            ", ".join([*rates, *latencies]),
-            f"replica check: {configuration.parity}",
-            *configuration.notes,
-        ]
-    )
-
-
-def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
-    """Yield a case for each planned k without a trial: skipped if the run was stopped, or an error.
-
-    A run without any configuration has one case that says so.
-    """
-
-    def name(k: int, ack: str) -> str:
-        return f"k={k}, {ack}" if len(acks) > 1 else f"k={k}"
-
-    acks, quorums = run.manifest.settings.acks, run.manifest.settings.quorums
-    planned = [name(k, ack) for ack in acks or [""] for k in quorums]
-    measured = {name(configuration.k, configuration.ack) for configuration in summary.cells}
-    stopped = summary.status == "interrupted"
-    fault: Fault = "skipped" if stopped else "error"
-    why = f"the run {'was stopped' if stopped else 'failed'} before this configuration was measured"
-    for missing in planned:
-        if missing not in measured:
-            yield Case("cells", missing, 0.0, fault, UNMEASURED, why)
-    if not planned and not measured:
-        yield Case("cells", "any", 0.0, "error", UNMEASURED, summary.sentence)
-
-
-# --------------------------------------------------------------------------------------------------
-# A sweep as a kind of run.
 
 RUN_TYPE = RunType(
     read=read_run,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from orchestration.analysis.stats import ASSUMED_PERCENT, Calibrated, change, judge, noise_floor
+from orchestration.analysis.changes import ASSUMED_PERCENT, Calibrated, change, judge, noise_floor
 
 CELLS, FIGURES = 6, 7
 # No calibrated floor is below this many standard deviations of the difference between two runs.

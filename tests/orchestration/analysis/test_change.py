@@ -11,7 +11,7 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 from scipy import stats as reference
 
-from orchestration.analysis.stats import (
+from orchestration.analysis.changes import (
     Change,
     both_ways,
     calibrated,

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from scipy import stats as reference
 
-from orchestration.analysis import stats
-from orchestration.analysis.stats import Calibrated, Floor, calibrated, noise_floor
+from orchestration.analysis import changes
+from orchestration.analysis.changes import Calibrated, Floor, calibrated, noise_floor
 
 CALM = [10.0, 10.0, 10.0, 10.0]
 near: Any = pytest.approx  # in the place of a float
@@ -38,7 +38,7 @@ def test_calibration_is_exceeded_at_its_stated_rate(runs):
 def test_floor_is_exceeded_in_one_of_two_thousand():
     """After ten calibration runs, at most 4 of 4,000 new pairs exceed the table's floor."""
     rng = np.random.default_rng(52)
-    assert share_beyond(10, stats.FLOOR_CONFIDENCE, rng, 4_000) <= 0.001
+    assert share_beyond(10, changes.FLOOR_CONFIDENCE, rng, 4_000) <= 0.001
 
 
 def test_scatter_is_that_of_the_runs_geometric_means():
@@ -71,17 +71,17 @@ def test_fewer_trials_than_calibrated_scatter_more_and_more_do_not_scatter_less(
 
 def test_assumed_floor_stays_until_a_restart_was_measured():
     """Trials cannot show the effect of a restart, however many and however similar they are."""
-    assert noise_floor(CALM * 10, CALM * 10) == Floor(near(stats.ASSUMED_PERCENT), "assumed")
+    assert noise_floor(CALM * 10, CALM * 10) == Floor(near(changes.ASSUMED_PERCENT), "assumed")
     measured = noise_floor(CALM, CALM, Calibrated(0.0, 8, 4))
-    assert measured == Floor(stats.LEAST_PERCENT, "least")
+    assert measured == Floor(changes.LEAST_PERCENT, "least")
 
 
 def test_trial_noise_is_added_to_an_assumed_floor():
     """It adds in quadrature, with an allowance for drift. A calibration already includes both."""
     wild = [10.0, 10.0, 12.0, 12.0]
     by_trials = noise_floor(wild, wild, Calibrated(0.0, 8, 4)).percent
-    drift = stats.DRIFT_RATIO * math.log1p(by_trials / 100)
-    both = math.hypot(drift, math.log1p(stats.ASSUMED_PERCENT / 100))
+    drift = changes.DRIFT_RATIO * math.log1p(by_trials / 100)
+    both = math.hypot(drift, math.log1p(changes.ASSUMED_PERCENT / 100))
     assert noise_floor(wild, wild) == Floor(near(100 * math.expm1(both)), "assumed")
 
 
@@ -92,7 +92,7 @@ def test_largest_floor_counts():
     by_trials = noise_floor(calmer, wild, still)
     assert by_trials == noise_floor(wild, calmer, still)
     t_test = reference.ttest_ind(np.log(wild), np.log(calmer), equal_var=True)
-    limits = t_test.confidence_interval(stats.FLOOR_CONFIDENCE)
+    limits = t_test.confidence_interval(changes.FLOOR_CONFIDENCE)
     apart = (limits.high - limits.low) / 2
     assert by_trials == Floor(near(100 * math.expm1(apart)), "trials")
     assert noise_floor(calmer, wild, Calibrated(0.0001, 8, 4)) == by_trials

@@ -16,7 +16,7 @@ from orchestration.config.scenario_file import (
     shipped_scenarios,
 )
 from orchestration.errors import UsageError
-from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.foreseen import foreseen
 from tests.orchestration.requests import sweep_request
 
 WHOLE = """\

@@ -4,7 +4,7 @@ import pytest
 
 from orchestration.analysis.links import same_links
 from orchestration.config.request import SweepRequest, to_scenario
-from orchestration.findings.threshold_results import foreseen
+from orchestration.findings.foreseen import foreseen
 
 
 @pytest.mark.parametrize(

@@ -21,8 +21,10 @@ from rich.console import Console
 from orchestration.commands.advise.report import document as document_of_advice
 from orchestration.commands.advise.report import memo_text
 from orchestration.commands.compare.command import comparison_json, write_comparison
+from orchestration.commands.compare.metrics import FIGURES
+from orchestration.commands.compare.noise import NoiseFloor
 from orchestration.commands.compare.report import document as document_of_comparison
-from orchestration.commands.compare.results import FIGURES, NoiseFloor, compare
+from orchestration.commands.compare.results import compare
 from orchestration.report import charts
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of

@@ -16,7 +16,7 @@ from orchestration.analysis.links import Link, same_links
 from orchestration.commands.chaos import report as chaos_report
 from orchestration.commands.chaos.plan import make_plan
 from orchestration.commands.chaos.results import summarise as summarise_chaos
-from orchestration.commands.sweep.report import suite as suite_of
+from orchestration.commands.sweep.files import suite as suite_of
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.request import to_scenario, with_environment
 from orchestration.report import junit

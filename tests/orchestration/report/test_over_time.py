@@ -3,8 +3,8 @@
 import pytest
 
 from orchestration.report.sections import MOST_POINTS, over_time
-from orchestration.runs.folder import gather_timelines
 from orchestration.runs.records import read_run
+from orchestration.runs.timeline import gather_timelines
 from tests.orchestration.report import simulated
 
 

@@ -8,8 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from orchestration.commands.sweep.report import RUN_TYPE as SWEEP
-from orchestration.runs import folder
-from orchestration.runs.folder import COPIED, point_latest, publish
+from orchestration.runs.latest import COPIED, point_latest, publish
 from tests.orchestration.report import simulated
 
 # A sweep there shows that the copy is made, in tests/wine.
@@ -65,7 +64,7 @@ def test_latest_moves_where_a_link_to_a_folder_cannot_be_replaced(tmp_path, monk
         return replace(self, target)
 
     monkeypatch.setattr(Path, "replace", replace_on_windows)
-    monkeypatch.setattr(folder, "sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr("orchestration.runs.latest.sys", SimpleNamespace(platform="win32"))
     for run in make_runs(tmp_path, "one", "two"):
         assert point_latest(tmp_path, run) == ""
     assert (tmp_path / "latest").readlink() == Path("writes/two")

@@ -2,7 +2,8 @@
 
 from orchestration.config.scenario import BURN_IN, PlannedTrial
 from orchestration.load.contract.results import TimelineRow, TimelineWriter, timeline_path
-from orchestration.runs.folder import TIMELINE_COLUMNS, RunFolder, gather_timelines
+from orchestration.runs.folder import RunFolder
+from orchestration.runs.timeline import TIMELINE_COLUMNS, gather_timelines
 
 
 def write(folder, process, *rows):

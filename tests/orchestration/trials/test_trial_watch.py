@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from orchestration.engines.status import Quorum, Written
-from orchestration.trials.machine import TrialWatch
 from orchestration.trials.row import empty_result
+from orchestration.trials.watch import TrialWatch
 from tests.orchestration.commands.sweep.test_sweep import FakeCluster
 
 

@@ -11,7 +11,7 @@ import pytest
 from orchestration.analysis.stats import STATISTICS
 from orchestration.cli.main import run
 from orchestration.commands import calibrate
-from orchestration.commands.compare.results import read_noise_floor
+from orchestration.commands.compare.noise import read_noise_floor
 from orchestration.commands.sweep import command
 from orchestration.runner.benchmark import Benchmark, resolve
 from orchestration.runner.lifecycle import ActiveRun

@@ -5,7 +5,8 @@ import json
 import pytest
 
 from orchestration.cli.main import run
-from orchestration.commands.compare.results import FIGURES, NoiseFloor
+from orchestration.commands.compare.metrics import FIGURES
+from orchestration.commands.compare.noise import NoiseFloor
 from orchestration.runs.folder import to_json
 from tests.orchestration.report import simulated, simulated_search
 

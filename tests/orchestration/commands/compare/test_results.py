@@ -9,19 +9,17 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestration.analysis.stats import STATISTICS, Calibrated, change
-from orchestration.commands.compare.results import (
+from orchestration.analysis.changes import Calibrated, change
+from orchestration.analysis.stats import STATISTICS
+from orchestration.commands.compare.metrics import (
     FIGURES,
     SHAPES,
     SPREAD,
     TAIL,
-    Comparison,
-    NoiseFloor,
-    compare,
-    read_noise_floor,
-    settings_that_differ,
     trials_by_configuration,
 )
+from orchestration.commands.compare.noise import NoiseFloor, read_noise_floor
+from orchestration.commands.compare.results import Comparison, compare, settings_that_differ
 from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_run

@@ -10,7 +10,7 @@ import pytest
 from orchestration.commands.drill import cleanup, records
 from orchestration.engines import journal
 from orchestration.engines.probe import Probe, ProbeError, ServerInfo, Symptom
-from orchestration.runs.folder import COPY_MARK
+from orchestration.runs.latest import COPY_MARK
 from tests.cluster.drill.in_process import quorumeter  # noqa: F401 - a fixture
 from tests.orchestration.commands.drill.scripted import Incident, Simulation, write_run
 

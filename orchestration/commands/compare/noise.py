@@ -1,0 +1,149 @@
+"""``noise_floor.json``: how much the runs of one scenario scatter on a machine."""
+
+from __future__ import annotations
+
+import math
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+
+import msgspec
+
+from orchestration.analysis.changes import (
+    Calibrated,
+    calibrated,
+)
+from orchestration.commands.compare.metrics import (
+    FIGURES,
+    has_metric,
+    trials_by_configuration,
+    values_of,
+)
+from orchestration.compat import renamed
+from orchestration.runs.folder import timestamp
+from orchestration.runs.records import (
+    UnreadableRunError,
+)
+from orchestration.system.machine import machine
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from pathlib import Path
+
+    from orchestration.runs.records import Run
+
+FILE_NAME = "noise_floor.json"
+# The folder with the runs of the calibration.
+CALIBRATION_FOLDER = "calibration"
+FLOOR_SCHEMA = 3
+FIRST_SCHEMA = 1
+REMEDY = "Run quorumeter calibrate again"
+# A noise floor is valid as long as these are the same; kernel and Python may be newer.
+HARDWARE = ("machine_id", "cpu", "cores", "cpu_quota", "memory_gib")
+
+
+# By k, then by metric: {3: {"p99": 0.04}}.
+ByMetric: TypeAlias = dict[int, dict[str, Annotated[float, msgspec.Meta(ge=0)]]]
+
+
+class NoiseFloor(msgspec.Struct, frozen=True, kw_only=True):
+    schema: int = FLOOR_SCHEMA
+    created_at: str
+    machine: dict[str, Any]
+    seed: int
+    runs: list[str]
+    conditions: dict[str, Any]
+    deviation: ByMetric
+
+    def of(self, k: int, ack: str, statistic: str) -> Calibrated | None:
+        """Return how much runs scatter at k; if k was not measured, the maximum over all k.
+
+        None if the calibration lacks the statistic, or used a different acknowledgment mode.
+        """
+        by_k = self.deviation.values() if k not in self.deviation else [self.deviation[k]]
+        deviation = max(
+            (by_metric[statistic] for by_metric in by_k if statistic in by_metric), default=None
+        )
+        if deviation is None or ack not in self.conditions["acks"]:
+            return None
+        return Calibrated(deviation, len(self.runs), self.conditions["trials"])
+
+    def is_of(self, machine: Mapping[str, Any]) -> bool:
+        """Whether the floor was measured on this hardware, as far as both are known."""
+        shared = [part for part in HARDWARE if part in self.machine and part in machine]
+        return all(self.machine[part] == machine[part] for part in shared)
+
+
+class _Conditions(msgspec.Struct):
+    """The conditions that `NoiseFloor` uses; a file without them is refused."""
+
+    trials: Annotated[int, msgspec.Meta(ge=1)]
+    acks: list[str]
+
+
+def read_noise_floor(path: Path) -> NoiseFloor:
+    """Return the noise floor in a file; `schema` keeps the file's value, even the oldest."""
+    try:
+        content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        schema = content.get("schema")
+        if schema not in {FIRST_SCHEMA, FLOOR_SCHEMA}:
+            raise UnreadableRunError(
+                f"Cannot read {path}: it has schema {schema}, and this version of Quorumeter "
+                f"requires schema {FLOOR_SCHEMA}. {REMEDY}"
+            )
+        if schema == FIRST_SCHEMA:
+            content |= _from_first_schema(content)
+        floor = msgspec.convert(content, NoiseFloor, str_keys=True)
+        msgspec.convert(floor.conditions, _Conditions)
+    except OSError as error:
+        raise UnreadableRunError(
+            f"Cannot read {path}: {error.strerror}. Run quorumeter calibrate to create the file"
+        ) from error
+    except msgspec.MsgspecError as error:
+        raise UnreadableRunError(
+            f"Cannot read {path}: it is not a noise floor file ({error}). {REMEDY}"
+        ) from error
+    return floor
+
+
+def _from_first_schema(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a file that stores the largest difference between runs, in percent.
+
+    Two runs that differ by d have a standard deviation of d / √2. With more runs it is smaller.
+    """
+    percent = msgspec.convert(content.get("percent"), ByMetric, str_keys=True)
+    settings = msgspec.convert(content.get("conditions"), dict[str, Any])
+    return {
+        "conditions": renamed.manifest({"scenario": settings})["scenario"],
+        "deviation": {
+            k: {
+                name: math.log1p(difference / 100) / math.sqrt(2)
+                for name, difference in by_metric.items()
+            }
+            for k, by_metric in percent.items()
+        },
+    }
+
+
+def noise_floor_of(runs: Sequence[Run], seed: int) -> NoiseFloor:
+    """Return the noise floor from at least 2 runs of one scenario."""
+    by_run = [trials_by_configuration(run) for run in runs]
+    deviation: dict[int, dict[str, float]] = {}
+    for key in by_run[0]:
+        trials = [by_key[key] for by_key in by_run]
+        names = [
+            name for name in FIGURES if all(has_metric(run_trials, name) for run_trials in trials)
+        ]
+        values = {
+            name: [values_of(run_trials, name).values for run_trials in trials] for name in names
+        }
+        noise = {name: calibrated(per_run) for name, per_run in values.items() if all(per_run)}
+        if noise:
+            deviation[key.k] = {name: scatter.deviation for name, scatter in noise.items()}
+    return NoiseFloor(
+        created_at=timestamp(datetime.now(UTC)),
+        machine=machine(),
+        seed=seed,
+        runs=[run.manifest.run for run in runs],
+        conditions=runs[0].manifest.scenario,
+        deviation=deviation,
+    )

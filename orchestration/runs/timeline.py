@@ -1,0 +1,51 @@
+"""``timeline.csv``: what happened in each second of each trial of a run."""
+
+import csv
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from itertools import chain
+from pathlib import Path
+
+from orchestration.load.contract.results import TimelineRow, TimelineTail, merged_row
+
+# "block10", "k3", "rate1500.5", "fsync"
+_NUMBERED = re.compile(r"([a-z]+)([\d.]*)")
+_ATTEMPT = "attempt"
+TIMELINE_COLUMNS = ("trial", "block", "k", "ack", *TimelineRow._fields)
+
+
+def gather_timelines(run_path: Path) -> None:
+    """Merge the timelines of all trials into one file."""
+    with (run_path / "timeline.csv").open("w", encoding="utf-8", newline="") as file:
+        writer = csv.writer(file, lineterminator="\n")
+        writer.writerow(TIMELINE_COLUMNS)
+        for folder in _counted((run_path / "trials").glob("block*")):
+            block, k, *more = folder.name.split("-")
+            ack = next((part for part in more if not part.startswith(("rate", _ATTEMPT))), "")
+            trial = [folder.name, block.removeprefix("block"), k.removeprefix("k"), ack]
+            for row in _rows(folder):
+                writer.writerow([*trial, *row])
+
+
+def _counted(folders: Iterable[Path]) -> Iterable[Path]:
+    """The folders of trials in order; for a repeated trial that of the last attempt."""
+    ordered = sorted(folders, key=_in_order)
+    return {folder.name.partition(f"-{_ATTEMPT}")[0]: folder for folder in ordered}.values()
+
+
+def _in_order(trial: Path) -> list[tuple[str, float]]:
+    """Sort key in which block 2 comes before block 10."""
+    parts = (_NUMBERED.fullmatch(part) for part in trial.name.split("-"))
+    return [(part[1], float(part[2] or 0)) for part in parts if part]
+
+
+def _rows(trial: Path) -> list[TimelineRow]:
+    """The rows of a trial: one for each second, merged from all load processes."""
+    processes = [TimelineTail(path).new_rows() for path in sorted(trial.glob("timeline-*.csv"))]
+    if len(processes) == 1:
+        return processes[0]
+    seconds: dict[int, list[TimelineRow]] = defaultdict(list)
+    for row in chain(*processes):
+        seconds[round(row.t_s)].append(row)
+    return [merged_row(seconds[second]) for second in sorted(seconds)]
