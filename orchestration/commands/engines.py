@@ -361,6 +361,7 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
         warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))
     if differing := {result.engine for result in measured if result.cell.parity == "mismatch"}:
         warnings.insert(0, Caution(f"The replicas differ on {series(sorted(differing))}."))
+    at_largest_k = {result.engine: result for result in measured}.values()
     is_valid = not warnings and all(result.cell.response_ms.p50 for result in measured)
     return Document(
         judgements=[
@@ -391,7 +392,14 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
                 look="words",
             ),
             Table(
-                heading="What an acknowledgment means", columns=_meanings(comparison), look="words"
+                heading="What an acknowledgment means",
+                columns=[
+                    words("engine", [result.engine for result in at_largest_k]),
+                    words("version", [literal(result.version) for result in at_largest_k]),
+                    words("meaning", [result.meaning for result in at_largest_k]),
+                    words("the largest k waits for", [result.waits_for for result in at_largest_k]),
+                ],
+                look="words",
             ),
         ],
         details=[
@@ -459,16 +467,6 @@ def _rankings(comparison: EngineComparison) -> list[Column]:
     return [
         Column("k", [str(k) for k in rankings]),
         words("median latency in ms", [*rankings.values()]),
-    ]
-
-
-def _meanings(comparison: EngineComparison) -> list[Column]:
-    at_largest_k = {result.engine: result for result in comparison.measured}.values()
-    return [
-        words("engine", [result.engine for result in at_largest_k]),
-        words("version", [literal(result.version) for result in at_largest_k]),
-        words("meaning", [result.meaning for result in at_largest_k]),
-        words("the largest k waits for", [result.waits_for for result in at_largest_k]),
     ]
 
 

@@ -16,16 +16,7 @@ from orchestration.report.markup import literal
 from orchestration.report.media import print_document
 from orchestration.runs.folder import to_json
 from orchestration.system.terminal import make_console, print_json, print_note
-from orchestration.text import (
-    count,
-    estimated,
-    exact,
-    fixed,
-    latency_decimals,
-    ms,
-    plural,
-    series,
-)
+from orchestration.text import count, estimated, exact, fixed, latency_decimals, ms, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -113,12 +104,13 @@ def predict(assumed: Assumptions, k: int) -> Prediction:
     p50_ms, p99_ms = wait.percentiles_ms([50, 99])
     shares = kth_ack_fractions(links, k, assumed.spacing_ms) if k else [0.0]
     last = shares.index(max(shares))
+    zone = f" (zone {links[last].zone})" if links[last].zone else ""
     down = min(1.0, assumed.outages * assumed.outage_s / 60 / MINUTES_PER_YEAR)
     return Prediction(
         k=k,
         p50_ms=p50_ms,
         p99_ms=p99_ms,
-        last=_name_of(last, links[last]) if k else None,
+        last=f"follower {last + 1}{zone}" if k else None,
         last_share=shares[last],
         lost=_expected_losses(assumed, k),
         blocked_minutes=MINUTES_PER_YEAR
@@ -142,10 +134,6 @@ def _expected_losses(assumed: Assumptions, k: int) -> dict[str, float | None]:
         exposed = [exposed_ms(links, k, left, assumed.spacing_ms) for left in cases if left]
         lost[failure] = assumed.writes_per_s * max(exposed) / MS_PER_S if exposed else None
     return lost
-
-
-def _name_of(index: int, link: Link) -> str:
-    return f"follower {index + 1}" + f" (zone {link.zone})" * bool(link.zone)
 
 
 def _more_than(tolerated: int, followers: int, down_probability: float) -> float:

@@ -9,11 +9,7 @@ from orchestration.analysis.wait import QuorumWait
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.goal import requests_needed
 from orchestration.config.limits import format_quorums
-from orchestration.config.thresholds import (
-    Threshold,
-    nouns_of,
-    parse_thresholds,
-)
+from orchestration.config.thresholds import Threshold, nouns_of, parse_thresholds
 from orchestration.findings.threshold_results import level_of, samples_needed
 from orchestration.load.contract.plan import STORE_TIMEOUT_S
 from orchestration.text import exact

@@ -7,14 +7,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import (
-    ABSENT,
-    count,
-    decimals_for,
-    exact,
-    fixed,
-    plural,
-)
+from orchestration.text import ABSENT, count, decimals_for, exact, fixed, plural
 from orchestration.trials.local_target import is_on_this_machine
 
 if TYPE_CHECKING:

@@ -147,10 +147,7 @@ def every_trial(run: Run) -> Table:
 MARGIN = "The value after ± is the margin of the 95% confidence interval."
 NAME_CHARACTERS = 30
 STATUS_TONES: Mapping[str, Tone] = {
-    stamp: "good" if stamp == "ok" else "bad" for stamp in TRIAL_STATUSES
-}
-PARITY_TONES: Mapping[str, Tone] = {
-    parity: "good" if parity == "match" else "bad" for parity in PARITIES
+    status: "good" if status in {"ok", "match"} else "bad" for status in TRIAL_STATUSES + PARITIES
 }
 
 

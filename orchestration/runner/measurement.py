@@ -11,9 +11,7 @@ import msgspec
 
 from orchestration.analysis.links import Link
 from orchestration.compat import renamed
-from orchestration.config.scenario import (
-    BURN_IN,
-)
+from orchestration.config.scenario import BURN_IN
 from orchestration.engines.base.attached import AttachedCluster
 from orchestration.engines.capabilities import (
     DescribesQuorum,

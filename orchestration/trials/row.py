@@ -17,11 +17,7 @@ from orchestration.compat import renamed
 from orchestration.config.custom_workload import ALL_REQUESTS
 from orchestration.config.scenario import PlannedTrial, Scenario
 from orchestration.engines.status import ClusterInfo
-from orchestration.load.contract.results import (
-    QUANTITIES,
-    OperationResult,
-    TrialResult,
-)
+from orchestration.load.contract.results import QUANTITIES, OperationResult, TrialResult
 from orchestration.load.contract.workload import YCSB
 from orchestration.runs.reasons import Reason
 from orchestration.runs.records import MachineUse, TrialLatency

@@ -5,16 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from orchestration.analysis.changes import (
-    TRIALS_NEEDED,
-    geometric_mean,
-)
+from orchestration.analysis.changes import TRIALS_NEEDED, geometric_mean
 from orchestration.analysis.stats import STATISTICS, percentiles_ns
 from orchestration.findings.validity import RATE, metric_of, refusal, worst_status
-from orchestration.runs.records import (
-    ConfigurationKey,
-    response_histogram,
-)
+from orchestration.runs.records import ConfigurationKey, response_histogram
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

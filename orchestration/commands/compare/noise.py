@@ -8,10 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import msgspec
 
-from orchestration.analysis.changes import (
-    Calibrated,
-    calibrated,
-)
+from orchestration.analysis.changes import Calibrated, calibrated
 from orchestration.commands.compare.metrics import (
     FIGURES,
     has_metric,
@@ -20,9 +17,7 @@ from orchestration.commands.compare.metrics import (
 )
 from orchestration.compat import renamed
 from orchestration.runs.folder import timestamp
-from orchestration.runs.records import (
-    UnreadableRunError,
-)
+from orchestration.runs.records import UnreadableRunError
 from orchestration.system.machine import machine
 
 if TYPE_CHECKING:

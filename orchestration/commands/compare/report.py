@@ -50,9 +50,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from orchestration.commands.compare.results import (
-        Comparison,
-    )
+    from orchestration.commands.compare.results import Comparison
     from orchestration.report.document import Point, Tone
     from orchestration.runs.records import Run, TrialRow
 

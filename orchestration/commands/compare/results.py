@@ -7,13 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 import msgspec
 from msgspec.structs import asdict, replace
 
-from orchestration.analysis.changes import (
-    ASSUMED_PERCENT,
-    Calibrated,
-    change,
-    judge,
-    noise_floor,
-)
+from orchestration.analysis.changes import ASSUMED_PERCENT, Calibrated, change, judge, noise_floor
 from orchestration.analysis.stats import STATISTICS, effect_of
 from orchestration.commands.compare.metrics import (
     FIGURES,
@@ -30,10 +24,7 @@ from orchestration.findings.wording import differing, labels, load_options
 from orchestration.report.markup import code, literal
 from orchestration.report.sections import shortened
 from orchestration.report.settings import flattened, label_of, value_text
-from orchestration.runs.records import (
-    ConfigurationKey,
-    TrialStatus,
-)
+from orchestration.runs.records import ConfigurationKey, TrialStatus
 from orchestration.text import count, exact, fixed, series
 
 if TYPE_CHECKING:

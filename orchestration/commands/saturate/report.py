@@ -8,12 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orchestration.commands.saturate import results as saturate_results
-from orchestration.commands.saturate.results import (
-    ANSWERS,
-    QuorumResult,
-    SearchRun,
-    summarise,
-)
+from orchestration.commands.saturate.results import ANSWERS, QuorumResult, SearchRun, summarise
 from orchestration.config.goal import Goal
 from orchestration.config.limits import format_quorums
 from orchestration.errors import OF_VERDICT, ExitCode

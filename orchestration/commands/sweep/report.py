@@ -14,14 +14,7 @@ from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import BURN_IN
 from orchestration.findings import threshold_results, wording
 from orchestration.report import sections
-from orchestration.report.document import (
-    Chart,
-    Document,
-    Judgement,
-    Prose,
-    Result,
-    Terms,
-)
+from orchestration.report.document import Chart, Document, Judgement, Prose, Result, Terms
 from orchestration.report.marks import LEGEND, marked
 from orchestration.report.markup import code, literal
 from orchestration.runner.run_types import RunType

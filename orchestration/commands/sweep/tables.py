@@ -137,7 +137,7 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
         words(
             "replica check",
             [configuration.parity for configuration in configurations],
-            tones=sections.PARITY_TONES,
+            tones=sections.STATUS_TONES,
         ),
         words("errors", [sections.errors(configuration) for configuration in configurations]),
     ]
