@@ -152,6 +152,12 @@ class Measurement:
         self.scenario = scenario
         self._run.record(scenario=scenario.as_dict(), pilot=pilot)
 
+    def measure(self, trial: PlannedTrial) -> dict[str, Any]:
+        """Run one trial, write its row, and return it."""
+        row = self.run(trial)
+        self.keep(row)
+        return row
+
     def run(self, trial: PlannedTrial) -> dict[str, Any]:
         """Run one trial and return its row, which the caller passes to `keep` or `set_aside`."""
         spec = self.scenario.cluster_of(trial)

@@ -191,9 +191,7 @@ def _try(goal: Goal, measurement: Measurement, k: int, attempts: list[Attempt], 
         rate_per_s=rate_per_s,
         duration_s=goal.search_duration_s(scenario, rate_per_s) if is_search else None,
     )
-    fields = measurement.run(trial)
-    measurement.keep(fields)
-    row = msgspec.convert(fields, TrialRow)
+    row = msgspec.convert(measurement.measure(trial), TrialRow)
     measurement.check_leader()
     answer = check_slo(row, goal.threshold)
     attempts.append(Attempt(step.rung, step.purpose, answer))
