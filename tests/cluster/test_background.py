@@ -103,7 +103,7 @@ def test_postgres_from_up_to_down(tool, state, require_server, tmp_path):
     (row,) = rows_of(out)
     assert (row["k"], row["errors"], row["parity"]["status"]) == (2, {}, "match")
     assert row["samples"]
-    assert "A TCP relay injected" in (run_folder(out) / "report.html").read_text()
+    assert "delays were simulated" in (run_folder(out) / "report.html").read_text()
     assert not any(
         password.encode() in path.read_bytes() for path in out.rglob("*") if path.is_file()
     )

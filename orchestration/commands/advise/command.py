@@ -348,7 +348,7 @@ def _print_skipped(reasons: Mapping[str, str]) -> None:
 def _has_reads(search: SearchRun) -> bool:
     """Whether it used a built-in workload whose throughput is not that of writes."""
     manifest = search.run.manifest
-    return manifest.custom is None and manifest.scenario.get("workload", "") not in WRITES_ONLY
+    return manifest.custom is None and manifest.settings.workload not in WRITES_ONLY
 
 
 def _why_other_workload(run: Run, sweeps: Mapping[str, Run]) -> str:

@@ -243,7 +243,7 @@ def _unlike_costs(sweeps: Sequence[Run]) -> list[str]:
         for run in sweeps[1:]
         if (difference := workload_difference(run, sweeps[0]))
     ]
-    rates = {name_of(run): run.manifest.scenario.get("rate_per_s") for run in sweeps}
+    rates = {name_of(run): run.manifest.settings.rate_per_s for run in sweeps}
     if any(run.manifest.pilot for run in sweeps) and len({*filter(None, rates.values())}) > 1:
         each = series(f"{exact(rate)}/s on {name}" for name, rate in rates.items() if rate)
         warnings.append(f"Because of a pilot, the sweeps ran at different rates: {each}.")

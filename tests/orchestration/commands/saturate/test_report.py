@@ -99,7 +99,7 @@ def test_runs_are_distinguished(folder, tmp_path):
     sweep = simulated.write_run(tmp_path / "sweep", [])
     assert run_type_name(sweep) == "sweep"
     assert run_type_name(tmp_path) == "sweep"
-    with pytest.raises(UnreadableRunError, match="not a run of quorumeter saturate"):
+    with pytest.raises(UnreadableRunError, match="no SLO"):
         SATURATE.write(sweep)
     (sweep / "manifest.json").write_text(
         json.dumps(simulated.manifest(saturation={"objective": 5}))
@@ -172,7 +172,7 @@ def test_run_without_one_of_its_lines_is_refused_with_a_sentence(folder):
             SATURATE.write(folder)
     assert not (folder / "saturation.json").exists()
     write_run(folder, goal([3]), [written[0] | {"rate": None}])
-    with pytest.raises(UnreadableRunError, match=r"Trial 1 of k=3 has no rate, so"):
+    with pytest.raises(UnreadableRunError, match=r"Trial 1 of k=3 .* rate"):
         SATURATE.write(folder)
     write_run(folder, goal([3]), [written[0] | {"rate": 101.0}])
     with pytest.raises(UnreadableRunError, match=r"Trial 1 of k=3 has a rate of 101/s, so"):

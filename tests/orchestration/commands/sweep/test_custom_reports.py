@@ -21,6 +21,7 @@ from orchestration.commands.compare.results import compare
 from orchestration.commands.saturate import report as saturate_report
 from orchestration.commands.saturate import results as saturate_results
 from orchestration.commands.sweep import report
+from orchestration.commands.sweep.files import suite
 from orchestration.commands.sweep.results import exit_code, summarise
 from orchestration.config.custom_workload import CustomWorkload
 from orchestration.config.goal import make_goal
@@ -238,7 +239,7 @@ def test_a_threshold_applies_to_its_request(tmp_path, threshold, status, fault):
     run, summary, _ = reported(tmp_path, sweep(), thresholds=[threshold])
     assert summary.thresholds[0].status == status
     assert (exit_code(summary) is ExitCode.OK) == (status == "passed")
-    assert report.suite(run, summary).cases[-1].fault == fault
+    assert suite(run, summary).cases[-1].fault == fault
 
 
 def test_a_misspelled_name_gets_the_right_one_suggested(tmp_path):

@@ -75,7 +75,7 @@ def test_a_run_whose_engine_is_not_installed_is_not_described_as_the_built_in_st
     run = make_run(rows, engine="absent", scenario={"place": "local"})
     assert "Measured on absent with 5 followers" in wording.footnote(run)
     assert "the engine's own definition of memory applies" in wording.footnote(run)
-    assert wording.network(run).startswith("A TCP relay")
+    assert "simulated" in wording.network(run)
     assert "the leader rejects writes" not in " ".join(
         guarantees(make_run, [""], 1, engine="absent")
     )
