@@ -160,4 +160,4 @@ def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
         followers = plural(wording.engine_of(manifest).follower_noun)
         yield Caution("No replica check was run.", f"Name the {followers} with --follower.")
     if not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):
-        yield Caution("No network delay was simulated.", "Add yours with --delay.")
+        yield Caution("No network delay was simulated.", "Try --delay.")
