@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import csv
 import os
+import random
 import re
+import select
 import selectors
 import socket
 import statistics
@@ -17,6 +19,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
+import psycopg
 import pymongo
 import pymysql
 
@@ -176,6 +179,39 @@ def pgbench(target: Target, clients: int = 1) -> LoadResult:
     # pgbench's own figure excludes the logins, which are part of --time.
     (rate_per_s,) = re.findall(r"^tps = ([\d.]+)", output, re.MULTILINE)
     return replace(_summary(latencies_ns, 0, target.seconds, cpu_s), rate_per_s=float(rate_per_s))
+
+
+def bare_libpq(target: Target, clients: int = 1) -> LoadResult:
+    """The same upsert by libpq's non-blocking calls, and nothing else: the limit for Python."""
+    names, text = [key.encode() for key in keys()], value().encode()
+    connections, sent_ns, latencies_ns = {}, {}, []
+    failed = 0
+
+    def send(fd: int) -> None:
+        sent_ns[fd] = time.perf_counter_ns()
+        connections[fd].send_query_prepared(b"upsert", (random.choice(names), text))
+
+    with ExitStack() as stack:
+        sockets = stack.enter_context(select.epoll())
+        for _ in range(clients):
+            client = psycopg.connect(target.url, password=target.secret)
+            stack.callback(client.close)
+            client.pgconn.prepare(b"upsert", (postgres.UPSERT % ("$1", "$2")).encode())
+            connections[client.fileno()] = client.pgconn
+            sockets.register(client, select.EPOLLIN)
+        begin_cpu_s, end_s = time.process_time(), time.monotonic() + target.seconds
+        for fd in connections:
+            send(fd)
+        while time.monotonic() < end_s:
+            for fd, _ in sockets.poll(TIMEOUT_S):
+                connection = connections[fd]
+                connection.consume_input()
+                if not connection.is_busy():
+                    for result in iter(connection.get_result, None):
+                        failed += result.command_tuples != 1
+                    latencies_ns.append(time.perf_counter_ns() - sent_ns[fd])
+                    send(fd)
+        return _summary(latencies_ns, failed, target.seconds, time.process_time() - begin_cpu_s)
 
 
 def raw_nats(target: Target) -> LoadResult:

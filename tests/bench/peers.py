@@ -1,6 +1,6 @@
-"""Part ``peers``: the load generator's throughput as a fraction of pgbench's and of wrk's.
+"""Part ``peers``: the load generator's throughput relative to pgbench, bare libpq and wrk.
 
-Both sides send the same writes back to back to a single node, and record every latency.
+All sides send the same writes back to back to a single node, and record every latency.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from tests.bench.store import run_engine, why_unavailable
 from tests.bench.turns import take_turns, turns_table
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Sequence
 
     from orchestration.engines.engine import Engine
     from tests.bench.part import Bench
@@ -30,35 +30,33 @@ CLIENTS = (1, 16)
 
 
 class Peer(NamedTuple):
-    """A load generator written in C.
+    """Another load generator.
 
     Attributes:
         run: Makes one measurement with a number of clients.
-        min_ratios: The load generator's targets, by the number of clients.
+        min_ratio: The fraction of its throughput that ours should reach.
     """
 
     name: str
-    engine: Engine
     run: Callable[[Target, int], LoadResult]
-    min_ratios: Mapping[int, float]
+    min_ratio: float | None = None
 
 
 PEERS = (
-    Peer("pgbench", POSTGRES, native.pgbench, {1: 0.9, 16: 0.75}),
-    Peer("wrk", KV, native.wrk_kv, {}),
+    (POSTGRES, (Peer("pgbench", native.pgbench), Peer("bare libpq", native.bare_libpq, 0.9))),
+    (KV, (Peer("wrk", native.wrk_kv),)),
 )
 
 
 def measure_peers(bench: Bench) -> None:
-    for peer in PEERS:
-        if why_not := why_unavailable(peer.engine.name):
-            bench.console.print(f"Skipping {peer.name}. {why_not}", markup=False)
+    for engine, peers in PEERS:
+        if why_not := why_unavailable(engine.name):
+            bench.console.print(f"Skipping {engine.name}. {why_not}", markup=False)
         else:
-            _compare(bench, peer)
+            _compare(bench, engine, peers)
 
 
-def _compare(bench: Bench, peer: Peer) -> None:
-    engine = peer.engine
+def _compare(bench: Bench, engine: Engine, peers: Sequence[Peer]) -> None:
     secret = secrets.token_hex(16) if engine.has_password else ""
     ack = next(iter(engine.acks))
     with (
@@ -67,21 +65,23 @@ def _compare(bench: Bench, peer: Peer) -> None:
     ):
         target = Target(cluster.leader_url, 0, secret, folder, bench.seconds)
         for clients in CLIENTS:
-            candidates = {
-                peer.name: partial(peer.run, target, clients),
-                OURS: partial(run_trial, engine, target, clients),
-            }
+            candidates = {peer.name: partial(peer.run, target, clients) for peer in peers}
+            candidates[OURS] = partial(run_trial, engine, target, clients)
             results = take_turns(candidates, bench.rounds)
-            setting = count(clients, "client")
-            bench.console.print(turns_table(f"{engine.name}, k=0, {setting}", "writes", results))
-            ratios = throughput_ratios(results[OURS], results[peer.name])
-            spread = f"{fixed(min(ratios), 2)} to {fixed(max(ratios), 2)}"
-            label = f"Throughput relative to {peer.name}, {setting} (rounds: {spread})"
-            ratio = statistics.median(ratios)
-            if clients in peer.min_ratios:
-                bench.print_minimum(label, ratio, peer.min_ratios[clients])
-            else:
-                bench.console.print(f"{label}: {fixed(ratio, 2)}.")
+            title = f"{engine.name}, k=0, {count(clients, 'client')}"
+            bench.console.print(turns_table(title, "writes", results))
+            for peer in peers:
+                _print_ratio(bench, peer, throughput_ratios(results[OURS], results[peer.name]))
+
+
+def _print_ratio(bench: Bench, peer: Peer, ratios: Sequence[float]) -> None:
+    spread = f"{fixed(min(ratios), 2)} to {fixed(max(ratios), 2)}"
+    label = f"Throughput relative to {peer.name} (rounds: {spread})"
+    ratio = statistics.median(ratios)
+    if peer.min_ratio is None:
+        bench.console.print(f"{label}: {fixed(ratio, 2)}.")
+    else:
+        bench.print_minimum(label, ratio, peer.min_ratio)
 
 
 def throughput_ratios(ours: Sequence[LoadResult], theirs: Sequence[LoadResult]) -> list[float]:
