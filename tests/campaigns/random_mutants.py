@@ -51,7 +51,7 @@ CLUSTER_SUITE = "tests/cluster"
 NOTING_TIMEOUT_S = 1_800.0
 # Each process leaves a file of its own, with the lines of the test that has started it.
 COVERAGE_SETTINGS = """[run]
-source = kv_app, orchestration
+include = {files}
 concurrency = thread
 parallel = true
 data_file = {data_file}
@@ -126,7 +126,8 @@ def note_lines(stage: Stage, tree: Path) -> dict[str, Lines]:
         Violation: Other tests fail, so a failure under mutation would prove nothing.
     """
     settings, data = stage.folder / "coverage.ini", stage.room("lines")
-    text = COVERAGE_SETTINGS.format(data_file=data / "lines", variable=TEST_VARIABLE)
+    files = ", ".join(str(path.resolve()) for path in files_to_mutate(stage, tree))
+    text = COVERAGE_SETTINGS.format(files=files, data_file=data / "lines", variable=TEST_VARIABLE)
     settings.write_text(text, encoding="utf-8")
 
     def run(suite: Sequence[str]) -> subprocess.CompletedProcess[str]:
@@ -136,15 +137,15 @@ def note_lines(stage: Stage, tree: Path) -> dict[str, Lines]:
         variables = {"COVERAGE_PROCESS_START": str(settings)}
         return run_python(tree, command, NOTING_TIMEOUT_S, variables)
 
+    selected = [(path, "--suite=default") for path in stage.options.tests]
     with ThreadPoolExecutor(stage.options.workers) as pool:
-        for process in pool.map(run, SUITES):
+        for process in pool.map(run, selected or SUITES):
             if process.returncode != GREEN:
                 raise Violation(
                     "The tests are not green without a mutation.", process.stdout.splitlines()[-30:]
                 )
-    red = set(
-        re.findall(r"^(?:FAILED|ERROR) (.+?)(?: - .*)?$", run([CLUSTER_SUITE]).stdout, re.MULTILINE)
-    )
+    output = "" if selected else run([CLUSTER_SUITE]).stdout
+    red = set(re.findall(r"^(?:FAILED|ERROR) (.+?)(?: - .*)?$", output, re.MULTILINE))
     if red:
         stage.say(f"  too slow with their lines noted: {', '.join(sorted(red))}")
     return _lines_in(data, tree, red)
@@ -160,30 +161,33 @@ def _lines_in(folder: Path, tree: Path, without: AbstractSet[str]) -> dict[str, 
         except coverage.CoverageException:  # half a file, of a process that was killed
             continue
         for file in data.measured_files():
-            # A test that clears the environment of a process has it import the installed files.
-            if not Path(file).is_relative_to(tree.resolve()):
-                continue
             lines = executed.setdefault(Path(file).relative_to(tree.resolve()).as_posix(), {})
             for line, tests in data.contexts_by_lineno(file).items():
                 lines.setdefault(line, set()).update({*tests} - without)
     return executed
 
 
-def draw(stage: Stage, tree: Path, executed: Mapping[str, Lines], count: int) -> list[Mutant]:
-    """Draws places, each as likely as any other, and their tests.
-
-    Raises:
-        Violation: There are none in the files that were asked for.
-    """
-    places = [
-        (path.relative_to(tree).as_posix(), site)
+def files_to_mutate(stage: Stage, tree: Path) -> list[Path]:
+    files = [
+        path
         for package in PACKAGES
         for path in sorted((tree / package).rglob("*.py"))
-        if stage.options.only in path.relative_to(tree).as_posix()
+        if any(text in path.relative_to(tree).as_posix() for text in stage.options.only)
+    ]
+    if not files:
+        raise Violation("No source file matches --only.")
+    return files
+
+
+def draw(stage: Stage, tree: Path, executed: Mapping[str, Lines], count: int) -> list[Mutant]:
+    """Draws places, each as likely as any other, and their tests."""
+    places = [
+        (path.relative_to(tree).as_posix(), site)
+        for path in files_to_mutate(stage, tree)
         for site in sites_of(path.read_text(encoding="utf-8"))
     ]
     if not places:
-        raise Violation(f"No source file has {stage.options.only!r} in its path.")
+        raise Violation("The files that match --only have nothing to mutate.")
     stage.say(f"  {len(places):,} places, of which {count} are drawn")
     chosen = stage.random.sample(places, min(count, len(places)))
     return [mutant_at(stage, tree, path, site, executed.get(path, {})) for path, site in chosen]
@@ -268,7 +272,12 @@ def main() -> None:
     """Runs the campaign."""
     parser = parser_of("random_mutants", __doc__ or "")
     parser.add_argument("--mutations", type=int, default=MUTATIONS, help="how many are drawn")
-    parser.add_argument("--only", default="", help="only files whose path holds this text")
+    parser.add_argument(
+        "--only", nargs="+", default=[""], help="only files whose path contains one of these texts"
+    )
+    parser.add_argument(
+        "--tests", nargs="+", default=[], help="run only the default suite's tests in these paths"
+    )
     parser.add_argument("--workers", type=int, default=2, help="scratch copies used at a time")
     run_campaign(parser, campaign)
 
