@@ -22,7 +22,7 @@ from werkzeug.wrappers import Request
 from orchestration import json_lines
 from orchestration.load.contract import live
 from orchestration.load.contract.results import LatencyCounts
-from orchestration.load.options import own_names, why_foreign
+from orchestration.load.web_guard import own_names, why_foreign
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -1,13 +1,12 @@
-"""Starts and stops Quorumeter's own load on Locust's events, and feeds Locust's statistics."""
-# mypy: disable-error-code="no-untyped-call, assignment"
-# Locust's event hooks are not typed. It declares milliseconds as int, but accepts fractions.
+"""Starts and stops Quorumeter's own load on Locust's events."""
+# mypy: disable-error-code="no-untyped-call"
+# Locust's event hooks are not typed.
 
 from __future__ import annotations
 
 import logging
 import os
 import sys
-import time
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -19,13 +18,11 @@ from flask import Response, jsonify, request
 from flask_login import current_user
 from gevent.pool import Group
 from locust.argument_parser import ui_extra_args_dict
-from locust.runners import Runner, WorkerRunner
-from locust.stats import StatsEntry, StatsError, bucket_response_time
+from locust.runners import WorkerRunner
 from werkzeug.datastructures import ImmutableMultiDict
 
 from orchestration.compat import renamed
 from orchestration.load import cluster_page
-from orchestration.load.client import NS_PER_MS
 from orchestration.load.contract import user_folders
 from orchestration.load.contract.live import Offered, Steering
 from orchestration.load.contract.plan import DEFAULT_ENGINE, LoadPlan, Share, sizes_text
@@ -36,33 +33,25 @@ from orchestration.load.coordination import (
     Coordinator,
 )
 from orchestration.load.drivers.base import DriverError
-from orchestration.load.loops import Run, load_records
-from orchestration.load.options import (
-    FORM_FIELDS,
-    OLD_WORDS,
-    add_options,
-    hidden_fields,
-    origin_of,
-    own_names,
-    plan_from,
-    why_foreign,
-)
+from orchestration.load.locust_stats import fire_request_events, has_listeners, update_locust_stats
+from orchestration.load.options import FORM_FIELDS, OLD_WORDS, add_options, plan_from
+from orchestration.load.run import Run, load_records
 from orchestration.load.sockets import open_client
 from orchestration.load.source_lines import location
+from orchestration.load.web_guard import hidden_fields, origin_of, own_names, why_foreign
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Mapping
 
     from flask import Flask
     from locust import User
     from locust.argument_parser import LocustArgumentParser
     from locust.env import Environment
     from locust.event import Events
-    from locust.stats import RequestStats
     from locust.web import WebUI
 
-    from orchestration.load.client import Client, Exchange
-    from orchestration.load.contract.results import LatencyCounts, TimelineRow
+    from orchestration.load.client import Client
+    from orchestration.load.contract.results import TimelineRow
     from orchestration.load.recorder import Ended, OnRequests
 
 
@@ -286,8 +275,8 @@ def _new_run(environment: Environment, plan: LoadPlan, share: Share, client: Cli
     state = _state(environment)
 
     def find_listener() -> OnRequests | None:
-        state.has_listeners = _has_listeners(environment)
-        notify = partial(state.listener_calls.spawn, _fire_request_events, environment)
+        state.has_listeners = has_listeners(environment)
+        notify = partial(state.listener_calls.spawn, fire_request_events, environment)
         return (lambda ended: notify([*ended])) if state.has_listeners else None
 
     def on_second(row: TimelineRow, ended: Mapping[str, Ended]) -> None:
@@ -431,74 +420,3 @@ def _reason(error: Exception) -> str:
 
 def _on_test_stop(environment: Environment, **_: object) -> None:
     _state(environment).coordinator.collect()
-
-
-# --------------------------------------------------------------------------------------------------
-# Feeds Locust's own statistics, once per second instead of once per request.
-#
-# They are only a live display, which rounds 1,234 ms to 1,200. All results come from `recorder.py`.
-#
-# Locust's `request` event is fired only if a user's program listens to it.
-
-NAME = "key-value store"
-
-
-def _columns(environment: Environment, operation: str) -> tuple[str, str]:
-    """The type and the name of an operation in Locust's statistics."""
-    for user_class in environment.user_classes:
-        if request_type := getattr(user_class, "_request_type", ""):
-            return request_type, operation
-    return operation, NAME
-
-
-def _has_listeners(environment: Environment) -> bool:
-    """Whether a user's program listens to the `request` event; Locust's own runner always does."""
-    handlers = environment.events.request._handlers  # noqa: SLF001 - there is no public list
-    return any(handler.__module__ != Runner.__module__ for handler in handlers)
-
-
-def _fire_request_events(environment: Environment, exchanges: Iterable[Exchange]) -> None:
-    """Fires an event for each request; its `context` is for listeners of earlier versions."""
-    for exchange in exchanges:
-        request_type, name = _columns(environment, exchange.request.operation)
-        environment.events.request.fire(
-            request_type=request_type,
-            name=name,
-            response_time=(exchange.end_ns - exchange.intended_ns) / NS_PER_MS,
-            response_length=0,
-            exception=exchange.outcome if exchange.error else None,
-            context={"requests": 1},
-        )
-
-
-def update_locust_stats(environment: Environment, ended: Mapping[str, Ended]) -> None:
-    """Adds one second's requests to Locust's statistics."""
-    stats = environment.stats
-    for operation, part in ended.items():
-        request_type, name = _columns(environment, operation)
-        if part.response.total:
-            _add(stats, request_type, name, part.response)
-        for (code, is_definite), failed in part.errors.items():
-            error = DriverError(code, definite=is_definite)
-            _add(stats, request_type, name, failed, failures=failed.total - 1)
-            stats.log_error(request_type, name, error)  # counts one of these failures
-            key = StatsError.create_key(request_type, name, error)
-            stats.errors[key].occurrences += failed.total - 1
-
-
-def _add(
-    stats: RequestStats, request_type: str, name: str, ended: LatencyCounts, failures: int = 0
-) -> None:
-    """Adds many requests at once, as Locust's master does for its workers."""
-    entry = StatsEntry(stats, name, request_type)
-    second = int(time.time())
-    latencies = [(value_ns / NS_PER_MS, count) for value_ns, count in ended.items()]
-    for response_ms, count in latencies:
-        entry.total_response_time += response_ms * count
-        entry.response_times[bucket_response_time(response_ms)] += count
-    entry.min_response_time, entry.max_response_time = min(latencies)[0], max(latencies)[0]
-    entry.num_requests = entry.num_reqs_per_sec[second] = ended.total
-    entry.num_failures = entry.num_fail_per_sec[second] = failures
-    entry.last_request_timestamp = time.time()
-    stats.entries[(name, request_type)].extend(entry)
-    stats.total.extend(entry)

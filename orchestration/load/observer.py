@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from orchestration.load.contract.plan import LoadPlan, Share
     from orchestration.load.contract.results import TrialResult
-    from orchestration.load.loops import OnSecond
+    from orchestration.load.run import OnSecond
 
 # How often the observer wakes up. How late it does so is the lag of the event loop.
 PROBE_NS = 10 * NS_PER_MS

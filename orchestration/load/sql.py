@@ -36,7 +36,7 @@ from orchestration.load.user import KvUser  # also installs the hooks and the op
 if TYPE_CHECKING:
     from locust.env import Environment
 
-    from orchestration.load.loops import Run
+    from orchestration.load.run import Run
 
 __all__ = ["SqlUser"]
 

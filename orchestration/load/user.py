@@ -24,7 +24,7 @@ from orchestration.load.drivers.base import DriverError, Read, Write
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from orchestration.load.loops import Run
+    from orchestration.load.run import Run
 
 __all__ = ["KvUser", "Request"]  # what a scenario imports
 
