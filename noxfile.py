@@ -312,6 +312,8 @@ def bench(session: nox.Session) -> None:
 def example(session: nox.Session) -> None:
     """Measure reports/example again and update the README (30 minutes; --draw only redraws)."""
     install(session, "dev")
+    if "--draw" not in session.posargs:
+        install_servers(session)
     run(session, "python", "-m", "tests.docs.example", *session.posargs)
 
 

@@ -1,7 +1,7 @@
 """`nox -s example`: measures reports/example again, and writes its results into the pages.
 
-That takes half an hour on an idle machine. ``--draw`` only rebuilds the reports and the pages from
-the stored runs.
+That takes half an hour on an idle machine, and requires etcd, HAProxy, PgBouncer and Chromium.
+``--draw`` only rebuilds the reports and the pages from the stored runs.
 """
 
 import argparse
@@ -13,7 +13,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import textwrap
 from contextlib import redirect_stdout
 from functools import partial
 from pathlib import Path
@@ -27,19 +26,15 @@ from orchestration.commands.advise.summary import Advice
 from orchestration.commands.saturate.results import sustained_in_words
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
-from orchestration.runs.records import read_run
 from orchestration.system.terminal import make_console
-from orchestration.text import series
 from tests.docs.pages import ROOT
 
 EXAMPLE = ROOT / "reports" / "example"
 README = ROOT / "README.md"
-SWEEPS = ROOT / "docs" / "guides" / "sweeps.md"
-FAILOVERS = ROOT / "docs" / "guides" / "failovers.md"
-THROUGHPUT = ROOT / "docs" / "guides" / "throughput.md"
-NETWORK = ROOT / "docs" / "guides" / "network.md"
+GUIDES = ROOT / "docs" / "guides"
 # A region with three zones, and a distant follower. The leader is in zone a.
-ALL = ("--seed=7", "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35")
+LINKS = "--delay=a=0.5:1,b=2:3,c=2:3,far=30:35"
+ALL = ("--seed=7", LINKS)
 # Each run with its folder in the example and its arguments.
 RUNS = {
     "sweep": (".", *ALL, "--rate=100", "--duration=10"),
@@ -49,6 +44,7 @@ RUNS = {
 KEPT = {".csv", ".html", ".json", ".jsonl", ".md", ".png"}
 # No report is drawn from these.
 LEFT_OUT = {"cells.jsonl", "set_aside.jsonl", "perf_summary.json", "index.html"}
+REQUEST_LOG = "application/requests.jsonl"
 BEGIN, END = "<!-- written by nox -s example -->", "<!-- to here -->"
 
 
@@ -65,6 +61,20 @@ def measure(scratch, further):
         keep(scratch / "reports" / "latest", EXAMPLE / folder)
 
 
+def measure_scenes(scratch):
+    from tests.docs import example_scenes  # noqa: PLC0415 - the default suite has no Playwright
+
+    latest = scratch / "reports" / "latest"
+    for name, scene in (("shop", example_scenes.sweep_shop), ("drill", example_scenes.drill_shop)):
+        scene(scratch)
+        # The locustfile is recorded with its full path, which means nothing on another machine.
+        manifest = latest / "manifest.json"
+        manifest.write_text(manifest.read_text("utf-8").replace(str(scratch), "."), "utf-8")
+        keep(latest, EXAMPLE / name)
+    shutil.copyfile(latest / REQUEST_LOG, EXAMPLE / "drill" / REQUEST_LOG)
+    example_scenes.capture_live_page(scratch, LINKS)
+
+
 def keep(run, folder):
     """Copy the files of a run into the example."""
     folder.mkdir(exist_ok=True)
@@ -76,7 +86,7 @@ def keep(run, folder):
 def draw():
     """Rebuild all reports, and the generated parts of the pages, from the stored results."""
     folders = [(EXAMPLE / folder).relative_to(ROOT) for folder, *_ in RUNS.values()]
-    for folder in folders:
+    for folder in (*folders, "reports/example/shop", "reports/example/drill"):
         quorumeter("report", folder)
     quorumeter("advise", *folders, "--out", EXAMPLE.relative_to(ROOT))
     for path in EXAMPLE.rglob("*.*"):
@@ -87,54 +97,31 @@ def draw():
 
 
 def figures():
-    """What the README shows of the example: the layout, a row per k, and the recommendation."""
+    """What the README shows of the example: the recommendation, and each k that was tested."""
     advice = json.loads((EXAMPLE / "advice" / "advice.json").read_text("utf-8"))
-    (zones,) = advice["zones"].values()
-    leader, *others = zones.values()
-    options = advice["options"]
-    objective = next(option["sustained"]["objective"] for option in options if option["sustained"])
+    options = [option for option in advice["options"] if option["goods"]]
     heads = [
-        "Write quorum k",
-        "Added write latency (median)",
-        "Failovers with data loss",
-        "Failovers that risked data loss",
-        f"Max writes/s (with {objective})",
+        "k",
+        "Added median latency",
+        "Failovers that lost data",
+        "Failovers that could have lost data",
+        f"Writes/s with {options[0]['sustained']['objective']} (limited by the machine)",
     ]
     rows = [heads, ["--:"] * len(heads), *map(row_of, options)]
     table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
-    links = read_run(EXAMPLE).rows[0].links
-    assert [link.zone for link in links] == others
-    followers = series(f"`{link.zone}` ({link.min_ms:g} to {link.max_ms:g} ms)" for link in links)
     page = report.document(msgspec.convert(advice, Advice), "")
-    results = "\n".join(f"- **{result.name}:** {result.value}" for result in page.results)
-    layout = (
-        "The example simulates a cluster that spans four *zones*, which are groups of machines "
-        f"that can fail together. The leader is in zone `{leader}`. There is one follower in each "
-        f"zone, with these round-trip times to the leader: {followers}. The chart shows mean "
-        "latency and the table shows median latency, which are nearly equal here."
-    )
-    paragraphs = (layout, RISK, f"**{page.sentence}**")
-    layout, *after = (textwrap.fill(text, 130, break_on_hyphens=False) for text in paragraphs)
-    return "\n\n".join([layout, table, *after, results])
-
-
-RISK = (
-    "A *failover* replaces a failed leader with one of its followers. It *risked data loss* if an "
-    "acknowledged write could have been missing from all remaining followers. With k=1, a write "
-    "can be acknowledged while it exists only in zone `a`, so every failure of that zone was a "
-    "risk. The test lost nothing at k=1 only because the writes reached another zone in time."
-)
+    return f"> **{page.sentence}**\n\n{table}"
 
 
 def row_of(option):
-    goods, sustained = option["goods"], option["sustained"]
+    outcome, sustained = option["goods"], option["sustained"]
     median_ms = option["price"]["response_ms"]["p50"]
     return [
         str(option["k"]),
         f"+{option['added_ms']:.1f} ms" if option["k"] else f"baseline: {median_ms:.1f} ms",
-        f"{goods['losing']} of {goods['faults']}" if goods else "not tested",
-        f"{goods['forced']} of {goods['faults']}" if goods else "not tested",
-        sustained_in_words(sustained["found"], sustained["rate"]) if sustained else "not tested",
+        f"{outcome['losing']} of {outcome['faults']}",
+        f"{outcome['forced']} of {outcome['faults']}",
+        sustained_in_words(sustained["found"], sustained["rate"]),
     ]
 
 
@@ -171,10 +158,12 @@ def with_prediction(page):
 
 PARTS = {
     README: with_figures,
-    SWEEPS: partial(with_run, EXAMPLE),
-    FAILOVERS: partial(with_run, EXAMPLE / "chaos"),
-    THROUGHPUT: partial(with_run, EXAMPLE / "saturate"),
-    NETWORK: with_prediction,
+    GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
+    GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
+    GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),
+    GUIDES / "own-workload.md": partial(with_run, EXAMPLE / "shop"),
+    GUIDES / "drills.md": partial(with_run, EXAMPLE / "drill"),
+    GUIDES / "network.md": with_prediction,
 }
 
 
@@ -185,6 +174,7 @@ def main():
     with tempfile.TemporaryDirectory() as scratch:
         if not options.draw:
             measure(Path(scratch), further)
+            measure_scenes(Path(scratch))
     draw()
 
 

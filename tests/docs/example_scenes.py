@@ -1,0 +1,76 @@
+"""The examples that need more than one command: the shop on PostgreSQL, and the live page."""
+
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import httpx
+from playwright.sync_api import sync_playwright
+
+from orchestration.system.network import HOST, free_ports
+from tests.browser.test_cluster_page import expect_loss, press
+from tests.cluster.drill import advice
+from tests.cluster.drill.patroni import SECRET, running_patroni
+from tests.cluster.test_shop_example import documented_script
+from tests.cluster.test_web import playing
+from tests.cluster.tool import Tool
+from tests.docs.pages import ROOT
+
+SHOP = "docs/examples/shop"
+# Each is the name of a group of buttons, and a button in it.
+CLICKS = (
+    ("Write quorum k", "4"),
+    ("follower4", "Freeze"),
+    ("follower4", "Resume"),
+    ("Write quorum k", "0"),
+    ("leader", "Partition"),
+    ("follower2", "Promote"),
+    ("follower2", "Force promotion"),
+    ("leader", "Reconnect"),
+    ("Write quorum k", "2"),
+)
+# Long enough for each state to show in the charts.
+CLICK_INTERVAL_MS = 4_000
+
+
+def sweep_shop(scratch):
+    shutil.copytree(ROOT / SHOP, scratch / SHOP)
+    subprocess.run(["bash", "-c", documented_script()], cwd=scratch, check=True)
+
+
+def drill_shop(scratch):
+    shutil.copy(ROOT / SHOP / "locustfile.py", scratch)
+    with running_patroni(scratch, k=1) as patroni, running_shop(patroni.hosts_url) as shop_url:
+        command = Tool(scratch).command("drill", patroni.hosts_url, "--yes")
+        command += ["-f", "locustfile.py", "--host", shop_url, "--users", "10"]
+        command += ["--trigger", advice.PATRONI_SWITCHOVER, "--require", advice.REQUIREMENTS]
+        subprocess.run(command, cwd=scratch, env=os.environ | patroni.variables, check=True)
+
+
+@contextmanager
+def running_shop(database_url):
+    (port,) = free_ports(1)
+    command = [sys.executable, "-m", "uvicorn", "app:app", f"--port={port}", "--log-level=critical"]
+    variables = os.environ | {"DATABASE_URL": database_url, "PGPASSWORD": SECRET}
+    with subprocess.Popen(command, cwd=ROOT / SHOP, env=variables) as shop:
+        try:
+            with httpx.Client(transport=httpx.HTTPTransport(retries=7)) as client:
+                client.get(f"http://{HOST}:{port}/stock").raise_for_status()
+            yield f"http://{HOST}:{port}"
+        finally:
+            shop.terminate()
+
+
+def capture_live_page(scratch, links):
+    with playing(Tool(scratch), links, "--k=2") as web, sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        page = browser.new_page(viewport={"width": 1280, "height": 940})
+        page.goto(web.page)
+        page.wait_for_timeout(CLICK_INTERVAL_MS)
+        for group, button in CLICKS:
+            press(page, group, button)
+            page.wait_for_timeout(CLICK_INTERVAL_MS)
+        expect_loss(page)
+        page.screenshot(path=ROOT / "docs" / "cluster.png")
