@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from orchestration import shell
-from orchestration.commands.drill import sentences
+from orchestration.commands.drill import sentences, verdict
 from orchestration.commands.drill.summary import NOT_RECOVERED, ApplicationResult
 from orchestration.commands.estimate.report import EstimateRun
 from orchestration.config.options import workload_options
@@ -71,6 +71,7 @@ class DrillOutcome(msgspec.Struct, frozen=True, kw_only=True):
     losing_failovers: int
     lost: int
     downtimes_s: list[float]
+    downtime_at_most_s: float | None
     application: ApplicationResult | None
     doubts: list[str]
 
@@ -136,6 +137,7 @@ def _outcome(drill: Drill) -> DrillOutcome:
         losing_failovers=summary.losing_failovers,
         lost=summary.lost,
         downtimes_s=[outage.downtime_s for outage in summary.outages],
+        downtime_at_most_s=verdict.downtime_at_most_s(summary),
         application=summary.application,
         doubts=[doubt for doubt in summary.doubts if doubt != NOT_RECOVERED],
     )

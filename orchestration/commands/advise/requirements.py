@@ -232,11 +232,8 @@ def _check_without_chaos(
     if requirement.quantity != OUTAGE or not known.cluster:
         return None
     if drills := [drill for drill in option.drills if drill.downtimes_s]:
-        longest_s = max(drill.longest_downtime_s for drill in drills)
-        is_whole = all(drill.is_recovered and not drill.doubts for drill in drills)
-        # Rare requests show only part of the time in which none succeeded.
-        silences_s = [drill.application.silence_s for drill in drills if drill.application]
-        most_s = max([longest_s, *silences_s]) if is_whole else math.inf
+        longest_s = round(max(drill.longest_downtime_s for drill in drills), 3)
+        most_s = max(drill.downtime_at_most_s or math.inf for drill in drills)
         return (
             _answer(requirement, MS_PER_S * longest_s, MS_PER_S * most_s),
             f"the downtime in a drill was {'at least ' * (most_s > longest_s)}{longest_s:.1f} s",

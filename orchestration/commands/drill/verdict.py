@@ -62,6 +62,13 @@ def conclude(summary: DrillSummary, **_: bool) -> tuple[ExitCode, str]:
     return ExitCode.OK, ""
 
 
+def downtime_at_most_s(summary: DrillSummary) -> float | None:
+    """Return a bound on the downtime of both the database and the application, if there is one."""
+    downtimes = filter(None, (_downtime(summary), _application("app_downtime", summary)))
+    most_ms = max((downtime.most for downtime in downtimes), default=math.inf)
+    return None if summary.doubts or math.isinf(most_ms) else most_ms / 1_000
+
+
 def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
     """Return a clause for each reason why the drill does not answer its question."""
     if not summary.acknowledged:
