@@ -131,7 +131,7 @@ def runbook(policy: Policy) -> Runbook:
     return Runbook(
         configuration=(
             Step(
-                "On every replica, add this to `my.cnf`, and restart the server."
+                "On every replica, add this to `my.cnf`, and restart the server. "
                 + dialect.prerequisites_text,
                 _option_file(parameters(policy, is_source=False)),
                 "ini",

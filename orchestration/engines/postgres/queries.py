@@ -18,7 +18,7 @@ from orchestration.engines.postgres import runbook
 from orchestration.engines.postgres.address import host_and_port
 from orchestration.engines.status import FollowerPosition, Positions, Written
 from orchestration.errors import ClusterError, RefusedError
-from orchestration.load.contract.postgres import FREE_CONNECTIONS, connection_defaults
+from orchestration.load.contract.postgres import FREE_CONNECTIONS, connection_defaults, refusal
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -185,16 +185,8 @@ def free_connections(url: str, secret: str) -> int:
 
 
 def error_of(url: str, problem: psycopg.Error) -> ClusterError:
-    """Distinguish a server's refusal from a failed connection.
-
-    libpq gives a failed login no SQLSTATE, but it quotes the server's message with its severity.
-    """
-    if problem.sqlstate:
-        return RefusedError(f"{url} reported an error: {problem}")
-    if problem.pgconn is not None and problem.pgconn.needs_password:
-        return RefusedError(f"{url} requires a password. Set QUORUMETER_PASSWORD.")
-    if reason := str(problem).partition("FATAL:")[2].strip().partition("\n")[0]:
-        return RefusedError(f"{url} rejected the connection: {reason}")
+    if response := refusal(problem):
+        return RefusedError(f"{url} {response}")
     return ClusterError(f"The connection to {url} failed: {problem}")
 
 

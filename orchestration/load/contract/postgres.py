@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Container
 
-    from psycopg.errors import Diagnostic
+    from psycopg.errors import Diagnostic, Error
 
 # Tells the connections of this tool from those of others, unless the URL has an application_name.
 APPLICATION: Final = "quorumeter"
@@ -27,6 +27,19 @@ def connection_defaults(given: Container[str]) -> dict[str, Any]:
     """The parameters to add to an address that has the given ones."""
     defaults = {"fallback_application_name": APPLICATION, "connect_timeout": CONNECT_TIMEOUT_S}
     return {name: value for name, value in defaults.items() if name not in given}
+
+
+def refusal(error: Error) -> str:
+    """What the server responded, as in "requires a password"; empty if the connection failed.
+
+    libpq gives a failed login no SQLSTATE, but it quotes the server's message with its severity.
+    """
+    if error.sqlstate:
+        return f"reported an error: {error}"
+    if error.pgconn is not None and error.pgconn.needs_password:
+        return "requires a password. Set QUORUMETER_PASSWORD."
+    reason = str(error).partition("FATAL:")[2].strip().partition("\n")[0]
+    return f"rejected the connection: {reason}" if reason else ""
 
 
 def is_canceled_wait(notice: Diagnostic) -> bool:

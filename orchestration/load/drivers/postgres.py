@@ -24,6 +24,7 @@ from orchestration.load.contract.postgres import (
     GOING_AWAY,
     connection_defaults,
     is_canceled_wait,
+    refusal,
 )
 from orchestration.load.drivers.base import (
     Committed,
@@ -145,7 +146,7 @@ class PostgresDriver(PollableDriver[Login]):
             connection = Login(self._target, self._password)
             (self._free,) = connection.client.execute(FREE_CONNECTIONS).fetchone() or (0,)
         except psycopg.Error as error:
-            code = "refused" if is_refusal(error) else "unreachable"
+            code = "refused" if refusal(error) else "unreachable"
             raise DriverError(code, definite=True, detail=str(error)) from error
         return connection
 
@@ -203,12 +204,6 @@ def _driver_error(connection: Login, error: psycopg.Error) -> DriverError:
     # A server that keeps running has rolled back the failed statement.
     is_definite = not connection.client.broken and not code.startswith(GOING_AWAY)
     return DriverError(code.lower(), definite=is_definite, detail=str(error))
-
-
-def is_refusal(error: psycopg.Error) -> bool:
-    """Whether the server responded. libpq gives a failed login no SQLSTATE, only a severity."""
-    needs_password = error.pgconn is not None and error.pgconn.needs_password
-    return bool(error.sqlstate or needs_password or "FATAL:" in str(error))
 
 
 CLIENT = PostgresDriver

@@ -11,7 +11,12 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from gevent import get_hub
 
-from orchestration.load.contract.postgres import CONNECT_TIMEOUT_S, FREE_CONNECTIONS, GOING_AWAY
+from orchestration.load.contract.postgres import (
+    CONNECT_TIMEOUT_S,
+    FREE_CONNECTIONS,
+    GOING_AWAY,
+    refusal,
+)
 from orchestration.load.drivers import postgres, sql
 from orchestration.load.drivers.base import DriverError, UnderAcknowledgedError
 from orchestration.load.drivers.sql import InvalidSqlError, Parameters, Rows, Session
@@ -33,7 +38,7 @@ class PostgresSession(Session):
         try:
             self._login = postgres.Login(target, password)
         except psycopg.Error as error:
-            code = "refused" if postgres.is_refusal(error) else "unreachable"
+            code = "refused" if refusal(error) else "unreachable"
             raise DriverError(code, definite=True, detail=str(error)) from error
         self._client = self._login.client
         self._encoding = self._client.info.encoding

@@ -205,7 +205,7 @@ def test_one_drill_does_not_make_a_quorum_safe(sweep_and_drill):
     assert tables(advice)[0].rows[1][-1] == "no loss seen"
 
 
-@pytest.mark.parametrize("doubt", [{"skipped_hosts": ["db2"]}, {"longest_pause_s": 35.0}])
+@pytest.mark.parametrize("doubt", [{"skipped_hosts": ["refused"]}, {"longest_pause_s": 35.0}])
 def test_outage_is_unknown_if_the_drills_own_requirement_would_be(reports, doubt):
     sweep = read_run(reports.root / reports.sweep())
     manifest, summary = _read_drill(reports.root / reports.drill(1, 21))
