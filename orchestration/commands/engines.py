@@ -182,7 +182,7 @@ class Measured(msgspec.Struct, frozen=True, kw_only=True):
     followers: int
     meaning: str
     waits_for: str
-    cell: Configuration
+    configuration: Configuration = msgspec.field(name="cell")
     client_ms: float | None
 
 
@@ -210,13 +210,15 @@ def compare_engines(runs: Sequence[Run]) -> EngineComparison:
     for run in runs:
         taken = {result.engine for result in measured}
         measured += [_with_unique_name(result, taken) for result in _measured(run)]
-    ks = sorted({result.cell.k for result in measured})
+    ks = sorted({result.configuration.k for result in measured})
     engines = {run.manifest.engine: known(run.manifest.cluster.engine) for run in runs}
     return EngineComparison(
         runs=[run.manifest.run for run in runs],
         loads=list(dict.fromkeys(load(run.rows[0]) for run in runs if run.rows)),
         measured=measured,
-        orders={k: _rank([result for result in measured if result.cell.k == k]) for k in ks},
+        orders={
+            k: _rank([result for result in measured if result.configuration.k == k]) for k in ks
+        },
         promises={
             name: engine.promise for name, engine in engines.items() if engine and engine.promise
         },
@@ -233,23 +235,23 @@ def _measured(run: Run) -> list[Measured]:
     manifest = run.manifest
     name = manifest.cluster.engine
     engine = known(name)
-    cells = configurations_of(run.rows, manifest.ack)
-    has_several = len({cell.ack for cell in cells}) > 1
+    configurations = configurations_of(run.rows, manifest.ack)
+    has_several = len({configuration.ack for configuration in configurations}) > 1
     measured = []
-    for cell in cells:
-        rows = [row for row in run.rows if cell.has(row)]
+    for configuration in configurations:
+        rows = [row for row in run.rows if configuration.has(row)]
         times = [row.machine.generator_cpu_us for row in rows]
         known_times = [time for time in times if time is not None]
         measured.append(
             Measured(
-                engine=f"{name}, {cell.ack}" if has_several else name,
+                engine=f"{name}, {configuration.ack}" if has_several else name,
                 version=manifest.engine_version or str(manifest.versions.get("quorumeter", "")),
                 followers=rows[0].followers,
-                meaning=ack_meaning(cell.ack, name),
-                waits_for=engine.who_counts(cell.k, rows[0].engine_settings)
+                meaning=ack_meaning(configuration.ack, name),
+                waits_for=engine.who_counts(configuration.k, rows[0].engine_settings)
                 if engine
                 else "not known",
-                cell=cell,
+                configuration=configuration,
                 client_ms=sum(known_times) / len(known_times) / US_PER_MS if known_times else None,
             )
         )
@@ -257,8 +259,8 @@ def _measured(run: Run) -> list[Measured]:
 
 
 def _rank(measured: Sequence[Measured]) -> list[Step]:
-    shown = [result for result in measured if result.cell.response_ms.p50 is not None]
-    shown.sort(key=lambda result: result.cell.response_ms.p50 or 0.0)
+    shown = [result for result in measured if result.configuration.response_ms.p50 is not None]
+    shown.sort(key=lambda result: result.configuration.response_ms.p50 or 0.0)
     return [
         Step(quicker=result.engine, slower=other.engine, is_resolved=is_resolved(result, other))
         for result, other in pairwise(shown)
@@ -270,8 +272,8 @@ def is_resolved(quicker: Measured, slower: Measured) -> bool:
 
     Their intervals must lie apart by more than the difference between their clients.
     """
-    below = quicker.cell.response_ms.ci95.get("p50")
-    above = slower.cell.response_ms.ci95.get("p50")
+    below = quicker.configuration.response_ms.ci95.get("p50")
+    above = slower.configuration.response_ms.ci95.get("p50")
     if not below or not above or quicker.client_ms is None or slower.client_ms is None:
         return False
     return above[0] - below[1] > abs(slower.client_ms - quicker.client_ms)
@@ -291,16 +293,16 @@ NOT_SIGNIFICANT = "\N{ALMOST EQUAL TO}"
 def sentence(comparison: EngineComparison) -> str:
     """Return the least and the most that an engine adds from its smallest k to the next."""
     steps = _first_steps(comparison.measured)
-    effects = {name: latency_effect(cell, "p50") for name, cell in steps.items()}
+    effects = {name: latency_effect(configuration, "p50") for name, configuration in steps.items()}
     rest = [
         f"On {series(engines)}, {clause}."
         for kind, clause in WITHOUT_DIFFERENCE.items()
         if (engines := [engine for engine, effect in effects.items() if effect == kind])
     ]
     added = sorted(
-        (cell.cost_ms.p50 or 0.0, name, (cell.cost_ms.against, cell.k))
-        for name, cell in steps.items()
-        if cell.cost_ms and effects[name] not in WITHOUT_DIFFERENCE
+        (configuration.cost_ms.p50 or 0.0, name, (configuration.cost_ms.against, configuration.k))
+        for name, configuration in steps.items()
+        if configuration.cost_ms and effects[name] not in WITHOUT_DIFFERENCE
     )
     if not added:
         return " ".join(rest)
@@ -318,20 +320,20 @@ def sentence(comparison: EngineComparison) -> str:
 def _first_steps(measured: Sequence[Measured]) -> dict[str, Configuration]:
     """Return each engine's second smallest k, or its only one."""
     return {
-        name: [result.cell for result in results][:2][-1]
+        name: [result.configuration for result in results][:2][-1]
         for name, results in groupby(measured, key=lambda result: result.engine)
     }
 
 
 def _decimals(measured: Sequence[Measured]) -> int:
     """Return the decimals of all latencies on the page."""
-    return latency_decimals(result.cell.response_ms.p50 for result in measured)
+    return latency_decimals(result.configuration.response_ms.p50 for result in measured)
 
 
 def order_in_words(steps: Sequence[Step], measured: Sequence[Measured], decimals: int) -> str:
     """Return engines from fastest to slowest: "valkey 0.4 < kv 0.9 ≈ postgres 1.1"."""
     texts = {
-        result.engine: f"{result.engine} {fixed(result.cell.response_ms.p50, decimals)}"
+        result.engine: f"{result.engine} {fixed(result.configuration.response_ms.p50, decimals)}"
         for result in measured
     }
     parts = [texts[steps[0].quicker]]
@@ -355,14 +357,18 @@ RANKING_CAPTION = (
 def document(comparison: EngineComparison, footnote: str = "") -> Document:
     measured = comparison.measured
     guarantees = {find(name).name: text for name, text in comparison.promises.items()}
-    warnings = cautions((result.engine, result.cell.shown_ms.get("p50")) for result in measured)
+    warnings = cautions(
+        (result.engine, result.configuration.shown_ms.get("p50")) for result in measured
+    )
     if len(comparison.loads) > 1:
         loads = series(comparison.loads)
         warnings.insert(0, Caution(f"The runs are not comparable: their loads are {loads}."))
-    if differing := {result.engine for result in measured if result.cell.parity == "mismatch"}:
+    if differing := {
+        result.engine for result in measured if result.configuration.parity == "mismatch"
+    }:
         warnings.insert(0, Caution(f"The replicas differ on {series(sorted(differing))}."))
     at_largest_k = {result.engine: result for result in measured}.values()
-    is_valid = not warnings and all(result.cell.response_ms.p50 for result in measured)
+    is_valid = not warnings and all(result.configuration.response_ms.p50 for result in measured)
     return Document(
         judgements=[
             Judgement("Measurement", "valid", "good")
@@ -406,9 +412,9 @@ def document(comparison: EngineComparison, footnote: str = "") -> Document:
             Prose(
                 heading="Missing or doubtful results",
                 paragraphs=[
-                    f"{result.engine}, k={result.cell.k}: {note}"
+                    f"{result.engine}, k={result.configuration.k}: {note}"
                     for result in measured
-                    for note in result.cell.notes
+                    for note in result.configuration.notes
                 ],
             ),
             Terms(heading="Documented guarantees", terms=guarantees),
@@ -422,7 +428,9 @@ def _medians(measured: Sequence[Measured]) -> list[Column]:
     """Return a row for each engine, with a column for each k."""
     names, decimals = [*_first_steps(measured)], _decimals(measured)
     texts = {
-        (result.engine, result.cell.k): marked(result.cell.shown_ms.get("p50"), decimals)
+        (result.engine, result.configuration.k): marked(
+            result.configuration.shown_ms.get("p50"), decimals
+        )
         for result in measured
     }
     columns = (
@@ -439,19 +447,24 @@ def _medians(measured: Sequence[Measured]) -> list[Column]:
 def _columns(comparison: EngineComparison) -> list[Column]:
     measured = comparison.measured
     decimals = _decimals(measured)
-    cells = [result.cell for result in measured]
-    added = [cell.cost_ms.estimate("p50") if cell.cost_ms else None for cell in cells]
-    status = words("status", [cell.stamp for cell in cells], rank=2)
+    configurations = [result.configuration for result in measured]
+    added = [
+        configuration.cost_ms.estimate("p50") if configuration.cost_ms else None
+        for configuration in configurations
+    ]
+    status = words("status", [configuration.status for configuration in configurations], rank=2)
     return [
         words("engine", [result.engine for result in measured], is_key=True),
-        Column("k", [f"{result.cell.k} of {result.followers}" for result in measured]),
+        Column("k", [f"{result.configuration.k} of {result.followers}" for result in measured]),
         Column("added p50", [with_interval(value, decimals, sign=True) for value in added]),
         *(
-            Column(name, [marked(c.shown_ms.get(name), decimals, margin=True) for c in cells])
+            Column(
+                name, [marked(c.shown_ms.get(name), decimals, margin=True) for c in configurations]
+            )
             for name in ("p50", "p99")
         ),
         Column("client CPU", [fixed(result.client_ms, 2) for result in measured], rank=1),
-        *[status] * any(cell.stamp != "ok" for cell in cells),
+        *[status] * any(configuration.status != "ok" for configuration in configurations),
     ]
 
 
@@ -459,7 +472,9 @@ def _rankings(comparison: EngineComparison) -> list[Column]:
     measured = comparison.measured
     rankings = {
         k: order_in_words(
-            steps, [result for result in measured if result.cell.k == k], _decimals(measured)
+            steps,
+            [result for result in measured if result.configuration.k == k],
+            _decimals(measured),
         )
         for k, steps in comparison.orders.items()
         if steps
@@ -484,17 +499,20 @@ def draw_engines(comparison: EngineComparison, footnote: str) -> Figure:
         )
         axes = figure.add_axes((0.2, 0.1, 0.76, 0.75))
         for result in comparison.measured:
-            cell = result.cell
+            configuration = result.configuration
             axes.barh(
-                names.index(result.engine) + height * (ks.index(cell.k) - (len(ks) - 1) / 2),
-                cell.shown_ms["p50"].value if "p50" in cell.shown_ms else 0.0,
+                names.index(result.engine)
+                + height * (ks.index(configuration.k) - (len(ks) - 1) / 2),
+                configuration.shown_ms["p50"].value if "p50" in configuration.shown_ms else 0.0,
                 0.8 * height,
-                color=colours[cell.k],
-                edgecolor=colours[cell.k],
-                fill=cell.response_ms.p50 is not None,
+                color=colours[configuration.k],
+                edgecolor=colours[configuration.k],
+                fill=configuration.response_ms.p50 is not None,
             )
         # A saturated engine must not flatten the valid bars.
-        if longest := max(result.cell.response_ms.p50 or 0.0 for result in comparison.measured):
+        if longest := max(
+            result.configuration.response_ms.p50 or 0.0 for result in comparison.measured
+        ):
             axes.set_xlim(0, min(axes.get_xlim()[1], 2 * longest))
         keys = [axes.plot([], "s", color=colours[k], label=f"k={k}")[0] for k in ks]
         axes.legend(handles=keys, loc=(0, 1), ncols=4, frameon=False, handletextpad=0)

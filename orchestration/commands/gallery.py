@@ -179,7 +179,7 @@ def _fail_over(
     )
     if outcome.error is not None:
         raise outcome.error
-    (durability,) = chaos_results.summarise(chaos_results.read(context.run.path)).goods
+    (durability,) = chaos_results.summarise(chaos_results.read(context.run.path)).outcomes
     seen = (
         f"At k={k}, {durability.losing} of {count(durability.faults, 'failover')} lost data "
         f"({durability.lost:,} of {count(durability.acknowledged, 'acknowledged write')})."

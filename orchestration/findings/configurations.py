@@ -108,7 +108,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     operation: str
     rate: float | None
     users: int | None
-    stamp: TrialStatus
+    status: TrialStatus = msgspec.field(name="stamp")
     reason: str
     trials: int
     samples: int
@@ -203,7 +203,7 @@ def _summarize_trials(
         operation=first.operation,
         rate=first.rate,
         users=first.users,
-        stamp=status,
+        status=status,
         reason="; ".join(reason.describe(first.engine) for reason in reasons_of(trials, status)),
         trials=len(trials),
         samples=sum(row.samples for row in trials),
@@ -402,7 +402,7 @@ def _is_due_to_store(
 
 def _distortion_ms(trial: TrialRow, name: str) -> float:
     """An upper bound of what the generator and the machine added to a response time."""
-    if trial.stamp != "ok":
+    if trial.status != "ok":
         return getattr(trial.response_ms, name) or 0.0
     return generator_ms(trial, name)
 

@@ -30,7 +30,7 @@ class Shown(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def shown_latency(trials: Sequence[TrialRow], statistic: str) -> Shown | None:
     """Return a statistic of one configuration; None if it has too few samples."""
-    measured = [row for row in trials if row.headline_ok or row.stamp != "invalid"]
+    measured = [row for row in trials if row.headline_ok or row.status != "invalid"]
     needed = samples_needed(trials).get(statistic, 1)
     if len({row.operation for row in measured}) != 1 or any(
         row.headline_ok < needed or metric_of(row, statistic) is None for row in measured
@@ -40,12 +40,12 @@ def shown_latency(trials: Sequence[TrialRow], statistic: str) -> Shown | None:
     if (refused := refusal(trials, statistic)) is None:
         return Shown(latency.value, latency.interval)
     # If every trial is ok, the load generator's lag has distorted only this statistic.
-    marks = {_mark_of(row) for row in trials if row.stamp != "ok"} or {TOO_HIGH}
+    marks = {_mark_of(row) for row in trials if row.status != "ok"} or {TOO_HIGH}
     mark = marks.pop() if len(marks) == 1 else UNRELIABLE
     return Shown(latency.value, mark=mark, reasons=refused.reasons)
 
 
 def _mark_of(row: TrialRow) -> str:
-    if row.stamp == "saturated" or row.cause.code in _UNDERSTATING:
+    if row.status == "saturated" or row.cause.code in _UNDERSTATING:
         return TOO_LOW
-    return UNRELIABLE if row.stamp == "invalid" else TOO_HIGH
+    return UNRELIABLE if row.status == "invalid" else TOO_HIGH

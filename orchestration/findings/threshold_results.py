@@ -158,7 +158,7 @@ def _check(threshold: Threshold, configuration: Configuration, trials: Sequence[
         return Check(
             **asdict(configuration.key),
             status="breached"
-            if is_latency_limit and configuration.stamp == "saturated"
+            if is_latency_limit and configuration.status == "saturated"
             else "unknown",
             reason=f"{value.obstacle}: {value.details}",
             obstacle=value.obstacle,
@@ -180,7 +180,7 @@ def _measure(
         return _response_time(threshold, configuration, trials)
     value = _rate(configuration, trials) if threshold.quantity == "rate" else _error_percent(trials)
     if not _is_valid(threshold, configuration, value):
-        return _Unmeasured(configuration.stamp, configuration.reason)
+        return _Unmeasured(configuration.status, configuration.reason)
     return value or _Unmeasured("no data", Reason(Code.NONE_FINISHED).describe())
 
 
@@ -192,9 +192,13 @@ def _is_valid(
     Both are valid if the store was overloaded or the machine was busy. The errors of an invalid
     configuration can breach a threshold but not pass it, because some may not have been counted.
     """
-    if configuration.stamp == "invalid" and threshold.quantity == "errors" and measured is not None:
+    if (
+        configuration.status == "invalid"
+        and threshold.quantity == "errors"
+        and measured is not None
+    ):
         return not threshold.is_met_by(measured.value)
-    return configuration.stamp in {"ok", "saturated", "machine-bound"}
+    return configuration.status in {"ok", "saturated", "machine-bound"}
 
 
 def _error_percent(trials: Sequence[TrialRow]) -> Estimate | None:
@@ -213,7 +217,7 @@ def _rate(configuration: Configuration, trials: Sequence[TrialRow]) -> Estimate 
     """
     if (
         configuration.rate is not None
-        and configuration.stamp == "ok"
+        and configuration.status == "ok"
         and all(row.offered for row in trials)
     ):
         return estimate([configuration.rate * row.samples / row.offered for row in trials])
@@ -225,8 +229,8 @@ def _response_time(
     threshold: Threshold, configuration: Configuration, trials: Sequence[TrialRow]
 ) -> Estimate | _Unmeasured:
     name, operation = threshold.quantity, threshold.operation or configuration.operation
-    if configuration.stamp != "ok":
-        return _Unmeasured(configuration.stamp, configuration.reason)
+    if configuration.status != "ok":
+        return _Unmeasured(configuration.status, configuration.reason)
     reported = name if name in FIGURES else _next_lower(name)
     if threshold.request:
         operation = threshold.request

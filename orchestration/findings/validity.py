@@ -72,7 +72,7 @@ def too_few_samples(operation: str, fewest: int, needed: int) -> Reason:
 
 
 def worst_status(trials: Sequence[TrialRow]) -> TrialStatus:
-    return max((row.stamp for row in trials), key=TRIAL_STATUSES.index)
+    return max((row.status for row in trials), key=TRIAL_STATUSES.index)
 
 
 def metric_of(row: TrialRow, name: str) -> float | None:
@@ -137,8 +137,8 @@ def refusal(trials: Sequence[TrialRow], name: str) -> Refusal | None:
 def is_upper_bound(trials: Sequence[TrialRow], name: str) -> bool:
     """Whether a statistic is valid, or only increased by CPU contention or scheduling lag."""
     excused = [
-        replace(row, stamp="ok")
-        if row.stamp == "machine-bound" or (row.cause.code == Code.LAG_SHARE and _has_kept_up(row))
+        replace(row, status="ok")
+        if row.status == "machine-bound" or (row.cause.code == Code.LAG_SHARE and _has_kept_up(row))
         else row
         for row in trials
     ]
@@ -158,7 +158,7 @@ def has_service_time(trials: Sequence[TrialRow], name: str) -> bool:
 
 def reasons_of(trials: Sequence[TrialRow], status: TrialStatus) -> list[Reason]:
     """Return the distinct reasons of the trials with this status; none if it is ok."""
-    causes = [row.cause for row in trials if row.stamp == status != "ok"]
+    causes = [row.cause for row in trials if row.status == status != "ok"]
     recorded = [cause for cause in causes if cause.code != Code.UNRECORDED] or causes
     return [reason for reason, _ in merge_reasons((cause, None) for cause in recorded)]
 
@@ -184,12 +184,12 @@ def check_slo(row: TrialRow, objective: Threshold) -> Answer:
     caused.
     """
     row = for_slo(row, objective)
-    name, is_late = objective.quantity, row.stamp == "generator-bound"
+    name, is_late = objective.quantity, row.status == "generator-bound"
     if is_late and not _has_kept_up(row):
         return "generator-bound"
-    if row.stamp == "saturated" or has_failed(row):
+    if row.status == "saturated" or has_failed(row):
         return "missed"
-    checked = row if row.stamp == "invalid" else replace(row, stamp="ok")
+    checked = row if row.status == "invalid" else replace(row, status="ok")
     refused = refusal([checked], name)
     if refused is not None and refused.because != "generator":
         return "void"
@@ -212,7 +212,9 @@ def has_failed(row: TrialRow) -> bool:
         return False
     is_differing = row.parity.status in {"error", "mismatch"}
     has_other_cause = row.cause.code in _NOT_ABOUT_THE_STORE or is_differing
-    return row.stamp in {"ok", "machine-bound"} or (row.stamp == "invalid" and not has_other_cause)
+    return row.status in {"ok", "machine-bound"} or (
+        row.status == "invalid" and not has_other_cause
+    )
 
 
 # --------------------------------------------------------------------------------------------------

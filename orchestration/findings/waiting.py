@@ -26,7 +26,7 @@ def doubt_about_wait(rows: Sequence[TrialRow]) -> Doubt | None:
     """
     if not rows or not (largest := max(rows, key=lambda row: row.k)).is_custom or not largest.k:
         return None
-    usable = [row for row in rows if row.headline_ok and row.stamp not in {"invalid", "saturated"}]
+    usable = [row for row in rows if row.headline_ok and row.status not in {"invalid", "saturated"}]
     trials = [row for row in usable if row.key == largest.key]
     base = [row for row in usable if row.key == largest.key.at(0)]
     if trials and all(row.is_log_unchanged for row in trials):

@@ -135,7 +135,7 @@ def every_trial(run: Run) -> Table:
             "load generator CPU",
             [ABSENT if (cpu := row.generator_cpu_share) is None else f"{cpu:.0%}" for row in rows],
         ),
-        words("status", [row.stamp for row in rows]),
+        words("status", [row.status for row in rows]),
         words("reason", [row.reason for row in rows]),
     ]
     return Table(heading="All trials", columns=columns)

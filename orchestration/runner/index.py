@@ -227,7 +227,9 @@ def _figures(summary: dict[str, Any]) -> dict[str, Any]:
         rates = [(result["k"], result["rate"]) for result in summary["results"]]
         return {"unit": "requests/s", "figures": {"rate": {"": rates}}}
     figures: dict[str, Lines] = {name: {} for name in ("mean", "p50", "p95", "p99")}
-    for cell in summary["cells"]:
+    for configuration in summary["cells"]:
         for name, lines in figures.items():
-            lines.setdefault(cell["ack"], []).append((cell["k"], cell["response_ms"][name]))
+            lines.setdefault(configuration["ack"], []).append(
+                (configuration["k"], configuration["response_ms"][name])
+            )
     return {"unit": "ms", "figures": figures}

@@ -129,9 +129,9 @@ def strain_of(row: TrialRow, added_ms: Sequence[float] = ()) -> float:
 
 
 def _own_strain(row: TrialRow) -> float:
-    if row.stamp == "saturated" or row.cause.code in _OVERLOADS:
+    if row.status == "saturated" or row.cause.code in _OVERLOADS:
         return math.inf
-    if row.stamp == "invalid":
+    if row.status == "invalid":
         return 0.0  # such as replicas that differ: the sweep will report it
     strain = (row.contention_share or 0.0) / FOREIGN_SHARE
     if row.machine.busy is not None and row.machine.busy < IDLE_SHARE:

@@ -159,7 +159,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     machine: MachineUse = MachineUse()
     pause_ms: float | None = None
     parity: Parity = Parity("error")
-    stamp: TrialStatus = "ok"
+    status: TrialStatus = msgspec.field(default="ok", name="stamp")
     reason: str = ""
     reason_code: str = ""
     reason_values: dict[str, Value] = {}

@@ -110,9 +110,9 @@ def _compare_with_prediction(
                 "yes" if is_inside else "[red]no[/]",
             )
     bench.console.print(table)
-    if distorted := [trial for trial in trials if trial.stamp != "ok"]:
+    if distorted := [trial for trial in trials if trial.status != "ok"]:
         for trial in distorted:
-            bench.console.print(f"k={trial.k} has the status {trial.stamp}: {trial.reason}")
+            bench.console.print(f"k={trial.k} has the status {trial.status}: {trial.reason}")
         bench.console.print(INCONCLUSIVE)
     else:
         bench.print_maximum("Values outside their expected range", outside, 0, decimals=0)

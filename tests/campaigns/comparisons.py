@@ -272,7 +272,7 @@ def measured_ms(run: Run, name: str) -> float:
 
 def verdict_of(comparison: Comparison, name: str) -> str:
     """The verdict on a metric at `WRITE_QUORUM`."""
-    (cell,) = [cell for cell in comparison.cells if cell.k == WRITE_QUORUM]
+    (cell,) = [cell for cell in comparison.configurations if cell.k == WRITE_QUORUM]
     return cell.figures[name].verdict
 
 
@@ -285,7 +285,9 @@ def is_uneven(comparison: Comparison) -> bool:
 def alarms_of(comparison: Comparison) -> list[str]:
     """One line for each configuration with a metric reported as changed."""
     lines = []
-    for cell, label in zip(comparison.cells, labels(comparison.cells), strict=True):
+    for cell, label in zip(
+        comparison.configurations, labels(comparison.configurations), strict=True
+    ):
         changed = [
             f"{metric_name(name)} {figure.verdict} {percent(figure.change_percent[1])}"
             for name, figure in cell.figures.items()

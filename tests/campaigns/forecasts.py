@@ -136,7 +136,7 @@ def check_losses(stage: Stage, name: str, delay: str) -> dict[str, bool]:
     folder = run(stage, f"losses {name}", "chaos", *options, codes=(OK, LOSING, UNKNOWN))
     chaos_run = chaos_results.read(folder)
     within = {}
-    for durability in chaos_results.summarise(chaos_run).goods:
+    for durability in chaos_results.summarise(chaos_run).outcomes:
         lost = [len(each.lost) for each in chaos_run.rounds if each.k == durability.k]
         mean, forecast = statistics.fmean(lost), durability.forecast or 0.0
         # Rare losses are Poisson distributed, so even a sample without losses has a variance.

@@ -33,8 +33,9 @@ OTHERS = "Files of advise and compare-engines"
 
 
 def names_of(structure):
-    members = fields(structure) if is_dataclass(structure) else msgspec.structs.fields(structure)
-    return {field.name for field in members}
+    if is_dataclass(structure):
+        return {field.name for field in fields(structure)}
+    return {field.encode_name for field in msgspec.structs.fields(structure)}
 
 
 @pytest.mark.parametrize(

@@ -112,7 +112,7 @@ def finding_of(condition: Condition, row: TrialRow, times: Times) -> Finding:
         )
         for name, level in PERCENTILES.items()
     }
-    stamp = f"{row.stamp} {row.reason}".rstrip()
+    stamp = f"{row.status} {row.reason}".rstrip()
     return Finding(condition, figures, stamp, counted=row.samples, answered=times.response.size)
 
 

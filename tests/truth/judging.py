@@ -111,7 +111,7 @@ class Finding:
         """Returns the condition and its outcome in one line."""
         figures = ", ".join(f"{name} {figure}" for name, figure in self.figures.items())
         counts = f"; {self.counted:,} of {self.answered:,} counted" if self.is_miscounted else ""
-        return f"{self.condition.number:3} {self.condition}: {figures} ms; {self.stamp}{counts}"
+        return f"{self.condition.number:3} {self.condition}: {figures} ms; {self.status}{counts}"
 
 
 class Tally(NamedTuple):

@@ -166,9 +166,9 @@ def _newest(root: Path) -> tuple[Runs, dict[str, str]]:
             references[summary.engine] = clusters  # older chaos runs must match this one
             reasons = [
                 _keep_newest(
-                    used_losses, (summary.engine, outcome.k), replace(summary, goods=[outcome])
+                    used_losses, (summary.engine, outcome.k), replace(summary, outcomes=[outcome])
                 )
-                for outcome in summary.goods
+                for outcome in summary.outcomes
             ]
             obstacles[path] = min(reasons, default="no fault was completed")
     chosen_losses = [*used_losses.values()]
@@ -231,8 +231,12 @@ def _quality(run: Run | EstimateRun) -> tuple[bool, int]:
     if isinstance(run, EstimateRun):
         return True, 1
     manifest, summary = run.manifest, sweep_results.summarise(run)
-    cells = summary.cells
-    costs = [cell.cost_ms and cell.cost_ms.p50 is not None for cell in cells if cell.k > cells[0].k]
+    configurations = summary.configurations
+    costs = [
+        configuration.cost_ms and configuration.cost_ms.p50 is not None
+        for configuration in configurations
+        if configuration.k > configurations[0].k
+    ]
     is_whole = bool(costs) and all(costs) and not summary.doubt
     return is_whole, 2 * bool(manifest.custom and not manifest.custom.is_built_in)
 
@@ -419,9 +423,9 @@ def _check_no_overlap(new: ChaosSummary, earlier: Sequence[ChaosSummary], path: 
         outcome.k
         for summary in earlier
         if summary.engine == new.engine
-        for outcome in summary.goods
+        for outcome in summary.outcomes
     }
-    if duplicate_ks := sorted(outcome.k for outcome in new.goods if outcome.k in ks):
+    if duplicate_ks := sorted(outcome.k for outcome in new.outcomes if outcome.k in ks):
         raise UsageError(
             f"{path} is a second chaos run of {new.engine} at k={duplicate_ks[0]}. Pass only one."
         )

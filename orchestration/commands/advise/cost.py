@@ -26,8 +26,8 @@ def slowest_request(advice: Advice, engine: str) -> str:
     costs = (
         (operation.shown_cost_ms.value, name)
         for option in advice.options_of(engine)
-        if option.price and advice.chosen.get(engine) in {None, 0, option.k}
-        for name, operation in option.price.operations.items()
+        if option.latency and advice.chosen.get(engine) in {None, 0, option.k}
+        for name, operation in option.latency.operations.items()
         if operation.shown_cost_ms
     )
     return max(costs, default=(0.0, ""))[1]
@@ -43,10 +43,10 @@ def cost_of(option: Option, advice: Advice, statistic: str, request: str = "") -
     if option.estimated:
         wait_ms = option.estimated.wait_ms.get(statistic)
         return Cost() if wait_ms is None else Cost(Estimate(wait_ms, None))
-    baseline = next((other for other in advice.options_of(option.engine) if other.price), option)
+    baseline = next((other for other in advice.options_of(option.engine) if other.latency), option)
     result, base = (
-        price.operations.get(request) if price and request else price
-        for price in (option.price, baseline.price)
+        latency.operations.get(request) if latency and request else latency
+        for latency in (option.latency, baseline.latency)
     )
     if not (result and base and statistic in result.shown_ms.keys() & base.shown_ms.keys()):
         return Cost()

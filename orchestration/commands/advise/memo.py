@@ -103,7 +103,7 @@ def is_cost_known(option: Option, advice: Advice) -> bool:
     same = _option_with_same_latency(option, advice, policy_of(option, advice))
     if same and same.estimated:
         return same.added_ms is not None
-    if not (same and same.price and same.price.cost_ms):
+    if not (same and same.latency and same.latency.cost_ms):
         return not option.k
     return None not in {option.added_ms, same.added_ms} and not main_cost(same, advice).mark
 
@@ -113,8 +113,8 @@ def _cost(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     added, total_ms, _ = main_cost(same or option, advice)
     if same and same.estimated and added:
         yield f"Median {ms(added.value, sign=True)} per commit, estimated from live traffic."
-    elif same and same.price and same.price.cost_ms and added and is_cost_known(option, advice):
-        request, base = slowest_request(advice, option.engine), same.price.cost_ms.against
+    elif same and same.latency and same.latency.cost_ms and added and is_cost_known(option, advice):
+        request, base = slowest_request(advice, option.engine), same.latency.cost_ms.against
         yield (
             f"{code(shortened(request)) if request else 'Median latency'} "
             + ms(added.value, sign=True)
@@ -126,7 +126,7 @@ def _cost(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
         )
     else:
         yield UNKNOWN_COST
-    if same and same.price and (change := same.price.throughput):
+    if same and same.latency and (change := same.latency.throughput):
         unclear = {"none": "is unchanged", "noisy": "is too noisy to compare"}
         yield f"Throughput {unclear.get(effect_of(change.ci95), percent_change(change)[0])}."
 
@@ -135,21 +135,23 @@ def _benefit(option: Option, advice: Advice, policy: Policy) -> Iterator[str]:
     first = advice.options_of(option.engine)[0]
     unprotected = loss_evidence(first.drills) if first.k == 0 < option.k else []
     chaos_base = (
-        first.goods if first.goods and first.goods.losing and first.k == 0 < option.k else None
+        first.outcome
+        if first.outcome and first.outcome.losing and first.k == 0 < option.k
+        else None
     )
     if drills := loss_evidence(option.drills):
         yield f"This setting {_lost_in(drills)}."
-    elif option.k and not option.goods:
+    elif option.k and not option.outcome:
         yield f"Acknowledged writes survive the {policy.engine.leader_noun}'s failure (not tested)."
     if lost_writes(unprotected):
         yield f"Asynchronous replication {_lost_in(unprotected)}."
-    if option.goods:
+    if option.outcome:
         yield (
             f"{'Local' if policy.is_existing else 'Test'} failovers that lost data: "
-            + failovers_with_loss(option.goods)
+            + failovers_with_loss(option.outcome)
             + (f" (asynchronous: {failovers_with_loss(chaos_base)})." if chaos_base else ".")
         )
-    if option.k and not lost_writes(unprotected) and not (option.goods and chaos_base):
+    if option.k and not lost_writes(unprotected) and not (option.outcome and chaos_base):
         yield "Asynchronous replication risks data loss."
     if not option.k:
         yield "Any failover can lose acknowledged writes."
@@ -183,7 +185,7 @@ def _own_downtime(all_drills: Sequence[DrillOutcome]) -> Iterator[str]:
 
 
 def _downtime(option: Option, policy: Policy) -> Iterator[str]:
-    outcome = option.goods
+    outcome = option.outcome
     outages = [
         outage
         for fault, outage in (outcome.outages.items() if outcome else ())
@@ -322,10 +324,10 @@ def _can_resume_after_zone_failure(policy: Policy, leader: str) -> bool:
 def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[str]:
     if loss_evidence(option.drills):
         yield "The drills apply only to the failures that you caused."
-    if not option.goods:
+    if not option.outcome:
         yield "`quorumeter chaos` tests many crashes and network partitions on a local cluster."
         return
-    faults = option.goods.outages
+    faults = option.outcome.outages
     tested = advice.fault_settings.get(option.engine, ())
     follower = recorded_engine(option.engine).follower_noun
     others = {
@@ -350,4 +352,7 @@ def _not_tested(option: Option, advice: Advice, runbook: Runbook) -> Iterator[st
 
 
 def is_bound_tight(option: Option) -> bool:
-    return option.goods is not None and (option.goods.losing_share_at_most or 1) <= TIGHT_LOSS_BOUND
+    return (
+        option.outcome is not None
+        and (option.outcome.losing_share_at_most or 1) <= TIGHT_LOSS_BOUND
+    )

@@ -203,8 +203,8 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         if conditions.requirements or advice.rate_needed
         else _assessments(options),
     ]
-    has_chaos, local = any(option.goods for option in options), "local " * bool(advice.existing)
-    caption = EVIDENCE if has_chaos else MARGIN * any(option.price for option in options)
+    has_chaos, local = any(option.outcome for option in options), "local " * bool(advice.existing)
+    caption = EVIDENCE if has_chaos else MARGIN * any(option.latency for option in options)
     failovers = [
         key,
         *[
@@ -222,7 +222,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         *_losses_per_year(advice),
     ]
     p99 = [cost_of(option, advice, "p99") for option in options]
-    changes = [option.price.throughput if option.price else None for option in options]
+    changes = [option.latency.throughput if option.latency else None for option in options]
     throughputs = [percent_change(change)[0] if change else ABSENT for change in changes]
     performance = [
         key,
@@ -254,7 +254,7 @@ def _chaos_columns(options: Sequence[Option], prefix: str) -> list[Column]:
             short=[_losing(option) for option in options],
         ),
         Column("forced\npromotions", [_forced(option) for option in options], rank=2),
-    ] * any(option.goods for option in options)
+    ] * any(option.outcome for option in options)
 
 
 def _drill_columns(options: Sequence[Option]) -> list[Column]:
@@ -279,10 +279,10 @@ def _assessments(options: Sequence[Option]) -> Column:
 
 
 def _forced(option: Option) -> str:
-    if option.goods is None:
+    if option.outcome is None:
         return NOT_TESTED
     is_elected = OWN_RULE in recorded_engine(option.engine).promotes
-    return ABSENT if is_elected else f"{option.goods.forced} of {option.goods.faults}"
+    return ABSENT if is_elected else f"{option.outcome.forced} of {option.outcome.faults}"
 
 
 def _added(heading: str, costs: Sequence[Cost]) -> Column:
@@ -324,20 +324,20 @@ def _rates(options: Sequence[Option], unit: str) -> list[Column]:
 
 
 def _losing(option: Option) -> str:
-    return failovers_with_loss(option.goods) if option.goods else NOT_TESTED
+    return failovers_with_loss(option.outcome) if option.outcome else NOT_TESTED
 
 
 def _lost(option: Option) -> str:
     # At k=0 losses depend on the link delays, so the bound of this run holds for no other network.
-    return losses_in_words(option.goods) if option.goods and option.k else _losing(option)
+    return losses_in_words(option.outcome) if option.outcome and option.k else _losing(option)
 
 
 def _writes_lost(option: Option) -> str:
-    if option.goods is None:
+    if option.outcome is None:
         return NOT_TESTED
     if option.writes_lost is None:
-        return "unknown" if option.goods.lost else "none"
-    rate = option.goods.writes_per_s
+        return "unknown" if option.outcome.lost else "none"
+    rate = option.outcome.writes_per_s
     scaled = (
         " (scaled to your rate)"
         if option.is_scaled
@@ -345,7 +345,7 @@ def _writes_lost(option: Option) -> str:
         if rate
         else ""
     )
-    by_fault = option.goods.lost_by_fault
+    by_fault = option.outcome.lost_by_fault
     if len(by_fault) < 2:  # noqa: PLR2004 - one fault type, or a run without counts by type
         median, most = option.writes_lost
         return f"median {median:,.0f}, max {most:,.0f}{scaled}"
@@ -360,8 +360,8 @@ def _writes_lost(option: Option) -> str:
 
 def _downtime(option: Option) -> str:
     return (
-        downtimes_in_words(option.goods, recorded_engine(option.engine))
-        if option.goods
+        downtimes_in_words(option.outcome, recorded_engine(option.engine))
+        if option.outcome
         else NOT_TESTED
     )
 
@@ -384,7 +384,7 @@ def draw_frontier(advice: Advice, footnote: str) -> Figure:
     options = advice.options
     costs = [main_cost(option, advice) for option in options]
     is_forced = any(
-        option.goods and option.goods.forced > option.goods.losing for option in options
+        option.outcome and option.outcome.forced > option.outcome.losing for option in options
     )
     legend = ["Hollow bars are doubtful."] * bool(_cautions(costs))
     legend += ["Pale bars are forced promotions, which risked data loss."] * is_forced
@@ -427,7 +427,7 @@ def _draw_loss(axes: Axes, row: int, option: Option, prefix: str) -> None:
         failed = sum(max(drill.losing_failovers, bool(drill.lost)) for drill in drills)
         total = sum(max(drill.failovers, 1) for drill in drills)
         losing, label = failed / total, f"{failed} of {total}\nin {count(len(drills), 'drill')}"
-    elif (outcome := option.goods) and outcome.faults:
+    elif (outcome := option.outcome) and outcome.faults:
         losing, forced = outcome.losing / outcome.faults, outcome.forced / outcome.faults
         label = prefix + label
     axes.barh(row, forced, height=0.6, color=report_charts.faded(VERMILLION, 0.75))

@@ -106,7 +106,7 @@ def check_requirements(option: Option, conditions: Conditions, known: Circumstan
     if all(answer == MET for answer, _ in answers):
         # A recommendation needs both: what k costs, and what it protects.
         evidence = (
-            (option.price or option.estimated, NOT_MEASURED),
+            (option.latency or option.estimated, NOT_MEASURED),
             (option.is_tested, known.why_test),
         )
         answers += [(UNKNOWN, why) for is_known, why in evidence if why and not is_known]
@@ -137,7 +137,7 @@ def _check_data_loss(option: Option, known: Circumstances) -> tuple[str, str]:
 
     The same goes for its zone, even if the test lost nothing, because other followers may lag.
     """
-    k, outcome, zones = option.k, option.goods, known.zones
+    k, outcome, zones = option.k, option.outcome, known.zones
     if lost_writes(option.drills):
         return MISSED, LOST_IN_DRILL
     if known.why_test and not (loss_evidence(option.drills) or (outcome and outcome.faults)):
@@ -190,7 +190,7 @@ def _check_requirement(
         return _check_rate(requirement, option)
     if decided := _check_without_chaos(requirement, option, known):
         return decided[0], f"{requirement.text}: {decided[1]}"
-    latency, outcome, events = option.price, option.goods, option.loss_events
+    latency, outcome, events = option.latency, option.outcome, option.loss_events
     unit = _QUANTITY_UNITS[requirement.quantity].unit
     if unit == "ms" and requirement.quantity != OUTAGE:
         estimate = (
@@ -226,7 +226,7 @@ def _check_without_chaos(
     """Return the answer to a requirement on failovers, unless a chaos run is to decide it."""
     if requirement.quantity in {LOSS_EVENTS, FURTHER_LOSSES} and lost_writes(option.drills):
         return MISSED, LOST_IN_DRILL
-    if requirement.quantity == FURTHER_LOSSES and not option.goods:
+    if requirement.quantity == FURTHER_LOSSES and not option.outcome:
         further = further_failures(option.followers, option.k)
         return _answer(requirement, further, further), f"the guarantee is {further}"
     if requirement.quantity != OUTAGE or not known.cluster:

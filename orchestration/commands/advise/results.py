@@ -99,7 +99,7 @@ def advise(
     tested = {
         (summary.engine, outcome.k): (outcome, folders.get(summary.run, "FOLDER"))
         for summary in losses
-        for outcome in summary.goods
+        for outcome in summary.outcomes
     }
     sustained = _max_throughputs(searches, acks)
     searched = {engine for engine, _ in sustained}
@@ -132,9 +132,9 @@ def advise(
             engine=name,
             k=k,
             followers=clusters[name].followers,
-            price=latency,
+            latency=latency,
             added_ms=added_ms,
-            goods=outcome,
+            outcome=outcome,
             loss_events=_loss_events(outcome, conditions.failures_per_year),
             writes_lost=_writes_lost(outcome, conditions.writes_per_s),
             is_scaled=conditions.writes_per_s is not None,
@@ -291,7 +291,7 @@ def unusual_options(losses: ChaosSummary) -> str:
     """
     rule = "" if losses.rule in USUAL_RULES else f"--rule {losses.rule}"
     follower_failures = "--follower-failures" * bool(losses.follower_failures)
-    faults = {fault for outcome in losses.goods for fault in outcome.outages}
+    faults = {fault for outcome in losses.outcomes for fault in outcome.outages}
     no_failover = f"--faults {SILENT_FOLLOWER}" * (faults == {SILENT_FOLLOWER})
     return " ".join(
         filter(None, ["--after-ack" * losses.is_aimed, follower_failures, rule, no_failover])
@@ -305,11 +305,16 @@ def _latencies(
     latencies: dict[EngineQuorum, tuple[Configuration, float | None]] = {}
     for run in sweeps:
         name = name_of(run)
-        cells = [
-            cell for cell in configurations_of(run.rows, run.manifest.ack) if cell.ack == acks[name]
+        configurations = [
+            configuration
+            for configuration in configurations_of(run.rows, run.manifest.ack)
+            if configuration.ack == acks[name]
         ]
-        smallest_k = min((cell.k for cell in cells), default=0)
-        latencies |= {(name, cell.k): (cell, _added_ms(cell, smallest_k)) for cell in cells}
+        smallest_k = min((configuration.k for configuration in configurations), default=0)
+        latencies |= {
+            (name, configuration.k): (configuration, _added_ms(configuration, smallest_k))
+            for configuration in configurations
+        }
     return latencies
 
 
@@ -346,7 +351,7 @@ def _fault_warnings(losses: Sequence[ChaosSummary]) -> list[str]:
     warnings += [
         f"{summary.engine}: k={outcome.k} lost no acknowledged write, but {outcome.why[0]}."
         for summary in losses
-        for outcome in summary.goods
+        for outcome in summary.outcomes
         if has_only_stale_reads(outcome)
     ]
     return warnings

@@ -38,14 +38,14 @@ class Sustained(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Option(msgspec.Struct, frozen=True, kw_only=True):
-    """One write quorum. ``price`` is its latency, and ``goods`` its results in chaos runs."""
+    """One write quorum. ``outcome`` has its results in chaos runs."""
 
     engine: str
     k: int
     followers: int
-    price: Configuration | None
+    latency: Configuration | None = msgspec.field(name="price")
     added_ms: float | None
-    goods: QuorumOutcome | None
+    outcome: QuorumOutcome | None = msgspec.field(name="goods")
     loss_events: tuple[float, float] | None
     writes_lost: tuple[float, float] | None
     is_scaled: bool
@@ -59,12 +59,12 @@ class Option(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def ack(self) -> str:
         """The acknowledgment level at which the cost was measured; empty if it was not."""
-        cost = self.price or self.estimated
+        cost = self.latency or self.estimated
         return cost.ack if cost else ""
 
     @property
     def is_tested(self) -> bool:
-        return bool(self.goods or loss_evidence(self.drills))
+        return bool(self.outcome or loss_evidence(self.drills))
 
     @property
     def answer(self) -> str:

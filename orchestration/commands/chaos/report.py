@@ -65,7 +65,7 @@ def document(run: ChaosRun, summary: ChaosSummary) -> Document:
     plan, engine = run.manifest.plan, run.manifest.plan.engine
     return Document(
         name=summary.run,
-        sentence=results.headline(summary.goods, plan),
+        sentence=results.headline(summary.outcomes, plan),
         judgements=[_judgement(plan, summary)],
         results=[*_results(plan, summary)],
         chart=Chart(
@@ -103,7 +103,7 @@ def _judgement(plan: ChaosPlan, summary: ChaosSummary) -> Judgement:
     if summary.is_loss_expected:
         text, tone = "data loss (expected)", "good"
     is_partial = summary.status != "complete"
-    if tone == "good" and (is_partial or results.exposure(summary.goods, plan)):
+    if tone == "good" and (is_partial or results.exposure(summary.outcomes, plan)):
         tone = "doubtful"
     return Judgement("Verdict", text + f", {summary.status}" * is_partial, tone)
 
@@ -115,7 +115,7 @@ def _results(plan: ChaosPlan, summary: ChaosSummary) -> Iterator[Result]:
     yield Result("Faults", faults + further * bool(plan.further))
     bounds = {
         outcome.k: bound
-        for outcome in summary.goods
+        for outcome in summary.outcomes
         if outcome.verdict == "valid" and (bound := results.loss_bound(outcome))
     }
     if bounds:
@@ -126,7 +126,7 @@ def _results(plan: ChaosPlan, summary: ChaosSummary) -> Iterator[Result]:
 
 
 def _warnings(run: ChaosRun, summary: ChaosSummary) -> Iterator[Caution]:
-    plan, pilot, outcomes = run.manifest.plan, run.manifest.pilot, summary.goods
+    plan, pilot, outcomes = run.manifest.plan, run.manifest.pilot, summary.outcomes
     yield from map(Caution, _reasons(summary))
     # Without a failover that lost data, `_reasons` has this.
     differing = {part.k for part in run.parts if part.replicas == "mismatch"}
@@ -151,7 +151,7 @@ def _warnings(run: ChaosRun, summary: ChaosSummary) -> Iterator[Caution]:
 def _reasons(summary: ChaosSummary) -> list[str]:
     """Return why verdicts are not valid, except for failovers with data loss and their effects."""
     quorums: dict[str, list[int]] = {}
-    for outcome in summary.goods:
+    for outcome in summary.outcomes:
         for clause in () if outcome.losing else outcome.why:
             quorums.setdefault(clause, []).append(outcome.k)
     return [f"At k={format_quorums(ks)}, {clause}." for clause, ks in quorums.items()]
@@ -166,7 +166,7 @@ def _quorums(outcomes: Sequence[QuorumOutcome]) -> Column:
 
 
 def _main_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    outcomes = summary.goods
+    outcomes = summary.outcomes
     is_promoter = bool(plan.leader_faults) and plan.rule != OWN_RULE
     losses = [*map(results.failovers_with_loss, outcomes)]
     lost = [f"{outcome.lost:,} of {outcome.acknowledged:,}" for outcome in outcomes]
@@ -197,7 +197,7 @@ def _worst_downtime(outcome: QuorumOutcome) -> str:
 
 
 def _zone_table(summary: ChaosSummary) -> Table:
-    outcomes = [outcome for outcome in summary.goods if outcome.forecast is not None]
+    outcomes = [outcome for outcome in summary.outcomes if outcome.forecast is not None]
     return Table(
         heading="Lost writes per zone failure",
         columns=[
@@ -220,7 +220,7 @@ def _writes(mean: float | None) -> str:
 
 
 def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    outcomes, engine = summary.goods, plan.engine
+    outcomes, engine = summary.outcomes, plan.engine
     faults = dict.fromkeys(fault for outcome in outcomes for fault in outcome.outages)
     downtimes = [
         Column(fault_name(fault, engine), [outcome.outage_in_words(fault) for outcome in outcomes])
@@ -237,7 +237,7 @@ def _downtime_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
 
 
 def _checks_table(summary: ChaosSummary) -> Table:
-    outcomes = summary.goods
+    outcomes = summary.outcomes
     return Table(
         heading="Checks",
         columns=[
@@ -256,7 +256,7 @@ def _checks_table(summary: ChaosSummary) -> Table:
 
 
 def _writes_table(plan: ChaosPlan, summary: ChaosSummary) -> Table:
-    outcomes = summary.goods
+    outcomes = summary.outcomes
     in_doubt = [
         Column("in doubt, applied", [f"{outcome.survived:,}" for outcome in outcomes]),
         Column("in doubt, not applied", [f"{outcome.vanished:,}" for outcome in outcomes]),
@@ -425,7 +425,7 @@ def files(run: ChaosRun, summary: ChaosSummary) -> dict[str, bytes]:
                 details="; ".join(outcome.why),
                 text=results.losses_in_words(outcome),
             )
-            for outcome in summary.goods
+            for outcome in summary.outcomes
         ],
         sentence=summary.sentence,
         settings=_settings(run.manifest.plan),

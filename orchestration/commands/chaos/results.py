@@ -332,7 +332,7 @@ class ChaosSummary(msgspec.Struct, frozen=True, kw_only=True):
     settings: tuple[str, ...] = ()
     zones: dict[str, str] = {}
     cluster: ClusterSpec
-    goods: list[QuorumOutcome]
+    outcomes: list[QuorumOutcome] = msgspec.field(name="goods")
     command: list[str] = []
 
 
@@ -375,7 +375,7 @@ def summarise(run: ChaosRun) -> ChaosSummary:
         settings=plan.cluster.assignments,
         zones=zones_of_nodes(plan.cluster.link_per_follower),
         cluster=plan.cluster,
-        goods=outcomes,
+        outcomes=outcomes,
         command=manifest.command,
     )
 

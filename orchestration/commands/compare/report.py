@@ -103,7 +103,7 @@ def document(comparison: Comparison, base: Run, new: Run) -> Document:
                 name=SPECTRA,
                 shows="Latency percentiles of both runs, in one panel per configuration",
                 draw=lambda: draw_spectra(comparison, base, new, footnote),
-                is_empty=not comparison.cells,
+                is_empty=not comparison.configurations,
             ),
         ],
         details=[
@@ -125,7 +125,8 @@ def _main_rows(comparison: Comparison) -> list[Row]:
     """Return the mean of each configuration, and its largest confirmed change."""
     rows = comparison.rows
     largest = [
-        largest_change(row for row in rows if row.key == cell.key) for cell in comparison.cells
+        largest_change(row for row in rows if row.key == configuration.key)
+        for configuration in comparison.configurations
     ]
     return [row for row in rows if (row.request, row.name) == ("", "mean") or row in largest]
 
@@ -186,14 +187,18 @@ def _span(ends: Sequence[float] | None) -> str:
 def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Caution]:
     unknown = [row for row in comparison.rows if row.metric.reason]
     doubtful = {name: [*_doubtful(unknown, run)] for name, run in runs.items()}
-    valid = [cell.key for cell in comparison.cells if not cell.figures["mean"].reason]
+    valid = [
+        configuration.key
+        for configuration in comparison.configurations
+        if not configuration.figures["mean"].reason
+    ]
     places = (
         (f"{name} at {row.quorum}" + f" ({row.name})" * (row.key in valid), value)
         for name, values in doubtful.items()
         for row, value in zip(unknown, values, strict=True)
     )
     yield from cautions(places, runs["NEW"].manifest.engine)
-    shared = [configuration.key for configuration in comparison.cells]
+    shared = [configuration.key for configuration in comparison.configurations]
     keys = [*shared, *comparison.only_in_base, *comparison.only_in_new]
     if comparison.differences:
         yield Caution(f"The runs differ in {'; '.join(comparison.differences)}.")
@@ -208,7 +213,9 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
     for reason in dict.fromkeys(row.metric.reason for row in unexplained):
         affected = [row.key for row in unexplained if row.metric.reason == reason]
         yield Caution(f"At {listed(affected, among=shared)}, {reason}.")
-    if any(min(configuration.trials) == TRIALS_NEEDED for configuration in comparison.cells):
+    if any(
+        min(configuration.trials) == TRIALS_NEEDED for configuration in comparison.configurations
+    ):
         yield Caution(f"With {TRIALS_NEEDED} trials, the noise floor is wide.", "Try `--trials 5`.")
     requests = [row for row in unknown if row.request and row.key in valid]
     for run, names in (
@@ -225,10 +232,10 @@ def _warnings(comparison: Comparison, runs: Mapping[str, Run]) -> Iterator[Cauti
 def _curves(comparison: Comparison) -> Curves:
     views: dict[str, dict[str, list[Point]]] = {name: {} for name in ("mean", *PERCENTILES)}
     # What distinguishes configurations besides k, such as ", fsync".
-    variants = [label.partition(",")[1:] for label in labels(comparison.cells)]
+    variants = [label.partition(",")[1:] for label in labels(comparison.configurations)]
     colours: dict[str, str] = {}
     dashed: set[str] = set()
-    for configuration, variant in zip(comparison.cells, variants, strict=True):
+    for configuration, variant in zip(comparison.configurations, variants, strict=True):
         lines = {run: run + "".join(variant) for run in RUN_COLOURS}
         colours |= {line: RUN_COLOURS[run] for run, line in lines.items()}
         if variant != variants[0]:
@@ -322,11 +329,11 @@ TICK_PERCENTS = (0, 50, 90, 99, 99.9, 99.99, 99.999)
 
 def draw_spectra(comparison: Comparison, base: Run, new: Run, footnote: str) -> Figure:
     """Return the chart of the configurations that both runs have, at most `MOST_PANELS`."""
-    names = labels(comparison.cells)
+    names = labels(comparison.configurations)
     runs = [trials_by_configuration(run) for run in (base, new)]
     panels = [
         (name, [_curve(trials[configuration.key]) for trials in runs])
-        for name, configuration in zip(names, comparison.cells, strict=True)
+        for name, configuration in zip(names, comparison.configurations, strict=True)
     ]
     drawn = [(name, curves) for name, curves in panels if all(len(x) for x, _ in curves)]
     shown = drawn[:MOST_PANELS]

@@ -75,10 +75,10 @@ class MetricChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConfigurationComparison(ConfigurationKey, frozen=True, kw_only=True, omit_defaults=True):
-    """A configuration of both runs; `trials` and `stamps` are those of BASE, then of NEW."""
+    """A configuration of both runs; `trials` and `statuses` are those of BASE, then of NEW."""
 
     trials: tuple[int, int]
-    stamps: tuple[TrialStatus, TrialStatus]
+    statuses: tuple[TrialStatus, TrialStatus] = msgspec.field(name="stamps")
     figures: dict[str, MetricChange]
     requests: dict[str, dict[str, MetricChange]] = msgspec.field(default_factory=dict)
     """The latencies of a custom workload, by request name and statistic."""
@@ -110,7 +110,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     margin_percent: float | None = None
     differences: list[str]
     notes: list[str]
-    cells: list[ConfigurationComparison]
+    configurations: list[ConfigurationComparison] = msgspec.field(name="cells")
     only_in_base: list[ConfigurationKey]
     only_in_new: list[ConfigurationKey]
 
@@ -118,7 +118,9 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     def rows(self) -> list[Row]:
         return [
             Row(configuration.key, label, request, name, metric)
-            for configuration, label in zip(self.cells, labels(self.cells), strict=True)
+            for configuration, label in zip(
+                self.configurations, labels(self.configurations), strict=True
+            )
             for request, metrics in [("", configuration.figures), *configuration.requests.items()]
             for name, metric in metrics.items()
         ]
@@ -138,7 +140,7 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
         For example, NEW lacks a valid p99 that BASE has: the store may be too slow to measure.
         """
         if self.only_in_base or any(
-            configuration.stamps[0] != "ok" for configuration in self.cells
+            configuration.statuses[0] != "ok" for configuration in self.configurations
         ):
             return True
         metrics = self.metrics
@@ -180,7 +182,7 @@ def compare(
         margin_percent=margin_percent,
         differences=settings_that_differ(_conditions(base), _conditions(new), ("BASE", "NEW")),
         notes=[],
-        cells=configurations,
+        configurations=configurations,
         only_in_base=sorted(base_trials.keys() - new_trials.keys(), key=_sort_key),
         only_in_new=sorted(new_trials.keys() - base_trials.keys(), key=_sort_key),
     )
@@ -209,7 +211,7 @@ def _compare_configuration(
     return ConfigurationComparison(
         **asdict(key),
         trials=(len(base), len(new)),
-        stamps=(worst_status(base), worst_status(new)),
+        statuses=(worst_status(base), worst_status(new)),
         figures=metrics,
         requests=_compare_requests(base, new) if base[0].is_custom and new[0].is_custom else {},
     )

@@ -15,7 +15,7 @@ from rich.text import Text
 from orchestration import shell
 from orchestration.analysis.stats import SAMPLES_NEEDED
 from orchestration.commands.estimate.report import RUN_TYPE, EstimateRun, document
-from orchestration.commands.estimate.results import GRACE_S, Activity, prices, waits
+from orchestration.commands.estimate.results import GRACE_S, Activity, estimate_costs, waits
 from orchestration.config.limits import WATCHED
 from orchestration.config.request import DEFAULT_OUT
 from orchestration.engines.context import ClusterContext
@@ -148,7 +148,7 @@ def _watch(
         lock_waits=sessions.lock_waits,
         sessions=sessions.most,
     )
-    estimate = prices(observed, [*names.values()], ack, activity)
+    estimate = estimate_costs(observed, [*names.values()], ack, activity)
     return replace(estimate, leader_url=primary.leader_url, state=msgspec.to_builtins(state)), state
 
 

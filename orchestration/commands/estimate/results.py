@@ -140,7 +140,7 @@ class Standby(Wait, frozen=True, kw_only=True):
     name: str
 
 
-class Price(Wait, frozen=True, kw_only=True):
+class EstimatedCost(Wait, frozen=True, kw_only=True):
     """The latency that a write quorum would add.
 
     Attributes:
@@ -179,11 +179,11 @@ class Prices(msgspec.Struct, frozen=True, kw_only=True):
     warnings: list[str]
     leader_url: str = ""
     state: dict[str, Any] | None = None
-    quorums: list[Price]
+    quorums: list[EstimatedCost]
     standbys: list[Standby]
 
 
-def prices(observed: Waits, names: Sequence[str], ack: str, activity: Activity) -> Prices:
+def estimate_costs(observed: Waits, names: Sequence[str], ack: str, activity: Activity) -> Prices:
     """Return the added latency of every k from 1 up. Requires at least one flush."""
     flushes = len(observed.at_s)
     commits = round(activity.commits_per_s * observed.measured_s)
@@ -201,7 +201,7 @@ def prices(observed: Waits, names: Sequence[str], ack: str, activity: Activity) 
             k > observed.is_hanging.count(False),
         )
         quorums.append(
-            Price(
+            EstimatedCost(
                 k=k,
                 last=names[last],
                 last_share=times / flushes,
@@ -233,7 +233,7 @@ def prices(observed: Waits, names: Sequence[str], ack: str, activity: Activity) 
 
 
 def _contention(
-    quorums: Sequence[Price], commits_per_s: float, lock_wait_share: float | None
+    quorums: Sequence[EstimatedCost], commits_per_s: float, lock_wait_share: float | None
 ) -> list[str]:
     """Return a warning if the commit rate would be too high for one row at some k."""
     at_risk = (
@@ -273,7 +273,7 @@ def _wait_fields(
     }
 
 
-def _sentence(quorums: Sequence[Price]) -> str:
+def _sentence(quorums: Sequence[EstimatedCost]) -> str:
     sentences = []
     if p50_ms := quorums[0].wait_ms["p50"]:
         sentences.append(

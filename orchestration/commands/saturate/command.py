@@ -203,7 +203,7 @@ def describe(row: TrialRow, goal: Goal, answer: Answer) -> str:
     name = goal.threshold.quantity
     latency_ms = getattr(for_slo(row, goal.threshold).response_ms, name)
     parts = [ANSWERS[answer]]
-    if row.stamp in {"ok", "machine-bound"} and latency_ms is not None:
+    if row.status in {"ok", "machine-bound"} and latency_ms is not None:
         parts.append(f"{name} {ms(latency_ms)}")
     if row.reason:
         parts.append(row.reason)

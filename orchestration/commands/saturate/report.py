@@ -172,7 +172,7 @@ def _rates_table(run: Run, summary: SaturationSummary) -> Table:
         ),
         words("result", [ANSWERS.get(point.answer or "", "undecided") for _, point in tried]),
         Column("trials", [str(point.trials) for _, point in tried]),
-        words("status", [point.stamp for _, point in tried], tones=STATUS_TONES),
+        words("status", [point.status for _, point in tried], tones=STATUS_TONES),
         words("reason", [point.reason for _, point in tried]),
     ]
     caption = " ".join(

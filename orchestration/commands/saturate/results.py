@@ -47,7 +47,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     achieved_rate: float | None
     answer: str | None
     trials: int
-    stamp: str
+    status: str = msgspec.field(name="stamp")
     reason: str
     errors: dict[str, int]
     store_cpu_us: float | None = None
@@ -84,7 +84,7 @@ class QuorumResult(msgspec.Struct, frozen=True, kw_only=True):
         if above.answer == "generator-bound":
             return "generator"
         # A worse status hides contention at the failed rate, so the sustained rate counts too.
-        statuses = {point.stamp for point in (self.point, above) if point}
+        statuses = {point.status for point in (self.point, above) if point}
         return "machine" if "machine-bound" in statuses or (above.busy or 0.0) >= BUSY else ""
 
 
@@ -205,7 +205,7 @@ def _points(
 def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str | None) -> Point:
     trials = [row for row in rows if configuration.has(row)]
     # CPU contention invalidates no latency here: it may be the limit that the search looks for.
-    valid = [replace(row, stamp="ok") if row.stamp == "machine-bound" else row for row in trials]
+    valid = [replace(row, status="ok") if row.status == "machine-bound" else row for row in trials]
     medians = {
         name: median(getattr(row.response_ms, name) for row in trials)
         for name in FIGURES
@@ -216,7 +216,7 @@ def _point(configuration: Configuration, rows: Sequence[TrialRow], answer: str |
         achieved_rate=configuration.achieved_rate,
         answer=answer,
         trials=configuration.trials,
-        stamp=configuration.stamp,
+        status=configuration.status,
         reason=configuration.reason,
         errors=configuration.errors,
         store_cpu_us=_median(row.machine.store_cpu_us for row in trials),
@@ -488,10 +488,10 @@ def why_not_met(point: Point, objective: Threshold) -> str:
     latency_ms = getattr(point.response_ms, objective.quantity)
     if latency_ms is not None and not objective.is_met_by(latency_ms):
         return f"{objective.quantity} {ms(latency_ms)}"
-    if point.answer == "missed" and point.stamp in {"ok", "machine-bound", "generator-bound"}:
+    if point.answer == "missed" and point.status in {"ok", "machine-bound", "generator-bound"}:
         # The median over all trials meets it, or a distorted trial leaves no valid median.
         return "most trials missed the SLO"
-    return ": ".join(filter(None, [point.stamp, point.reason]))
+    return ": ".join(filter(None, [point.status, point.reason]))
 
 
 def why_unknown(trace: Trace) -> str:

@@ -34,45 +34,53 @@ HARMLESS: Final = Caution(
 
 
 def status(summary: Summary) -> Judgement:
-    cells = summary.cells
-    if summary.verdict == "violated" or summary.status != "complete" or not cells:
+    configurations = summary.configurations
+    if summary.verdict == "violated" or summary.status != "complete" or not configurations:
         return sections.measured(summary.verdict, summary.status)
-    doubtful = [cell.key for cell in cells if _is_doubtful(cells, cell, "mean")]
+    doubtful = [
+        configuration.key
+        for configuration in configurations
+        if _is_doubtful(configurations, configuration, "mean")
+    ]
     if summary.doubt:
         text = f"inconclusive ({DOUBTS[summary.doubt]})"
     elif doubtful:
-        text = f"doubtful latency at {wording.listed(doubtful, among=[c.key for c in cells])}"
-    elif _has_hidden_costs(cells):
+        text = (
+            f"doubtful latency at {wording.listed(doubtful, among=[c.key for c in configurations])}"
+        )
+    elif _has_hidden_costs(configurations):
         text = "inconclusive (busy machine)"
     else:
         return sections.measured(summary.verdict, summary.status)
     return Judgement("Measurement", text, "doubtful")
 
 
-def _is_doubtful(cells: Sequence[Configuration], cell: Configuration, statistic: str) -> bool:
+def _is_doubtful(
+    configurations: Sequence[Configuration], configuration: Configuration, statistic: str
+) -> bool:
     """Whether a statistic is distorted by enough to change a difference between values of k."""
-    baseline, *others = same_except_k(cells, cell)
-    compared = (others or [cell]) if cell is baseline else [cell]
-    return not cell.response_ms.estimate(statistic) and not all(
+    baseline, *others = same_except_k(configurations, configuration)
+    compared = (others or [configuration]) if configuration is baseline else [configuration]
+    return not configuration.response_ms.estimate(statistic) and not all(
         other.cost_ms and other.cost_ms.estimate(statistic) for other in compared
     )
 
 
-def _has_hidden_costs(cells: Sequence[Configuration]) -> bool:
+def _has_hidden_costs(configurations: Sequence[Configuration]) -> bool:
     return any(
-        cell.shown_cost_ms and cell.shown_cost_ms.mark
-        for cell in cells
-        if cell.is_quotable and same_except_k(cells, cell)[0].is_quotable
+        configuration.shown_cost_ms and configuration.shown_cost_ms.mark
+        for configuration in configurations
+        if configuration.is_quotable and same_except_k(configurations, configuration)[0].is_quotable
     )
 
 
-def cautions(run: Run, summary: Summary, cells: Sequence[Configuration]) -> list[Caution]:
+def cautions(run: Run, summary: Summary, configurations: Sequence[Configuration]) -> list[Caution]:
     """Return the warnings; the last one introduces the next command, if there is one."""
     warnings = [
         *_risks(run, summary),
-        *_notes(run, cells, summary),
-        *_conditions(run, cells),
-        *_marks(run, cells, summary),
+        *_notes(run, configurations, summary),
+        *_conditions(run, configurations),
+        *_marks(run, configurations, summary),
     ]
     if summary.missing:
         warnings.insert(0, Caution(summary.missing))
@@ -93,15 +101,23 @@ def _risks(run: Run, summary: Summary) -> Iterator[Caution]:
         yield Caution(cause, mark=label)
 
 
-def _marks(run: Run, cells: Sequence[Configuration], summary: Summary) -> Iterator[Caution]:
-    is_by_request = run.manifest.custom and any(len(cell.operations) > 1 for cell in cells)
+def _marks(
+    run: Run, configurations: Sequence[Configuration], summary: Summary
+) -> Iterator[Caution]:
+    is_by_request = run.manifest.custom and any(
+        len(configuration.operations) > 1 for configuration in configurations
+    )
     values, matters = [], False
-    for label, cell in labeled(cells):
-        for statistic in cell.shown_ms.keys() & (["mean"] if is_by_request else STATISTICS):
-            values.append((label, cell.shown_ms[statistic]))
-            matters |= _is_doubtful(cells, cell, statistic)
+    for label, configuration in labeled(configurations):
+        for statistic in configuration.shown_ms.keys() & (
+            ["mean"] if is_by_request else STATISTICS
+        ):
+            values.append((label, configuration.shown_ms[statistic]))
+            matters |= _is_doubtful(configurations, configuration, statistic)
         for request in (
-            cell.operations.values() if is_by_request or cell.k == summary.main_k else ()
+            configuration.operations.values()
+            if is_by_request or configuration.k == summary.main_k
+            else ()
         ):
             if mean := request.shown_ms.get("mean"):
                 values.append((label, mean))
@@ -109,25 +125,31 @@ def _marks(run: Run, cells: Sequence[Configuration], summary: Summary) -> Iterat
     remedied = [Code.CPU_CONTENTION, Code.BACKLOG] if summary.advice else []
     warnings = marks.cautions(values, run.manifest.engine, remedied=remedied)
     yield from [HARMLESS] if warnings and not matters else warnings
-    if _has_hidden_costs(cells):
+    if _has_hidden_costs(configurations):
         yield Caution("These differences reflect a busy machine, not the quorum.", mark=UNRELIABLE)
 
 
-def _notes(run: Run, cells: Sequence[Configuration], summary: Summary) -> Iterator[Caution]:
+def _notes(
+    run: Run, configurations: Sequence[Configuration], summary: Summary
+) -> Iterator[Caution]:
     """Yield the problems that no mark explains, such as a configuration without any latency."""
-    keys = [cell.key for cell in cells]
+    keys = [configuration.key for configuration in configurations]
     for reason, named in merge_reasons(
-        (note.reason, cell.key)
-        for cell in cells
-        for note in cell.remarks
-        if note.reason.code not in METHOD_NOTES and not (note.missing and cell.shown_ms)
+        (note.reason, configuration.key)
+        for configuration in configurations
+        for note in configuration.remarks
+        if note.reason.code not in METHOD_NOTES and not (note.missing and configuration.shown_ms)
     ):
         why = literal(reason.describe(run.manifest.engine).removesuffix("."))
         yield Caution(f"At {wording.listed(named, among=keys)}, {why}.", reason.remedy)
-    if stalled := [cell.key for cell in cells if _has_stalled(cell)]:
+    if stalled := [
+        configuration.key for configuration in configurations if _has_stalled(configuration)
+    ]:
         cause = f"The cluster stalled at {wording.listed(stalled, among=keys)}."
         yield Caution(cause, "See the report's chart of latency over time.")
-    measured = [cell.shown_ms for cell in cells if cell.shown_ms]
+    measured = [
+        configuration.shown_ms for configuration in configurations if configuration.shown_ms
+    ]
     lacking = [name for name in STATISTICS if any(name not in shown for shown in measured)]
     if lacking and not summary.advice:  # longer trials of a distorted run would not help
         yield Caution(f"There are too few samples for {lacking[0]}.", "Increase --duration.")
@@ -138,25 +160,27 @@ def _has_stalled(configuration: Configuration) -> bool:
     return bool(corrected and uncorrected and corrected > STALL_RATIO * uncorrected)
 
 
-def _conditions(run: Run, cells: Sequence[Configuration]) -> Iterator[Caution]:
+def _conditions(run: Run, configurations: Sequence[Configuration]) -> Iterator[Caution]:
     manifest, is_attached = run.manifest, wording.is_attached(run.manifest)
     if manifest.settings.is_quick:
         yield Caution(QUICK, mark="Note:")
     if counts := [
-        f"{sections.errors(cell)} at {label}" for label, cell in labeled(cells) if cell.errors
+        f"{sections.errors(configuration)} at {label}"
+        for label, configuration in labeled(configurations)
+        if configuration.errors
     ]:
         yield Caution(f"Latencies exclude these errors: {'; '.join(counts)}.")
-    if any(OTHER_REQUESTS in cell.operations for cell in cells):
+    if any(OTHER_REQUESTS in configuration.operations for configuration in configurations):
         yield Caution(f"Rare names count as {OTHER_REQUESTS}.", "Group them with Locust's `name=`.")
-    codes = {note.reason.code for cell in cells for note in cell.remarks}
+    codes = {note.reason.code for configuration in configurations for note in configuration.remarks}
     if is_attached and Code.CONTENTION_UNKNOWN in codes and is_on_this_machine(manifest.leader_url):
         yield Caution(
             "The cluster is on this machine, so unmeasured CPU contention may add latency.",
             "Run quorumeter on another machine.",
         )
-    if not any(cell.k for cell in cells):
+    if not any(configuration.k for configuration in configurations):
         return
-    if all(cell.parity == "none" for cell in cells):
+    if all(configuration.parity == "none" for configuration in configurations):
         followers = plural(wording.engine_of(manifest).follower_noun)
         yield Caution("No replica check was run.", f"Name the {followers} with --follower.")
     if not is_attached and all(row.delay_ms == (0, 0) for row in run.rows):

@@ -60,23 +60,23 @@ def _subtitle(run: Run, configurations: Sequence[Configuration]) -> str:
 
 
 def draw_quorums(run: Run, summary: Summary) -> Figure:
-    cells = summary.cells
+    configurations = summary.configurations
     with report_charts.style():
-        figure = _main_figure(run, summary, _subtitle(run, cells))
-        if not (panels := _panels(cells)):
+        figure = _main_figure(run, summary, _subtitle(run, configurations))
+        if not (panels := _panels(configurations)):
             return figure
         place = {"left": 0.12, "right": 0.88, "top": 0.84, "bottom": 0.2, "wspace": 0.08}
         grid = figure.subplots(1, len(panels), sharey=True, squeeze=False, gridspec_kw=place)[0]
-        _set_scale(grid[0], cells)
+        _set_scale(grid[0], configurations)
         grid[0].set_ylabel("latency (ms)")
         for axes, (title, group) in zip(grid, panels, strict=True):
             axes.set_title(title, size=12, loc="left", pad=26)
             _set_ks(axes, run, is_narrow=len(panels) > 1)
             _shade_zone(axes, run, has_label=axes is grid[0])
             ends = [
-                _draw_series(axes, group, run.rows, series, page_decimals(cells))
+                _draw_series(axes, group, run.rows, series, page_decimals(configurations))
                 for series in SERIES
-                if any(series[0] in cell.shown_ms for cell in group)
+                if any(series[0] in configuration.shown_ms for configuration in group)
             ]
         report_charts.label_line_ends(grid[-1], ends, size=13)
     return figure
@@ -103,22 +103,26 @@ def _draw_series(
     """Draw a statistic at each k, with its interval, its value, and a small dot for each trial."""
     name, colour, marker = series
     _draw_prediction(axes, configurations, name, colour)
-    points = [(cell, cell.shown_ms[name]) for cell in configurations if name in cell.shown_ms]
+    points = [
+        (configuration, configuration.shown_ms[name])
+        for configuration in configurations
+        if name in configuration.shown_ms
+    ]
     has_room = all(len(marked(shown, decimals)) <= _characters_per_k(axes) for _, shown in points)
     is_above, top = name == "p99", axes.get_ylim()[1]
-    for cell, shown in points:
+    for configuration, shown in points:
         height = min(shown.value, top)
         shape = "^" if shown.value > top else marker
-        axes.plot(cell.k, height, shape, ms=7, clip_on=False, **point_style(shown, colour))
+        axes.plot(configuration.k, height, shape, ms=7, clip_on=False, **point_style(shown, colour))
         if shown.ci95:
-            axes.plot([cell.k] * 2, shown.ci95, color=colour, lw=2, solid_capstyle="butt")
-        trials = [getattr(row.response_ms, name) for row in rows if cell.has(row)]
-        places = cell.k + np.linspace(0.12, 0.26, len(trials))
+            axes.plot([configuration.k] * 2, shown.ci95, color=colour, lw=2, solid_capstyle="butt")
+        trials = [getattr(row.response_ms, name) for row in rows if configuration.has(row)]
+        places = configuration.k + np.linspace(0.12, 0.26, len(trials))
         axes.plot(places, trials, ".", ms=5, color=colour, alpha=0.55, mew=0)
         if has_room:
             axes.annotate(
                 marked(shown, decimals),
-                (cell.k, height),
+                (configuration.k, height),
                 xytext=(0, 8 if is_above else -8),
                 textcoords="offset points",
                 ha="center",
@@ -144,8 +148,8 @@ def _set_scale(axes: Axes, configurations: Sequence[Configuration]) -> None:
     from matplotlib.ticker import FixedLocator, MaxNLocator  # noqa: PLC0415 - see report/charts.py
 
     # The latency of an overloaded cluster has no limit, and would flatten all other points.
-    cells = [cell for cell in configurations if cell.stamp not in {"saturated", "invalid"}]
-    latencies = [cell.shown_ms for cell in cells or configurations if cell.shown_ms]
+    bounded = [each for each in configurations if each.status not in {"saturated", "invalid"}]
+    latencies = [each.shown_ms for each in bounded or configurations if each.shown_ms]
     means = [latency["mean"].value for latency in latencies if latency["mean"].value]
     tops = [
         max(shown.ci95 or [shown.value])
@@ -259,24 +263,24 @@ MOST_BARS = 15
 def draw_requests(
     run: Run, summary: Summary, configurations: Sequence[Configuration], main: Configuration
 ) -> Figure:
-    baseline, *cells = same_except_k(configurations, main)
+    baseline, *others = same_except_k(configurations, main)
     names = [name for name in names_by_cost([main], main) if main.operations[name].shown_cost_ms]
-    if len(names) * len(cells) > MOST_BARS:
-        names, cells = names[:MOST_BARS], [main]
+    if len(names) * len(others) > MOST_BARS:
+        names, others = names[:MOST_BARS], [main]
     with report_charts.style():
         figure = _main_figure(run, summary, "Black lines are 95% confidence intervals.")
         axes = figure.subplots(gridspec_kw={"left": 0.3, "right": 0.95, "top": 0.84, "bottom": 0.2})
-        height = 0.8 / len(cells)
-        for (row, name), (index, cell) in product(enumerate(names), enumerate(cells)):
-            if name not in cell.operations or not (cost := cell.operations[name].shown_cost_ms):
+        height = 0.8 / len(others)
+        for (row, name), (index, other) in product(enumerate(names), enumerate(others)):
+            if name not in other.operations or not (cost := other.operations[name].shown_cost_ms):
                 continue
             y = row - 0.4 + (index + 0.5) * height
-            colour = report_charts.quorum_colour(cell.k, run.manifest.followers)
+            colour = report_charts.quorum_colour(other.k, run.manifest.followers)
             pale = report_charts.faded(colour, 0.65)  # a dark bar would hide its interval
             axes.barh(y, cost.value, 0.8 * height, color=pale, ec=colour, fill=not cost.mark)
             ends = cost.ci95 or (cost.value, cost.value)
             axes.plot(ends, [y, y], color=INK, lw=1.5, marker="|" if cost.ci95 else "")
-            text = f"{marked(cost, decimals_of(configurations, name), sign=True)} (k={cell.k})"
+            text = f"{marked(cost, decimals_of(configurations, name), sign=True)} (k={other.k})"
             axes.annotate(text, (max(*ends, 0), y), (5, -4), textcoords="offset points", size=11)
         axes.set_yticks(range(len(names)), [shortened(name, LONGEST_NAME) for name in names])
         axes.invert_yaxis()
@@ -295,7 +299,9 @@ FEW_TICKS = (0, 90, 99, 99.9, 99.999)
 
 
 def draw_spectrum(run: Run, summary: Summary) -> Figure:
-    configurations = [configuration for configuration in summary.cells if configuration.is_quotable]
+    configurations = [
+        configuration for configuration in summary.configurations if configuration.is_quotable
+    ]
     with report_charts.style():
         figure = report_charts.new_figure(
             "Latency distribution", _subtitle(run, configurations), wording.footnote(run)

@@ -273,7 +273,7 @@ def _is_last_distorted(run: Run) -> bool:
     return (
         has_broken_off
         and last is not None
-        and last.stamp == "invalid"
+        and last.status == "invalid"
         and last.parity.status != "mismatch"
     )
 

@@ -39,7 +39,7 @@ def files(run: Run, summary: Summary) -> dict[str, bytes]:
         f"response_{_file_name(configuration, summary)}.hgrm": to_hgrm(
             response_times(run.rows, configuration)
         )
-        for configuration in summary.cells
+        for configuration in summary.configurations
         if configuration.is_quotable
     }
     return {
@@ -52,7 +52,7 @@ def files(run: Run, summary: Summary) -> dict[str, bytes]:
 
 def _file_name(configuration: Configuration, summary: Summary) -> str:
     """Return "k3", or "fsync_k3" if several configurations have this k."""
-    same_k = [other for other in summary.cells if other.k == configuration.k]
+    same_k = [other for other in summary.configurations if other.k == configuration.k]
     parts = [
         configuration.ack if len({other.ack for other in same_k}) > 1 else "",
         f"{configuration.rate:g}"
@@ -73,7 +73,7 @@ def perf_summary(run: Run, summary: Summary) -> dict[str, Any]:
         "leader_url": run.manifest.leader_url,
         "results": [
             {"quorum": configuration.k, "avg_latency_ms": configuration.response_ms.mean}
-            for configuration in summary.cells
+            for configuration in summary.configurations
         ],
         "parity": [msgspec.to_builtins(replica) for replica in worst.values()],
         "plot": CHART_FILE,
@@ -128,7 +128,7 @@ def _default_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _cases(run: Run, summary: Summary) -> Iterator[Case]:
-    for name, configuration in wording.labeled(summary.cells):
+    for name, configuration in wording.labeled(summary.configurations):
         rows = [row for row in run.rows if configuration.has(row)]
         duration_s = sum(row.measured_s or 0.0 for row in rows)
         yield Case(
@@ -136,7 +136,7 @@ def _cases(run: Run, summary: Summary) -> Iterator[Case]:
             name,
             duration_s,
             *_fault(configuration, rows),
-            _describe_results(configuration, page_decimals(summary.cells)),
+            _describe_results(configuration, page_decimals(summary.configurations)),
         )
     yield from _unmeasured(run, summary)
     for outcome in summary.thresholds:
@@ -151,10 +151,10 @@ def _fault(configuration: Configuration, rows: Sequence[TrialRow]) -> tuple[Faul
     """Return a configuration's problem: a failure of the store, or a measurement error."""
     if configuration.parity == "mismatch":
         return "failure", "parity", Reason(Code.REPLICAS_DIFFER).describe(rows[0].engine)
-    if configuration.stamp != "ok":
-        failed = any(row.stamp == "invalid" and has_failed(row) for row in rows)
-        is_store = configuration.stamp == "saturated" or failed
-        return "failure" if is_store else "error", configuration.stamp, configuration.reason
+    if configuration.status != "ok":
+        failed = any(row.status == "invalid" and has_failed(row) for row in rows)
+        is_store = configuration.status == "saturated" or failed
+        return "failure" if is_store else "error", configuration.status, configuration.reason
     if configuration.parity == "error":
         return "error", "parity", Reason(Code.REPLICAS_UNCHECKED).describe(rows[0].engine)
     return None, "", ""
@@ -196,7 +196,9 @@ def _unmeasured(run: Run, summary: Summary) -> Iterator[Case]:
 
     acks, quorums = run.manifest.settings.acks, run.manifest.settings.quorums
     planned = [name(k, ack) for ack in acks or [""] for k in quorums]
-    measured = {name(configuration.k, configuration.ack) for configuration in summary.cells}
+    measured = {
+        name(configuration.k, configuration.ack) for configuration in summary.configurations
+    }
     stopped = summary.status == "interrupted"
     fault: Fault = "skipped" if stopped else "error"
     why = f"the run {'was stopped' if stopped else 'failed'} before this configuration was measured"

@@ -30,7 +30,9 @@ if TYPE_CHECKING:
 def page_decimals(configurations: Sequence[Configuration]) -> int:
     """Return the decimals of all latencies in a report."""
     return latency_decimals(
-        mean.value for cell in configurations if (mean := cell.shown_ms.get("mean"))
+        mean.value
+        for configuration in configurations
+        if (mean := configuration.shown_ms.get("mean"))
     )
 
 
@@ -171,7 +173,7 @@ def _link_delay_and_overhead_ms(
         lows.append(expected[0])
         highs.append(expected[1])
         means_ms = [mean for row in trials if (mean := row.response_ms.mean) is not None]
-        if configuration.stamp != "invalid" and means_ms:
+        if configuration.status != "invalid" and means_ms:
             overheads_ms.append(fmean(means_ms) - expected[1])
     return (max(highs) - min(lows), min(overheads_ms)) if overheads_ms else (0.0, 0.0)
 

@@ -54,9 +54,9 @@ def suggest(run: Run, configurations: Sequence[Configuration]) -> Suggestion:
 
 def _change(run: Run, configurations: Sequence[Configuration]) -> tuple[str, Mapping[str, object]]:
     """Return the change in words and as options."""
-    first, rejected = run.rows[0], [row for row in run.rows if row.stamp != "ok"]
+    first, rejected = run.rows[0], [row for row in run.rows if row.status != "ok"]
     is_seed = run.manifest.settings.workload == "seed"
-    if first.users and rejected and all(row.stamp == "generator-bound" for row in rejected):
+    if first.users and rejected and all(row.status == "generator-bound" for row in rejected):
         processes = min(2 * first.processes, first.users, _cores(run) or 1, limits.PROCESSES.high)
         has_workers = any(shell.value_of(run.manifest.command, name) for name in WORKER_OPTIONS)
         if processes > first.processes and not (has_workers or is_seed or os.name == "nt"):
@@ -71,7 +71,7 @@ def _change(run: Run, configurations: Sequence[Configuration]) -> tuple[str, Map
     # A scenario file may list values of k that fewer followers do not have.
     if (
         has_tried_rates
-        and any(row.stamp == "machine-bound" for row in rejected)
+        and any(row.status == "machine-bound" for row in rejected)
         and not shell.value_of(run.manifest.command, "--scenario")
         and (options := lighter_cluster(run.manifest.cluster))
     ):
@@ -155,7 +155,7 @@ def _quiet_rate(run: Run, configurations: Sequence[Configuration]) -> float:
     behind = [
         configuration.achieved_rate
         for configuration in configurations
-        if configuration.stamp == "saturated"
+        if configuration.status == "saturated"
     ]
     quiet = min([QUIET_SHARE * highest, *(rate / 2 for rate in behind if rate)])
     # A user's transactions may be limited by their locks, so that idle cores allow no higher rate.

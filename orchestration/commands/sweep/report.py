@@ -36,30 +36,34 @@ MEASURES: Final = {"ms": "Latency", "/s": "Throughput", "%": "Error rate"}
 
 def document(run: Run, summary: Summary) -> Document:
     manifest, noun = run.manifest, wording.request_noun(run.manifest)
-    cells = (
-        requests.with_rare_names_pooled(run, summary.cells) if manifest.custom else summary.cells
+    configurations = (
+        requests.with_rare_names_pooled(run, summary.configurations)
+        if manifest.custom
+        else summary.configurations
     )
-    main = main_configuration(cells, manifest)
+    main = main_configuration(configurations, manifest)
     chart = Chart(
         name="quorum_vs_latency",
         shows="Latency at each write quorum",
         draw=lambda: draw_quorums(run, summary),
-        is_empty=not cells,
+        is_empty=not configurations,
     )
-    table = tables.latency_table(run, cells)
+    table = tables.latency_table(run, configurations)
     blocks: list[Block] = []
     if summary.guarantees:
         heading = f"What k={summary.main_k} guarantees (this run tested no failures)"
         blocks.append(Prose(heading=heading, paragraphs=summary.guarantees[:2]))
-    if manifest.custom and any(len(cell.operations) > 1 for cell in cells):
+    if manifest.custom and any(
+        len(configuration.operations) > 1 for configuration in configurations
+    ):
         blocks.append(replace(table, heading=f"All {plural(noun)} together", caption="", look=""))
-        table = requests.overview(cells, main, noun)
+        table = requests.overview(configurations, main, noun)
         if main and any(request.shown_cost_ms for request in main.operations.values()):
             blocks.append(chart)
             chart = Chart(
                 name="added_latency",
                 shows=f"Added latency of each {noun}",
-                draw=lambda: draw_requests(run, summary, cells, main),
+                draw=lambda: draw_requests(run, summary, configurations, main),
             )
     judgements = [status(summary)]
     if summary.result:
@@ -73,17 +77,17 @@ def document(run: Run, summary: Summary) -> Document:
         results=list(_results(run, summary, main)),
         chart=chart,
         table=table,
-        warnings=cautions(run, summary, cells),
+        warnings=cautions(run, summary, configurations),
         next_command=summary.next_command,
         blocks=[
             *blocks,
-            requests.percentiles(cells, main, noun if manifest.custom else "operation"),
+            requests.percentiles(configurations, main, noun if manifest.custom else "operation"),
             Chart(
                 heading="Latency distribution",
                 name="percentile_spectrum",
                 shows="Latency percentiles at each write quorum",
                 draw=lambda: draw_spectrum(run, summary),
-                is_empty=not any(cell.is_quotable for cell in cells),
+                is_empty=not any(configuration.is_quotable for configuration in configurations),
             ),
             sections.over_time(run),
         ],
@@ -96,12 +100,12 @@ def document(run: Run, summary: Summary) -> Document:
                     for line in threshold_results.details(outcome).splitlines()
                 ],
             ),
-            tables.intervals_table(cells),
+            tables.intervals_table(configurations),
             limits(run),
             sections.acknowledgment(run),
             method(run),
             sections.settings(run),
-            tables.diagnostics_table(run, cells),
+            tables.diagnostics_table(run, configurations),
             sections.every_trial(run),
         ],
         footnote=wording.footnote(run),
@@ -110,10 +114,12 @@ def document(run: Run, summary: Summary) -> Document:
 
 def _results(run: Run, summary: Summary, main: Configuration | None) -> Iterator[Result]:
     for name, other in main.operations.items() if main and not run.manifest.custom else ():
-        mean = marked(other.shown_ms.get("mean"), requests.decimals_of(summary.cells, name))
+        mean = marked(
+            other.shown_ms.get("mean"), requests.decimals_of(summary.configurations, name)
+        )
         yield Result(f"Mean {name.replace('_', '-')} latency", f"{mean} ms at k={summary.main_k}")
     if main and main.disk_cost_ms and (disk := main.disk_cost_ms.estimate("mean")):
-        added = wording.with_interval(disk, page_decimals(summary.cells), sign=True)
+        added = wording.with_interval(disk, page_decimals(summary.configurations), sign=True)
         yield Result(f"Added by {main.ack}", f"{added} ms at k={main.k}")
     for outcome in summary.thresholds:
         word = "FAILED" if outcome.status == "breached" else outcome.status

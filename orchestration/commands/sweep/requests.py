@@ -36,7 +36,7 @@ def with_rare_names_pooled(
         for name, operation in configuration.operations.items()
         if "mean" not in operation.too_few_for
     )
-    needed = min(2, sum(configuration.stamp != "invalid" for configuration in configurations))
+    needed = min(2, sum(configuration.status != "invalid" for configuration in configurations))
     rare = {name for name in _succeeded(configurations) if measured[name] < needed}
     if len(rare) <= MOST_RARE_NAMES:
         return configurations
@@ -112,7 +112,11 @@ def overview(
 
 def decimals_of(configurations: Sequence[Configuration], name: str) -> int:
     """Return the decimals of one name, because one can take 1,000 times as long as another."""
-    requests = (cell.operations[name] for cell in configurations if name in cell.operations)
+    requests = (
+        configuration.operations[name]
+        for configuration in configurations
+        if name in configuration.operations
+    )
     return latency_decimals(each.shown_ms["mean"].value for each in requests if each.shown_ms)
 
 

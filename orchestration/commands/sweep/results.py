@@ -80,7 +80,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     guarantees: list[str]
     advice: str
     next_command: str | None
-    cells: list[Configuration]
+    configurations: list[Configuration] = msgspec.field(name="cells")
     thresholds: list[ThresholdResult]
 
 
@@ -90,8 +90,8 @@ def summarise(run: Run) -> Summary:
     outcomes = evaluate_all(manifest.settings.thresholds, configurations, rows)
     main = main_configuration(configurations, manifest)
     is_hidden = main is not None and is_cost_hidden(rows, configurations, main)
-    cells = [*map(_without_costs, configurations)] if is_hidden else configurations
-    title, second = headline(run, cells)
+    reported = [*map(_without_costs, configurations)] if is_hidden else configurations
+    title, second = headline(run, reported)
     if doubt := doubt_about_wait(rows):
         title = f"{wording.WAIT_DOUBTS[doubt].capitalize()}, so this run gives no guarantee"
         second = wording.CHECK_WAIT.capitalize()
@@ -126,7 +126,7 @@ def summarise(run: Run) -> Summary:
         guarantees=guarantees,
         advice=advice,
         next_command=command,
-        cells=cells,
+        configurations=reported,
         thresholds=outcomes,
     )
 
@@ -140,7 +140,7 @@ def _without_costs(configuration: Configuration) -> Configuration:
 def _was_busy(configurations: Sequence[Configuration], main: Configuration) -> bool:
     """Whether the main result is distorted, and idle cores would correct that."""
     shown = main.shown_cost_ms or main.shown_ms.get("mean")
-    statuses = {main.stamp, same_except_k(configurations, main)[0].stamp}
+    statuses = {main.status, same_except_k(configurations, main)[0].status}
     return bool(shown and shown.mark) and "invalid" not in statuses
 
 
@@ -189,7 +189,7 @@ def exit_code(summary: Summary, *, is_strict: bool = False) -> ExitCode:
     objectives = of_thresholds(summary.thresholds)
     if summary.verdict != "violated" and objectives is ExitCode.BREACHED:
         return ExitCode.BREACHED
-    if is_strict and any(configuration.stamp != "ok" for configuration in summary.cells):
+    if is_strict and any(configuration.status != "ok" for configuration in summary.configurations):
         objectives = ExitCode.UNKNOWN
     return OF_VERDICT[summary.verdict] or objectives
 
@@ -201,9 +201,11 @@ def conclude(summary: Summary, *, is_strict: bool = False) -> tuple[ExitCode, st
 
 def describe_exit_reason(summary: Summary) -> str:
     """Return the most serious reason why the exit code of a run is not 0."""
-    keys = [configuration.key for configuration in summary.cells]
+    keys = [configuration.key for configuration in summary.configurations]
     if differing := [
-        configuration.key for configuration in summary.cells if configuration.parity == "mismatch"
+        configuration.key
+        for configuration in summary.configurations
+        if configuration.parity == "mismatch"
     ]:
         return f"The replica check found different data at {listed(differing, among=keys)}."
     for status in ("breached", "unknown", "unclear"):
@@ -213,7 +215,7 @@ def describe_exit_reason(summary: Summary) -> str:
             return f"{count(len(outcomes), 'threshold')} {status}: {texts}."
     reasons = merge_reasons(
         (note.reason, configuration.key)
-        for configuration in summary.cells
+        for configuration in summary.configurations
         for note in configuration.remarks
         if "mean" in note.missing
     )

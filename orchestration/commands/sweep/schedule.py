@@ -135,7 +135,7 @@ def is_distorted(row: TrialRow) -> bool:
     """
     if row.parity.status in {"error", "mismatch"}:
         return False
-    if row.stamp == "invalid":
+    if row.status == "invalid":
         # Without a single planned request, the load process left no result.
         return row.cause.code == Code.ENDED_EARLY or not row.offered
-    return row.stamp in {"machine-bound", "generator-bound"}
+    return row.status in {"machine-bound", "generator-bound"}

@@ -37,7 +37,10 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
         texts = [marked(cost, decimals, sign=True, margin=True) for cost in costs]
         short = [marked(cost, decimals, sign=True) for cost in costs]
         columns.append(Column("added (ms)", texts, short=short, spares_at=3))
-    if any(cell.users or cell.stamp == "saturated" for cell in configurations):
+    if any(
+        configuration.users or configuration.status == "saturated"
+        for configuration in configurations
+    ):
         rates = [fixed(configuration.achieved_rate, 0) for configuration in configurations]
         columns.append(Column(f"{plural(wording.request_noun(run.manifest))}/s", rates, rank=1))
     followers = plural(wording.engine_of(run.manifest).follower_noun)
@@ -53,11 +56,11 @@ def intervals_table(configurations: Sequence[Configuration]) -> Table:
     decimals = page_decimals(configurations)
     rows = [
         (name, quantity, latency)
-        for name, cell in wording.labeled(configurations)
+        for name, configuration in wording.labeled(configurations)
         for quantity, latency in {
-            "latency": cell.response_ms,
-            "added by k": cell.cost_ms,
-            "added by the disk": cell.disk_cost_ms,
+            "latency": configuration.response_ms,
+            "added by k": configuration.cost_ms,
+            "added by the disk": configuration.disk_cost_ms,
         }.items()
         if latency and any(map(latency.estimate, STATISTICS))
     ]
@@ -120,7 +123,7 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
         *_key_columns(configurations),
         words(
             "status",
-            [configuration.stamp for configuration in configurations],
+            [configuration.status for configuration in configurations],
             tones=sections.STATUS_TONES,
         ),
         *(
@@ -141,6 +144,6 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
         ),
         words("errors", [sections.errors(configuration) for configuration in configurations]),
     ]
-    notes = (note for cell in configurations for note in cell.remarks)
+    notes = (note for configuration in configurations for note in configuration.remarks)
     texts = {note.reason.code: note.text for note in notes if note.reason.code in METHOD_NOTES}
     return Table(heading="Diagnostics", columns=columns, caption=" ".join(texts.values()))

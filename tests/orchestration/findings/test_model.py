@@ -29,7 +29,7 @@ def test_evenly_spaced_writes_over_fifo_links_have_their_own_model(make_run):
     wait = modelled(make_run, **fifo)
     assert wait == QuorumWait(same_links(5, (0.0, 100.0)), 3, 10.0)
     assert isinstance(wait, QuorumWait)
-    (cell,) = summarise(make_run([simulated.trial(3) | fifo])).cells
+    (cell,) = summarise(make_run([simulated.trial(3) | fifo])).configurations
     assert cell.theory_ms.mean == pytest.approx(wait.mean_ms)
     assert (cell.theory_ms.mean or 0) > QuorumWait(same_links(5, (0.0, 100.0)), 3).mean_ms
 
@@ -49,7 +49,7 @@ def test_evenly_spaced_writes_over_fifo_links_have_their_own_model(make_run):
 def test_missing_model_has_a_reason(make_run, changes, reason):
     """The report shows the reason in place of a prediction."""
     assert reason in str(modelled(make_run, **changes))
-    (cell,) = summarise(make_run([simulated.trial(3) | changes])).cells
+    (cell,) = summarise(make_run([simulated.trial(3) | changes])).configurations
     assert cell.theory_ms.mean is None
     assert any(reason in note for note in cell.notes)
 

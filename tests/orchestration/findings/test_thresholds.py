@@ -41,7 +41,7 @@ def row(k, block=0, **changes):
 
 
 def cells(*rows):
-    return summarise(Run(Manifest(run="writes/now", followers=5), list(rows))).cells
+    return summarise(Run(Manifest(run="writes/now", followers=5), list(rows))).configurations
 
 
 def operation(*values_ms):

@@ -40,7 +40,7 @@ COMPLETE = RunOutcome("complete")
 def summary(verdict, *stamps):
     """As much of a summary as decides the exit code."""
     return SimpleNamespace(
-        verdict=verdict, cells=[SimpleNamespace(stamp=s) for s in stamps], thresholds=[]
+        verdict=verdict, configurations=[SimpleNamespace(status=s) for s in stamps], thresholds=[]
     )
 
 

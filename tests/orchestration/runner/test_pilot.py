@@ -76,7 +76,7 @@ def test_a_slow_machine_is_measured_at_a_lower_rate(tmp_path, given_s, duration_
     loads = measure(benchmark, 200)
     assert sorted(loads[-2:]) == [(0, 130, duration_s), (1, 130, duration_s)]
     run = read_run(benchmark.run.folder.path)
-    assert [(row.rate, row.duration_s, row.stamp) for row in run.rows] == [
+    assert [(row.rate, row.duration_s, row.status) for row in run.rows] == [
         (130, duration_s, "ok")
     ] * 2
     assert [(row.attempt, row.rate) for row in run.set_aside] == [

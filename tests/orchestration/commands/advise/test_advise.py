@@ -262,8 +262,8 @@ def test_zero_losses_at_k0_are_no_promise():
 def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
     """It meets a latency requirement, but its data loss is unknown."""
     tried = losses(60)
-    outcomes = [outcome for outcome in tried.goods if outcome.k == 3]
-    runs = [measured()], [structs.replace(tried, goods=outcomes)]
+    outcomes = [outcome for outcome in tried.outcome if outcome.k == 3]
+    runs = [measured()], [structs.replace(tried, outcome=outcomes)]
     p99 = {
         cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
     }
@@ -461,9 +461,9 @@ def test_unusual_losses_are_joined_with_a_warning_if_they_are_named(tmp_path, ca
     run([path, tmp_path / "aimed"], tmp_path, conditions, is_quiet=True, is_json=True)
     (warning,) = json.loads(capsys.readouterr().out)["warnings"]
     assert "(--after-ack --rule most-received)" in warning
-    other = structs.replace(losses(3, ack="fsync"), goods=losses(3).goods[:1])
+    other = structs.replace(losses(3, ack="fsync"), outcomes=losses(3).outcomes[:1])
     with pytest.raises(UsageError, match="with the same --ack"):
-        advise([], [structs.replace(losses(3), goods=losses(3).goods[1:]), other], conditions)
+        advise([], [structs.replace(losses(3), outcomes=losses(3).outcomes[1:]), other], conditions)
 
 
 def test_newest_search_is_joined_unasked(tmp_path, capsys):
@@ -563,7 +563,7 @@ def test_runs_with_less_than_the_engines_default_are_not_recommended(engine, def
 
 def test_memo_names_the_limit_of_one_row_only_for_engines_with_row_locks():
     advised = advice_for("postgres")
-    limit = f"about {1_000 / advised.options[1].price.cost_ms.mean:.0f} commits per second"
+    limit = f"about {1_000 / advised.options[1].latency.cost_ms.mean:.0f} commits per second"
     assert limit in memo_of(advised)["Row locks"]
     assert "Row locks" not in memo_for("valkey").sections
 

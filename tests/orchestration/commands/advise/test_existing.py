@@ -24,7 +24,7 @@ from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.chaos.results import summarise
 from orchestration.commands.drill import records
 from orchestration.commands.drill.summary import ApplicationResult
-from orchestration.commands.estimate.results import Activity, Waits, prices
+from orchestration.commands.estimate.results import Activity, Waits, estimate_costs
 from orchestration.config.links import parse_links
 from orchestration.engines.revealed import Revealed
 from orchestration.engines.spec import Attached, ClusterSpec, Local
@@ -87,7 +87,7 @@ class Reports:
             "run": name,
             "clusters": [spec],
             "revealed": OURS | revealed,
-            "estimate": prices(observed, ["s1", "s2"], "fsync", Activity(20.0)),
+            "estimate": estimate_costs(observed, ["s1", "s2"], "fsync", Activity(20.0)),
             "quorum_in_force": 0,
             "assumed": "synchronous_commit = on",
             "notes": [],

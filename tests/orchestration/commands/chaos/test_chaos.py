@@ -317,7 +317,7 @@ def test_followers_that_lag_are_others_than_those_that_crash():
 def test_aims_that_were_not_met_leave_the_verdict_unknown(late_ms, verdict):
     """In more than half of the tries; what was under way does not matter then."""
     rounds = [lost_leader(number, aim_ms=late_ms, in_flight=0) for number in range(6)]
-    (goods,) = summarise(run_of([*rounds, *(lost_leader(9, aim_ms=0.4),) * 5])).goods
+    (goods,) = summarise(run_of([*rounds, *(lost_leader(9, aim_ms=0.4),) * 5])).outcomes
     assert goods.verdict == verdict
     assert (goods.faults, goods.idle) == ((11, 0) if verdict == "valid" else (5, 6))
     assert goods.why == (
@@ -346,7 +346,7 @@ def test_only_those_that_are_promoted_have_to_be_noticed_first():
 def test_no_loss_is_reported_with_its_bound():
     """None of 300 may still be 1%."""
     summary = summarise(run_of([lost_leader(number) for number in range(300)]))
-    (goods,) = summary.goods
+    (goods,) = summary.outcomes
     assert (summary.verdict, goods.losing, goods.faults) == ("valid", 0, 300)
     assert goods.losing_share_at_most == pytest.approx(0.00994, abs=1e-5)
     assert chaos_results.losses_in_words(goods) == "0 of 300 (at most 0.99%)"
@@ -359,12 +359,16 @@ def test_faults_that_hit_no_writes_leave_the_verdict_unknown(idle):
     """What was not tried is not proved."""
     rounds = [lost_leader(number, **idle) for number in range(6)] + [lost_leader(9)]
     summary = summarise(run_of(rounds))
-    assert (summary.verdict, summary.goods[0].faults, summary.goods[0].idle) == ("unknown", 1, 6)
+    assert (summary.verdict, summary.outcomes[0].faults, summary.outcomes[0].idle) == (
+        "unknown",
+        1,
+        6,
+    )
     assert conclude(summary)[0] is ExitCode.UNKNOWN
     none = summarise(run_of(rounds[:6]))
     assert "unknown" in none.sentence
-    assert none.goods[0].why[0] in conclude(none)[1]
-    assert chaos_results.losses_in_words(none.goods[0]) == "unknown"
+    assert none.outcomes[0].why[0] in conclude(none)[1]
+    assert chaos_results.losses_in_words(none.outcomes[0]) == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -387,12 +391,12 @@ def test_broken_promise_is_a_violation(rounds, part, why):
     run = run_of(rounds, cluster(**part))
     summary = summarise(run)
     assert summary.verdict == "violated"
-    assert why in summary.goods[0].why[0]
+    assert why in summary.outcomes[0].why[0]
     code, reason = conclude(summary)
     assert code is ExitCode.VIOLATED
-    assert (why if not summary.goods[0].lost else "lost data") in reason
+    assert (why if not summary.outcomes[0].lost else "lost data") in reason
     assert b"<failure" in files(run, summary)["junit.xml"]
-    assert summary.goods[0].losing or why in document(run, summary).warnings[0].cause
+    assert summary.outcomes[0].losing or why in document(run, summary).warnings[0].cause
 
 
 def test_loss_that_no_fault_showed_is_not_reported_as_none_of_them():
@@ -572,7 +576,7 @@ def test_contradictions_of_several_clusters_are_reported_once():
     parts = [
         cluster(part=number, verdict="violated", reason=f"reason {number}") for number in (0, 1)
     ]
-    (goods,) = summarise(run_of([lost_leader()], *parts)).goods
+    (goods,) = summarise(run_of([lost_leader()], *parts)).outcomes
     assert (goods.verdict, goods.why) == ("violated", ["reason 0"])
 
 

@@ -94,7 +94,7 @@ def test_lost_writes_never_stand_beside_zero_failovers_with_data_loss(
     assert (first_row(run, "Checks")["95% upper bound"] == "unknown") == (
         not failovers[0].isdigit()
     )
-    assert results.losses_in_words(summarise(run).goods[0]).startswith(failovers)
+    assert results.losses_in_words(summarise(run).outcomes[0]).startswith(failovers)
     assert ("interrupted" in table_of(run, "All faults").rows[-1]) == rounds[-1].is_interrupted
     assert all(chart.draw() for chart in document(run, summarise(run)).charts)
 
@@ -249,7 +249,7 @@ def test_downtimes_fit_a_table_cell():
         lost_leader(k=0, fault="isolate", lost=["once-a"]),
         lost_leader(k=0, fault="zone", is_blocked=True),
     ]
-    (outcome,) = summarise(planned(run_of(rounds, cluster(k=0)), quorums="0")).goods
+    (outcome,) = summarise(planned(run_of(rounds, cluster(k=0)), quorums="0")).outcomes
     assert results.downtimes_in_words(outcome, find("kv")) == (
         "crash: 0.07 s; network partition: split brain; zone failure: until repaired"
     )

@@ -60,7 +60,7 @@ def test_answer_is_short(compare_rows, delay_ms):
 @pytest.mark.parametrize("width", [50, 80])
 def test_change_and_verdict_stay_on_one_line(compare_rows, width):
     comparison, new = compare_rows(*mixed())
-    change = comparison.cells[-1].figures["mean"].estimate
+    change = comparison.configurations[-1].figures["mean"].estimate
     assert re.search(rf"k=3: mean .*{change:.1f}% +slower", shown(comparison, new, width))
 
 
@@ -73,7 +73,7 @@ def test_doubtful_latency_is_shown_but_not_compared(compare_rows, stamp):
     assert re.fullmatch(rf"\d\d\.\d ms{re.escape(report.warnings[0].mark)}", value)
     assert report.warnings[0].mark
     assert (change, verdict) == ("\N{EN DASH}", "unknown")
-    assert comparison.cells[0].figures["mean"].new is None
+    assert comparison.configurations[0].figures["mean"].new is None
     assert comparison.has_uncompared_metrics
 
 

@@ -56,7 +56,7 @@ def scaled(rows, factor):
 
 def verdicts(comparison, k):
     """Return the verdict of each metric at a k."""
-    (cell,) = [cell for cell in comparison.cells if cell.k == k]
+    (cell,) = [cell for cell in comparison.configurations if cell.k == k]
     return {name: figure.verdict for name, figure in cell.figures.items()}
 
 
@@ -99,7 +99,7 @@ def test_change_can_be_checked_by_hand(make):
     """Base and new are the geometric means over trials that it is the ratio of."""
     base, new = make("base", simulated.sweep([1])), make("new", simulated.sweep([1], seed=2))
     old, later = ([row.response_ms.p95 or 0 for row in run.rows] for run in (base, new))
-    p95 = compare(base, new).cells[0].figures["p95"]
+    p95 = compare(base, new).configurations[0].figures["p95"]
     means = [math.prod(values) ** (1 / 3) for values in (old, later)]
     assert (p95.base, p95.new) == pytest.approx(means)
     expected = change(old, later)
@@ -214,8 +214,8 @@ def test_invalid_configuration_is_unknown_with_the_reason(make, changes, reason)
     base, new = make("base", rows), make("new", changed(rows, 1, **changes))
     comparison = compare(base, new)
     assert set(verdicts(comparison, 1).values()) == {"unknown"}
-    assert comparison.cells[1].figures["mean"].reason == reason
-    assert comparison.cells[1].figures["mean"].base is not None
+    assert comparison.configurations[1].figures["mean"].reason == reason
+    assert comparison.configurations[1].figures["mean"].base is not None
     assert comparison.has_uncompared_metrics
     assert "unknown" not in verdicts(comparison, 0).values()
 
@@ -224,7 +224,7 @@ def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
     """With 40 writes per trial there is no p99 in either run; that is no loss."""
     base = make("base", simulated.sweep([1], writes=40))
     new = make("new", simulated.sweep([1], writes=40, seed=2))
-    figure = compare(base, new).cells[0].figures["p99"]
+    figure = compare(base, new).configurations[0].figures["p99"]
     assert figure.verdict == "unknown"
     assert re.fullmatch(r"BASE, like NEW, has no valid p99 \(.*1,000 .* 40\b.*\)", figure.reason)
     assert not compare(base, new).has_uncompared_metrics
@@ -233,7 +233,7 @@ def test_percentile_of_too_few_writes_is_unknown_and_no_gap_of_new(make):
 def test_one_trial_is_quoted_but_not_judged(make):
     """Its mean is known, a change is not."""
     base, new = make("base", simulated.sweep([1], 1)), make("new", simulated.sweep([1], 5))
-    figure = compare(base, new).cells[0].figures["mean"]
+    figure = compare(base, new).configurations[0].figures["mean"]
     assert figure.base is not None
     assert (figure.verdict, figure.change_percent) == ("unknown", None)
     assert figure.reason == "BASE has only one trial (a confidence interval requires 2)"
@@ -244,7 +244,7 @@ def test_configurations_of_only_one_run_are_listed(make):
     """What cannot be paired is not lost; one that NEW lacks leaves a gate open."""
     base, new = make("base", simulated.sweep([0, 1])), make("new", simulated.sweep([1, 2]))
     comparison = compare(base, new)
-    assert [cell.k for cell in comparison.cells] == [1]
+    assert [cell.k for cell in comparison.configurations] == [1]
     assert [cell.k for cell in comparison.only_in_base] == [0]
     assert [cell.k for cell in comparison.only_in_new] == [2]
     assert comparison.has_uncompared_metrics
@@ -256,7 +256,7 @@ def test_rows_without_an_ack_take_that_of_their_manifest(make):
     rows = simulated.sweep([1])
     both = [row | {"ack": ack} for ack in ("memory", "fsync") for row in rows]
     comparison = compare(make("base", rows, ack="memory"), make("new", both, ack="mixed"))
-    assert [(cell.ack, cell.k) for cell in comparison.cells] == [("memory", 1)]
+    assert [(cell.ack, cell.k) for cell in comparison.configurations] == [("memory", 1)]
     assert [cell.ack for cell in comparison.only_in_new] == ["fsync"]
     assert "acknowledgment: memory in BASE, fsync and memory in NEW" in comparison.differences
 
@@ -406,14 +406,14 @@ def test_shape_takes_four_trials_and_ten_samples_beyond_its_percentiles(
     many = make("many", simulated.sweep([1], 5, writes=1_000))
     for base, new in ((few, many), (many, few)):
         comparison = compare(base, new)
-        assert comparison.cells[0].figures.keys() & {SPREAD, TAIL} == shapes
+        assert comparison.configurations[0].figures.keys() & {SPREAD, TAIL} == shapes
         assert writes < 1_000 or not comparison.has_uncompared_metrics
 
 
 def test_run_without_histograms_has_no_spread(make):
     """Its rows came from elsewhere: the metric is unknown, with a reason."""
     rows = simulated.sweep([1], trials=4, operations={"write": {"ok": 400}})
-    figure = compare(make("base", rows), make("new", rows)).cells[0].figures[SPREAD]
+    figure = compare(make("base", rows), make("new", rows)).configurations[0].figures[SPREAD]
     assert (figure.verdict, figure.base) == ("unknown", None)
     assert figure.reason.startswith(
         "BASE, like NEW, has no valid spread (one trial did not record it)"

@@ -43,8 +43,12 @@ def test_added_latencies_are_computed_within_an_engine(make_run):
     """Each k against the engine's own smallest k, whatever another engine takes."""
     quick = make_run(simulated.sweep(), engine="valkey")
     comparison = compare_engines([quick, slowed(quick, 3.0)])
-    by_engine = [measured for measured in comparison.measured if measured.cell.k == 1]
-    prices = [measured.cell.cost_ms.p50 for measured in by_engine if measured.cell.cost_ms]
+    by_engine = [measured for measured in comparison.measured if measured.configuration.k == 1]
+    prices = [
+        measured.configuration.cost_ms.p50
+        for measured in by_engine
+        if measured.configuration.cost_ms
+    ]
     assert len(prices) == 2
     assert prices[1] == pytest.approx(3.0 * (prices[0] or 0.0))
 
@@ -62,13 +66,17 @@ def test_what_an_acknowledgment_means_is_the_engines(make_run):
 def test_difference_within_that_of_the_clients_is_not_resolved(make_run):
     """A client library that takes long is in every response time."""
     run = make_run(simulated.sweep(), engine="valkey")
-    quick = next(measured for measured in compare_engines([run]).measured if measured.cell.k == 3)
+    quick = next(
+        measured for measured in compare_engines([run]).measured if measured.configuration.k == 3
+    )
     other = next(
         measured
         for measured in compare_engines([slowed(run, 2.0)]).measured
-        if measured.cell.k == 3
+        if measured.configuration.k == 3
     )
-    apart_ms = (other.cell.response_ms.p50 or 0.0) - (quick.cell.response_ms.p50 or 0.0)
+    apart_ms = (other.configuration.response_ms.p50 or 0.0) - (
+        quick.configuration.response_ms.p50 or 0.0
+    )
     alike = [changed(measured, client_ms=0.1) for measured in (quick, other)]
     assert is_resolved(*alike)
     assert not is_resolved(alike[0], changed(other, client_ms=0.1 + apart_ms))
@@ -82,7 +90,7 @@ def test_order_names_all_engines_from_the_quickest_on(make_run):
     comparison = compare_engines([slow, quick])
     ranking = engines_results.order_in_words(
         comparison.orders[3],
-        [measured for measured in comparison.measured if measured.cell.k == 3],
+        [measured for measured in comparison.measured if measured.configuration.k == 3],
         1,
     )
     assert ranking.startswith("valkey ")

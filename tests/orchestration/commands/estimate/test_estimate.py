@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from orchestration.cli.main import run
 from orchestration.commands.estimate import command, results
 from orchestration.commands.estimate.report import document
-from orchestration.commands.estimate.results import Activity, Waits, prices, waits
+from orchestration.commands.estimate.results import Activity, Waits, estimate_costs, waits
 from orchestration.engines import faults
 from orchestration.engines.polling import wait_until
 from orchestration.engines.postgres import POSTGRES
@@ -59,7 +59,9 @@ def recorded(name):
 )
 def test_estimate_is_what_a_sweep_measured(name, measured_ms):
     """A sweep of the recorded clusters: the p50 at k less that at k=0."""
-    estimated_waits = prices(waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync", UNKNOWN)
+    estimated_waits = estimate_costs(
+        waits(recorded(name)), ["s1", "s2", "s3", "s4"], "fsync", UNKNOWN
+    )
     estimated = [quorum.wait_ms["p50"] for quorum in estimated_waits.quorums]
     assert estimated == pytest.approx(measured_ms, rel=0.1, abs=0.5)
 
@@ -134,7 +136,7 @@ def test_wait_is_that_of_the_kth_acknowledgment_of_each_commit(cluster):
     answers = answers + 0.5  # at no commit's own moment
     at_s, wait_s = commits / 1e6, (answers - commits) / 1e6
     names = [f"s{number}" for number in range(len(answers))]
-    estimated_waits = prices(
+    estimated_waits = estimate_costs(
         Waits(10.0, at_s, wait_s, [False] * len(names)), names, "fsync", UNKNOWN
     )
     for quorum in estimated_waits.quorums:
@@ -165,14 +167,14 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
     looks = np.array(
         [[look(commits, acks, at) for at in moments] for acks in (commits + 2_000, never)]
     )
-    estimated_waits = prices(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
+    estimated_waits = estimate_costs(waits(looks), ["near", "gone"], "fsync", UNKNOWN)
     assert [quorum.hangs for quorum in estimated_waits.quorums] == [False, True]
     assert estimated_waits.quorums[1].wait_ms["p50"] is None
     assert re.search(r"k=1.* 2\.0 ms.*k=2.* gone", estimated_waits.sentence)
     stored = SimpleNamespace(run="", quorum_in_force=0, assumed="", notes=[])
     page = document(stored, estimated_waits)
     assert page.table.columns[1].texts == ["2.0", "blocks"] * 2  # each k, then each standby
-    nobody = prices(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
+    nobody = estimate_costs(waits(looks[1:]), ["gone"], "fsync", UNKNOWN)
     assert nobody.sentence.startswith("With k=1 or more, commits would block")
 
 
@@ -188,7 +190,7 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
 def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
     """A wait of 6 ms allows 167 commits per second."""
     timed = Waits(10.0, np.arange(100) / 10, np.full((1, 100), 0.006), [False])
-    estimated_waits = prices(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
+    estimated_waits = estimate_costs(timed, ["s1"], "fsync", Activity(commits_per_s, lock_waits))
     assert [warning in text for text in estimated_waits.warnings] == [True] * bool(warning)
 
 

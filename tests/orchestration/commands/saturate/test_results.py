@@ -167,7 +167,7 @@ def test_found_rate_with_a_disturbed_trial_marks_its_latency_and_stores_none(fol
     result = summary.results[0]
     assert (result.found, result.confirmed) == ("sustained", (2, 3))
     assert result.point is not None
-    assert (result.point.stamp, result.point.response_ms.p99) == ("generator-bound", None)
+    assert (result.point.status, result.point.response_ms.p99) == ("generator-bound", None)
     assert [row[4] for row in document_of(folder).details[0].rows if row[1] == "878"] == ["40.8*"]
 
 
@@ -184,7 +184,7 @@ def test_trials_that_led_to_the_found_rate_are_not_in_its_latencies(folder):
     result = summary.results[0]
     assert (result.found, result.confirmed) == ("sustained", (3, 3))
     assert result.point is not None
-    assert (result.point.trials, result.point.stamp) == (3, "ok")
+    assert (result.point.trials, result.point.status) == (3, "ok")
     assert 35 < (result.point.response_ms.p99 or 0) < 50
     assert summary.trials_done == result.trials > sum(point.trials for point in result.points)
 
@@ -248,7 +248,7 @@ def test_confirming_trial_without_a_result_is_not_in_the_latencies(folder):
     assert (result.found, result.confirmed) == ("sustained", (3, 3))
     assert votes[-4:] == [result.rate] * 4
     assert result.point is not None
-    assert (result.point.trials, result.point.stamp) == (3, "ok")
+    assert (result.point.trials, result.point.status) == (3, "ok")
 
 
 @pytest.mark.parametrize(
@@ -284,7 +284,7 @@ def test_busy_machine_hides_no_latency_of_what_it_sustains(folder, monkeypatch):
     monkeypatch.setattr(
         saturate_results,
         "check_slo",
-        lambda row, of: check_slo(replace(row, stamp="ok"), of),
+        lambda row, of: check_slo(replace(row, status="ok"), of),
     )
     written = [
         row | ({"stamp": "machine-bound", "reason": "busy"} if row["rate"] > 850 else {})
@@ -293,7 +293,7 @@ def test_busy_machine_hides_no_latency_of_what_it_sustains(folder, monkeypatch):
     write_run(folder, goal([3]), written)
     result = summarise(SearchRun(read_run(folder), goal([3]))).results[0]
     assert result.point is not None
-    assert (result.found, result.point.stamp) == ("sustained", "machine-bound")
+    assert (result.found, result.point.status) == ("sustained", "machine-bound")
     assert 35 < (result.point.response_ms.p99 or 0) < 50
     assert re.fullmatch(r"p99 \d\d\.\d ms", result.next_because)
 

@@ -101,7 +101,7 @@ def test_each_request_pays_for_its_own_commits(tmp_path):
 
 def test_a_percentile_with_too_few_samples_is_not_shown(tmp_path):
     _, summary, _ = reported(tmp_path, sweep())
-    checkout = summary.cells[1].operations["POST /checkout"]
+    checkout = summary.configurations[1].operations["POST /checkout"]
     assert checkout.too_few_for == ("p95", "p99")
     assert checkout.response_ms.p99 is None
     assert checkout.cost_ms.p99 is None
@@ -112,7 +112,7 @@ def test_a_name_that_one_trial_lacks_has_no_added_latency(tmp_path):
     rows = sweep()
     del rows[0]["operations"]["POST /checkout"]
     _, summary, document = reported(tmp_path, rows)
-    assert summary.cells[1].operations["POST /checkout"].cost_ms is None
+    assert summary.configurations[1].operations["POST /checkout"].cost_ms is None
     assert "`POST /cart`" in summary.headline
     assert document.table.rows[-1] == ("POST /checkout", *[ABSENT] * 3)
 
@@ -132,7 +132,7 @@ def test_conflicts_and_names_without_a_success_are_counted_separately(tmp_path):
 def test_the_headline_of_a_closed_loop_is_the_loss_of_throughput(tmp_path):
     _, summary, _ = reported(tmp_path, sweep({"tpcb-like": Request(1)}), PGBENCH)
     assert "609 to 133 transactions/s" in summary.headline
-    low, high = summary.cells[1].throughput.ci95
+    low, high = summary.configurations[1].throughput.ci95
     assert low < 100 * (350 / 609 - 1) < high < -35
 
 
@@ -147,7 +147,7 @@ def test_throughput_is_a_result_even_on_a_busy_machine(tmp_path):
 def test_no_loss_of_throughput_is_claimed_if_the_load_generator_set_it(tmp_path, changes):
     _, summary, _ = reported(tmp_path, sweep(**changes), PGBENCH)
     assert "Throughput" not in summary.headline
-    assert summary.cells[2].throughput is None
+    assert summary.configurations[2].throughput is None
 
 
 def test_users_who_mostly_wait_get_a_headline_on_latency(tmp_path):
@@ -172,7 +172,7 @@ def test_the_page_describes_the_workload_and_predicts_nothing(tmp_path, custom, 
     _, summary, document = reported(tmp_path, sweep(), custom)
     page = html.unescape(media.page(document))
     assert phrase in page
-    assert all(configuration.theory_ms.mean is None for configuration in summary.cells)
+    assert all(configuration.theory_ms.mean is None for configuration in summary.configurations)
     for word in ("overhead", "predicted mean", "key by key", "Latency of acknowledged writes"):
         assert word not in page
 
@@ -308,9 +308,9 @@ def compared(folder, requests, custom=LOCUSTFILE):
 def test_compare_finds_a_regression_that_the_other_requests_hide(tmp_path):
     slower = SHOP | {"POST /checkout": Request(5, 100, work_ms=9.0)}
     comparison, text = compared(tmp_path, slower, LOCUSTFILE | {"digest": "c3" * 32})
-    assert comparison.cells[0].figures["p50"].verdict == "within noise"
-    assert comparison.cells[0].requests["POST /checkout"]["p50"].verdict == "slower"
-    assert comparison.cells[0].requests["POST /cart"]["p50"].verdict == "within noise"
+    assert comparison.configurations[0].figures["p50"].verdict == "within noise"
+    assert comparison.configurations[0].requests["POST /checkout"]["p50"].verdict == "slower"
+    assert comparison.configurations[0].requests["POST /cart"]["p50"].verdict == "within noise"
     assert "latency of `POST /checkout` at k=0 is" in comparison.sentence
     assert compare_command.exit_code(comparison) is ExitCode.BREACHED
     assert "differ in contents of the workload file: SHA-256 a1a1a1a1a1a1 in BASE" in text
@@ -353,7 +353,7 @@ def test_advice_names_the_workload_of_its_cost(tmp_path):
     text = advise_report.memo_text(page)
     assert advice.chosen == {"kv": 1}
     assert text.count("locustfile checkout.py") == 1
-    price = advice.options[1].price
+    price = advice.options[1].latency
     added_ms, name = max((result.cost_ms.mean, name) for name, result in price.operations.items())
     assert page.results[0].value.startswith(f"`{name}` +{added_ms:.1f} ms")
     assert f"{price.throughput.percent:.0f}%" in page.results[0].value

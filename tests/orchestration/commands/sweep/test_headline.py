@@ -76,9 +76,9 @@ def test_no_order_without_an_interval_that_excludes_the_contrary(make_run, diffe
 )
 def test_a_distorted_result_is_stated_with_its_mark(make_run, k, stamp, mark):
     summary = summarise(make_run(stamped(stamp, k)))
-    assert f"{summary.cells[k].shown_ms['mean'].value:.1f}{mark}" in summary.title
+    assert f"{summary.configurations[k].shown_ms['mean'].value:.1f}{mark}" in summary.title
     assert "raises" not in summary.title
-    assert (summary.main_k, summary.cells[3].cost_ms) == (3, None)
+    assert (summary.main_k, summary.configurations[3].cost_ms) == (3, None)
     assert (summary.next_command is None) is (stamp == "invalid")
 
 

@@ -110,7 +110,7 @@ def test_commands_agree_on_what_is_too_noisy(tmp_path, added_ms, effect):
     assert bool(main_cost(advice.options[1], advice).mark) is is_noisy
     assert (" ms" in memo.results(advice.options[1], advice)[0].value) is not is_noisy
     assert ("noisy" in engines.sentence(engines.compare_engines([run]))) is is_noisy
-    assert compare(run, run).cells[1].figures["p50"].is_noisy is is_noisy
+    assert compare(run, run).configurations[1].figures["p50"].is_noisy is is_noisy
 
 
 @pytest.mark.parametrize(
@@ -132,4 +132,4 @@ def test_names_that_cannot_be_compared_share_a_row(tmp_path, blocks):
     added_ms = {name: float(added.split()[0]) for name, _, added in document.table.rows}
     assert added_ms.keys() == {*SHOP, OTHER_REQUESTS}
     assert added_ms[OTHER_REQUESTS] == pytest.approx(added_ms["POST /cart"], abs=0.2)
-    assert "PUT /1/0/0" in summary.cells[1].operations
+    assert "PUT /1/0/0" in summary.configurations[1].operations

@@ -40,7 +40,9 @@ def planned(command, capsys):
 def test_clients_back_to_back_show_no_order(make_run, model):
     run = make_run(lab(delay_model=model))
     summary = summarise(run)
-    assert {(cell.cost_ms, cell.shown_cost_ms.mark) for cell in summary.cells[1:]} == {(None, "?")}
+    assert {(cell.cost_ms, cell.shown_cost_ms.mark) for cell in summary.configurations[1:]} == {
+        (None, "?")
+    }
     report = document(run, summary)
     assert (report.judgements[-1].tone, report.warnings[-1].mark) == ("doubtful", "?")
     assert all(
@@ -52,18 +54,20 @@ def test_clients_back_to_back_show_no_order(make_run, model):
 @pytest.mark.parametrize("options", [LAB, CLOSED], ids=["idle cores", "long delays"])
 def test_an_overhead_that_does_not_depend_on_k_hides_nothing(make_run, options):
     summary = summarise(make_run(simulated.sweep(range(1, 6), trials=5, **options)))
-    assert summary.cells[2].cost_ms.ci95["mean"][0] > 0
+    assert summary.configurations[2].cost_ms.ci95["mean"][0] > 0
 
 
 @pytest.mark.parametrize("ks", [(1, 2, 3, 4, 5), (3,), (1,)])
 def test_wait_for_a_core_marks_the_added_latency(make_run, ks):
-    main = summarise(make_run(stamped("machine-bound", *ks, ks=range(1, 6), **LAB))).cells[2]
+    main = summarise(make_run(stamped("machine-bound", *ks, ks=range(1, 6), **LAB))).configurations[
+        2
+    ]
     assert (main.cost_ms, main.shown_cost_ms.mark) == (None, "*")
 
 
 def test_wait_for_a_core_at_one_k_leaves_the_others_valid(make_run):
     summary = summarise(make_run(stamped("machine-bound", 3)))
-    assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 4, 5]
+    assert [cell.k for cell in summary.configurations if cell.cost_ms] == [1, 2, 4, 5]
 
 
 @pytest.mark.parametrize(("dropped", "is_valid"), [(0, True), (1, False)])
@@ -72,7 +76,7 @@ def test_a_lagging_baseline_is_an_upper_bound_only_if_it_had_the_whole_load(
 ):
     lag = {"stamp": "generator-bound", "reason_code": "lag_share", "reason_values": {"share": 0.3}}
     rows = simulated.sweep([0], dropped=dropped, **lag) + simulated.sweep([3])
-    assert bool(summarise(make_run(rows)).cells[1].cost_ms) is is_valid
+    assert bool(summarise(make_run(rows)).configurations[1].cost_ms) is is_valid
 
 
 def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
@@ -80,11 +84,11 @@ def test_wait_for_a_core_is_little_of_a_long_difference(make_run):
     summary = summarise(run)
     (key,) = document(run, summary).warnings
     assert (key.mark, key.remedy, summary.next_command) == ("*", "", None)
-    assert not summary.cells[0].is_quotable
-    assert [cell.k for cell in summary.cells if cell.cost_ms] == [1, 2, 3, 4, 5]
-    tail = [cell.cost_ms.p99 for cell in summary.cells if cell.cost_ms]
+    assert not summary.configurations[0].is_quotable
+    assert [cell.k for cell in summary.configurations if cell.cost_ms] == [1, 2, 3, 4, 5]
+    tail = [cell.cost_ms.p99 for cell in summary.configurations if cell.cost_ms]
     assert None not in tail
-    few = summarise(make_run(stamped("machine-bound", 0, writes=900))).cells[3].cost_ms
+    few = summarise(make_run(stamped("machine-bound", 0, writes=900))).configurations[3].cost_ms
     assert few is not None
     assert few.p95 is not None
     assert few.p99 is None
@@ -105,8 +109,8 @@ def test_cost_that_is_lost_in_the_machines_part_is_not_reported(
         more_ms = differences_ms[row["block"]] if row["k"] == 3 else 0.0
         row["response_ms"]["mean"] = row["service_ms"]["mean"] = 9.0 + more_ms
     summary = summarise(make_run(rows))
-    assert summary.doubt or summary.cells[1].shown_cost_ms.mark
-    assert (summary.cells[1].cost_ms is not None) == is_told
+    assert summary.doubt or summary.configurations[1].shown_cost_ms.mark
+    assert (summary.configurations[1].cost_ms is not None) == is_told
 
 
 def test_next_command_measures_the_same_on_idle_cores(make_run, capsys):
@@ -170,7 +174,7 @@ def test_one_trial_beside_a_busy_machine_is_reported_as_the_table_has_it(make_ru
     """Without an interval, but not as hidden."""
     rows = stamped("machine-bound", 0, ks=(0, 3), trials=1)
     summary = summarise(make_run(rows))
-    assert summary.cells[-1].cost_ms is not None
+    assert summary.configurations[-1].cost_ms is not None
 
 
 @pytest.mark.parametrize("seed", range(40))
@@ -183,10 +187,10 @@ def test_every_value_is_shown_and_only_valid_ones_are_unmarked(make_run, seed):
     for row in rows:
         row |= {"stamp": draw.choice(stamps), "reason": "x"}
     summary = summarise(make_run(rows))
-    for cell in summary.cells:
+    for cell in summary.configurations:
         for name, shown in cell.shown_ms.items():
             assert getattr(cell.response_ms, name) == (None if shown.mark else shown.value)
         assert {"mean", "p50"} <= cell.shown_ms.keys()
-    for cell in summary.cells[1:]:
+    for cell in summary.configurations[1:]:
         shown = cell.shown_cost_ms
         assert (cell.cost_ms and cell.cost_ms.mean) == (None if shown.mark else shown.value)

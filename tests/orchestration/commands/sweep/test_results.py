@@ -48,7 +48,7 @@ def summary_of(*rows, **manifest):
 def test_simulated_sweep_finds_the_predicted_and_the_added_latency(make_run):
     """With delays plus 0.6 ms simulated, each mean is near the model, with 0.6 ms overhead."""
     summary = summarise(make_run(simulated.sweep(writes=2_000)))
-    for cell in summary.cells:
+    for cell in summary.configurations:
         chance = 4 * (cell.theory_mean_error_ms or 0)
         assert cell.theory_ms.mean == pytest.approx(100 * cell.k / 6)
         assert cell.residual_ms.mean == pytest.approx(0.68, abs=0.05 + chance)
@@ -67,7 +67,7 @@ def test_difference_is_paired_within_blocks(pairs):
     """The difference is the mean of per-block differences, and drift of blocks cancels."""
     rows = [row(0, block, base) for block, (base, _) in enumerate(pairs)]
     rows += [row(3, block, base + cost) for block, (base, cost) in enumerate(pairs)]
-    difference = summary_of(*rows).cells[1].cost_ms
+    difference = summary_of(*rows).configurations[1].cost_ms
     costs = [cost for _, cost in pairs]
     assert difference.against == 0
     assert difference.blocks == len(pairs)
@@ -82,8 +82,8 @@ def test_difference_is_paired_within_blocks(pairs):
 def test_difference_uses_only_blocks_that_have_both():
     """A block without the base is left out of the pairs, not matched with another's."""
     rows = [row(0, 0, 10), row(3, 0, 15), row(3, 1, 500), row(0, 2, 20), row(3, 2, 27)]
-    assert summary_of(*rows).cells[1].cost_ms.mean == pytest.approx(6)
-    assert summary_of(row(0, 0, 1), row(3, 1, 2)).cells[1].cost_ms is None
+    assert summary_of(*rows).configurations[1].cost_ms.mean == pytest.approx(6)
+    assert summary_of(row(0, 0, 1), row(3, 1, 2)).configurations[1].cost_ms is None
 
 
 @settings(suppress_health_check=[HealthCheck.too_slow])
@@ -97,15 +97,15 @@ def test_configuration_has_the_worst_status_and_replica_check(stamps, parities):
         row(1, block, 9, stamp=stamp, reason=f"why {stamp}", parity=Parity(parity))
         for block, (stamp, parity) in enumerate(zip(stamps, [*parities, "match"], strict=True))
     ]
-    cell = summary_of(*rows).cells[0]
-    assert (cell.stamp, cell.reason, cell.parity) == ("invalid", "why invalid", "mismatch")
+    cell = summary_of(*rows).configurations[0]
+    assert (cell.status, cell.reason, cell.parity) == ("invalid", "why invalid", "mismatch")
 
 
 @pytest.mark.parametrize("stamp", ["saturated", "generator-bound", "invalid"])
 def test_configuration_that_is_not_ok_reports_no_latency(stamp):
     """All its latencies are null, and so are the differences from it."""
     rows = [row(0, 0, 10, stamp=stamp, reason="too slow"), row(0, 1, 10), row(3, 0, 40)]
-    base, other = summary_of(*rows).cells
+    base, other = summary_of(*rows).configurations
     for block in (base.response_ms, base.service_ms, base.send_delay_ms, base.residual_ms):
         assert {getattr(block, name) for name in (*STATISTICS, "max")} == {None}
         assert set(block.ci95.values()) == {None}
@@ -123,7 +123,7 @@ def test_configuration_that_is_not_ok_reports_no_latency(stamp):
     ],
 )
 def test_reported_results_say_if_the_machine_was_not_audited(changes, is_noted):
-    (cell,) = summary_of(row(1, 0, 9, **changes)).cells
+    (cell,) = summary_of(row(1, 0, 9, **changes)).configurations
     assert any("CPU contention on the nodes was not" in note for note in cell.notes) == is_noted
 
 
@@ -140,7 +140,7 @@ def test_reported_results_say_if_the_machine_was_not_audited(changes, is_noted):
 )
 def test_percentile_needs_samples_beyond_it(writes, missing):
     """p99 takes 1,000 writes in the smallest trial, p95 takes 200; a note says what is missing."""
-    cell = summary_of(row(2, 0, 9), row(2, 1, 9, samples=writes)).cells[0]
+    cell = summary_of(row(2, 0, 9), row(2, 1, 9, samples=writes)).configurations[0]
     assert {name for name in STATISTICS if getattr(cell.response_ms, name) is None} == missing
     assert {note.partition(" is not reported because ")[0] for note in cell.notes} == missing
 
@@ -149,8 +149,8 @@ def test_trial_without_acknowledged_writes_quotes_nothing():
     """With a dead store the status stays ok, the errors are reported, and there is no latency."""
     dead = row(5, 0, 0, samples=0, response_ms=TrialLatency(), errors={"outcome_unknown": 7})
     summary = summary_of(dead, row(5, 1, 9, errors={"outcome_unknown": 2, "timeout": 1}))
-    cell = summary.cells[0]
-    assert cell.stamp == "ok"
+    cell = summary.configurations[0]
+    assert cell.status == "ok"
     assert cell.response_ms.mean is None
     assert cell.errors == {"outcome_unknown": 9, "timeout": 1}
     assert summary.verdict == "unknown"
@@ -162,7 +162,7 @@ def test_verdict_is_violated_by_a_single_mismatch():
     parity = Parity("mismatch", [replica])
     summary = summary_of(row(0, 0, 1), row(1, 0, 2, parity=parity))
     assert summary.verdict == "violated"
-    assert any("alpha" in note and "http://f3" in note for note in summary.cells[1].notes)
+    assert any("alpha" in note and "http://f3" in note for note in summary.configurations[1].notes)
 
 
 def test_no_interval_of_a_latency_reaches_below_zero(make_run):
@@ -170,7 +170,7 @@ def test_no_interval_of_a_latency_reaches_below_zero(make_run):
     rows = simulated.sweep([0], trials=3)
     for row, mean in zip(rows, (1.0, 2.0, 9.0), strict=True):
         row["response_ms"]["mean"] = row["service_ms"]["mean"] = mean
-    (cell,) = summarise(make_run(rows)).cells
+    (cell,) = summarise(make_run(rows)).configurations
     low, high = cell.response_ms.ci95["mean"] or (None, None)
     assert low == 0.0
     assert high == pytest.approx(4.0 + 4.303 * 4.359 / 3**0.5, abs=0.01)  # Student's t, 2 degrees
@@ -179,7 +179,7 @@ def test_no_interval_of_a_latency_reaches_below_zero(make_run):
 def test_fifo_and_unknown_delays_have_no_prediction():
     """Without a model, prediction and overhead are null, and a note says why."""
     for changes in ({"delay_model": "fifo"}, {"delay_ms": None}):
-        cell = summary_of(row(2, 0, 30, **changes)).cells[0]
+        cell = summary_of(row(2, 0, 30, **changes)).configurations[0]
         assert cell.theory_ms.mean is None
         assert cell.residual_ms.mean is None
         assert cell.response_ms.mean == 30

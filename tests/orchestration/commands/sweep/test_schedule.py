@@ -185,7 +185,7 @@ def test_what_does_not_count_is_recorded_beside_what_does(tmp_path):
     run = read_run(folder.path)
     assert [row.attempt for row in run.set_aside] == [BURN_IN, 1]
     assert sorted(row.attempt for row in run.rows) == [1, 1, 1, 2]
-    assert {row.stamp for row in run.rows} == {"ok"}
+    assert {row.status for row in run.rows} == {"ok"}
     summary = summarise(run)
     assert (summary.trials_done, summary.missing) == (4, None)
     assert "1 distorted trial" in str(document(run, summary).details)
@@ -201,7 +201,7 @@ def test_a_resumed_run_remembers_what_it_has_measured_again(tmp_path):
     carry_on(job.run, FakeCluster(), flaky(0), job.done, job.repeated)
     stored = read_run(run.path)
     assert [row.attempt for row in stored.set_aside] == [BURN_IN, 1, BURN_IN]
-    assert [(row.attempt, row.stamp) for row in stored.rows] == [
+    assert [(row.attempt, row.status) for row in stored.rows] == [
         (1, "ok"),
         (2, "invalid"),
         (1, "ok"),

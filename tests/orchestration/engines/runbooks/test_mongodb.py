@@ -68,7 +68,7 @@ def test_less_than_a_majority_is_never_recommended():
     memo = memo_of(advice)
     assert memo.code("Configuration")[0].startswith("w=majority&")
     assert "continue with up to 2 of the 4 secondaries down" in memo["Downtime (RTO)"]
-    assert [option.goods.followers_may_fail for option in advice.options] == [2, 2, 2, 1, 0]
+    assert [option.outcome.followers_may_fail for option in advice.options] == [2, 2, 2, 1, 0]
 
 
 def test_majority_within_one_zone_is_not_said_to_survive_that_zone():
