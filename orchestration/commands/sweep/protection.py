@@ -34,7 +34,7 @@ def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     """Return a paragraph each on durability and availability, and warnings about zones."""
     engine, setting = engine_of(run.manifest), trial.quorum_setting
     guaranteed = guarantees_in(trial, engine)
-    durability = _durability(guaranteed, ack, engine)
+    durability = _durability(guaranteed, ack, engine, run.manifest.revealed.manager)
     availability = _availability(guaranteed, trial, engine)
     # A majority has the write whoever acknowledged it, and an election needs a majority too.
     others = setting.others if setting else run.manifest.left_out_names * (ack != "majority")
@@ -51,7 +51,7 @@ def protection(run: Run, trial: TrialRow, ack: str) -> list[str]:
     return [durability, availability, *_zone_warnings(guaranteed, trial.k, engine)]
 
 
-def _durability(guaranteed: Guarantees, ack: str, engine: Engine) -> str:
+def _durability(guaranteed: Guarantees, ack: str, engine: Engine, manager: str) -> str:
     leader, follower = engine.leader_noun, engine.follower_noun
     if not guaranteed.failures_without_loss:
         return f"Durability: a failure of the {leader} can lose acknowledged writes."
@@ -71,7 +71,7 @@ def _durability(guaranteed: Guarantees, ack: str, engine: Engine) -> str:
             f"{plural(follower).capitalize()} {verb} from memory, so writes can still be lost if "
             "the remaining nodes also crash or lose power."
         )
-    if engine.fallback_s is not None:
+    if engine.fallback_s is not None or manager:
         sentences.append(
             f"The guarantee does not cover writes that the {leader} acknowledges after it has "
             "stopped waiting for the write quorum."

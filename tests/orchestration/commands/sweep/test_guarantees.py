@@ -94,3 +94,10 @@ def test_an_old_run_under_the_owners_setting_claims_no_availability(make_run):
     spec, _ = described("postgres", url="postgresql://app@127.0.0.1/shop", followers=2)
     manifest = {"engine": "postgres", "clusters": [msgspec.to_builtins(spec)]}
     assert "unknown" in guarantees(make_run, ["", ""], 1, **manifest)[1]
+
+
+@pytest.mark.parametrize("manager", ["", "Patroni"])
+def test_durability_is_conditional_if_a_manager_can_lower_k(make_run, manager):
+    revealed = {"manager": manager}
+    durability, *_ = guarantees(make_run, "ab", 1, engine="postgres", revealed=revealed)
+    assert ("does not cover" in durability) is bool(manager)
