@@ -32,7 +32,7 @@ HEADING = "Files of compare and calibrate"
 def test_fields_are_those_of_the_files(group, structure, written_too):
     """Each is explained, and no other. A bold row explains a field that has fields of its own."""
     groups = fields_below(RUN_FILES, HEADING)
-    wanted = {field.name for field in msgspec.structs.fields(structure)} | written_too
+    wanted = {field.encode_name for field in msgspec.structs.fields(structure)} | written_too
     assert set(groups[group]) <= wanted
     assert wanted <= {*groups[group], *(name.removesuffix("[]") for name in groups)}
 

@@ -92,7 +92,7 @@ TYPED = {
 @pytest.mark.parametrize("line", sorted(TYPED - {FILLED_IN} - MENTIONED - HELP))
 def test_every_command_that_is_to_be_typed_is_understood(line):
     """By the parser itself, with its values."""
-    url = rf"NODE_URL|\$URL|(?<=--attach ){FILLED_IN}"
+    url = rf"NODE_URL|\$\w*URL|(?<=--attach ){FILLED_IN}"
     name, *arguments = shlex.split(re.sub(url, "http://127.0.0.1:8000", line))
     cli.commands[name].make_context(name, arguments)
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from orchestration.engines.revealed import Revealed
     from orchestration.runs.records import Run
 
-ANY_DRILL = 'quorumeter drill "$URL"'
+ANY_DRILL = 'quorumeter drill "$STAGING_URL"'
 _SCHEME_AND_USER = re.compile(r"^[^/]*//(?:[^/?]*@)?")
 
 

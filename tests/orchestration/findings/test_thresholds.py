@@ -232,9 +232,9 @@ def test_worst_configuration_decides_and_the_others_are_reported():
         ({"samples": 0}, "p99 < 50ms", "no p99: one trial had no acknowledged writes"),
         ({"samples": 0}, "errors < 1%", "no data: no request finished"),
         ({"response_ms": TrialLatency(1, 2, 3, 4, None)}, "max < 9ms", "no max: one trial did not"),
-        ({"stamp": "saturated", "reason": "too slow"}, "p99 > 50ms", "saturated: too slow"),
-        ({"stamp": "generator-bound", "reason": "late"}, "rate > 9/s", "generator-bound: late"),
-        ({"stamp": "invalid", "reason": "ended"}, "errors < 1%", "invalid: ended"),
+        ({"status": "saturated", "reason": "too slow"}, "p99 > 50ms", "saturated: too slow"),
+        ({"status": "generator-bound", "reason": "late"}, "rate > 9/s", "generator-bound: late"),
+        ({"status": "invalid", "reason": "ended"}, "errors < 1%", "invalid: ended"),
         ({"achieved_rate": None}, "rate > 9/s", "no data: no request finished"),
     ],
 )
@@ -252,7 +252,7 @@ def test_invalid_result_is_unknown_with_a_reason(changes, text, reason):
 def test_saturated_store_breaches_rate_error_and_latency_thresholds(text):
     """Its latencies are not reported, but they grow for as long as the load lasts."""
     behind = row(
-        1, stamp="saturated", reason="x", offered=1_040, achieved_rate=61.0, errors={"timeout": 40}
+        1, status="saturated", reason="x", offered=1_040, achieved_rate=61.0, errors={"timeout": 40}
     )
     assert outcome(text, behind).status == "breached"
 
@@ -327,7 +327,7 @@ def test_a_percentile_of_too_few_requests_is_unknown():
 )
 def test_errors_of_an_invalid_configuration_can_breach_but_not_pass(text, status):
     """A breach always counts. A low error count of such a configuration is not reliable."""
-    bad = row(1, stamp="invalid", reason="50 of 1,050 requests failed", errors={"timeout": 50})
+    bad = row(1, status="invalid", reason="50 of 1,050 requests failed", errors={"timeout": 50})
     evaluated = outcome(text, bad)
     assert evaluated.status == status
     assert (evaluated.checks[0].measured is None) == (status == "unknown")

@@ -185,8 +185,8 @@ LAGGING = {"response_ms": TrialLatency(p50=1.0), "service_ms": TrialLatency(p50=
         ({"contention_share": 0.1}, 0.5),
         (LAGGING | {"machine": MachineUse(busy=0.9)}, 2.0),
         (LAGGING | {"machine": MachineUse(busy=0.1)}, 0.0),
-        ({"stamp": "invalid", "reason_code": "many_errors"}, float("inf")),
-        ({"stamp": "invalid", "reason_code": "replicas_differ"}, 0.0),
+        ({"status": "invalid", "reason_code": "many_errors"}, float("inf")),
+        ({"status": "invalid", "reason_code": "replicas_differ"}, 0.0),
     ],
 )
 def test_only_what_a_lower_rate_can_cure_is_strain(fields, strain):
@@ -216,6 +216,6 @@ def test_a_dry_run_has_the_pilot_in_json(capsys):
     [([17, 83], True), ([0.5, 83], False), ([4, 5], False), ([-17], False)],
 )
 def test_a_distortion_that_changes_no_difference_is_no_strain(added_ms, is_harmless):
-    busy = {"stamp": "machine-bound", "contention_share": 0.6, "response_ms": TrialLatency(2.0)}
+    busy = {"status": "machine-bound", "contention_share": 0.6, "response_ms": TrialLatency(2.0)}
     row = TrialRow(scenario="writes", k=0, block=0, followers=5, samples=500, **busy)
     assert (strain_of(row, added_ms) < 1) is is_harmless

@@ -262,8 +262,8 @@ def test_zero_losses_at_k0_are_no_promise():
 def test_quick_k_whose_losses_nobody_tried_is_not_taken_for_its_speed():
     """It meets a latency requirement, but its data loss is unknown."""
     tried = losses(60)
-    outcomes = [outcome for outcome in tried.outcome if outcome.k == 3]
-    runs = [measured()], [structs.replace(tried, outcome=outcomes)]
+    outcomes = [outcome for outcome in tried.outcomes if outcome.k == 3]
+    runs = [measured()], [structs.replace(tried, outcomes=outcomes)]
     p99 = {
         cell.k: cell.response_ms.p99 or 0.0 for cell in configurations_of(measured().rows, "memory")
     }
@@ -686,7 +686,7 @@ def test_without_a_failover_test_the_guarantees_decide():
     advised = advise([measured()], [], Conditions(**KNOWN))
     page = document(advised, "")
     assert (advised.chosen, page.judgements[0].tone) == ({"kv": 1}, "doubtful")
-    assert (len(page.warnings), page.next_command) == (1, 'quorumeter drill "$URL"')
+    assert (len(page.warnings), page.next_command) == (1, 'quorumeter drill "$STAGING_URL"')
 
 
 def test_narrow_terminal_has_each_row_on_one_line():
@@ -723,6 +723,10 @@ def test_blocked_writes_are_not_reported_as_a_downtime():
 
 def test_added_p99_is_marked_without_a_valid_p99_of_the_baseline():
     example = read_run(Path(__file__).parents[4] / "reports" / "example")
+    for index, row in enumerate(example.rows):
+        if row.k == 0:  # half of its p99 is lag in the load generator
+            service_ms = structs.replace(row.service_ms, p99=row.response_ms.p99 / 2)
+            example.rows[index] = structs.replace(row, service_ms=service_ms)
     advised = advise([example], [losses(60, followers=4)], Conditions(**KNOWN))
     assert advise_report.tables(advised)[2].rows[1][1].endswith("*")
 

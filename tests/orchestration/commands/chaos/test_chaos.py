@@ -317,10 +317,10 @@ def test_followers_that_lag_are_others_than_those_that_crash():
 def test_aims_that_were_not_met_leave_the_verdict_unknown(late_ms, verdict):
     """In more than half of the tries; what was under way does not matter then."""
     rounds = [lost_leader(number, aim_ms=late_ms, in_flight=0) for number in range(6)]
-    (goods,) = summarise(run_of([*rounds, *(lost_leader(9, aim_ms=0.4),) * 5])).outcomes
-    assert goods.verdict == verdict
-    assert (goods.faults, goods.idle) == ((11, 0) if verdict == "valid" else (5, 6))
-    assert goods.why == (
+    (outcome,) = summarise(run_of([*rounds, *(lost_leader(9, aim_ms=0.4),) * 5])).outcomes
+    assert outcome.verdict == verdict
+    assert (outcome.faults, outcome.idle) == ((11, 0) if verdict == "valid" else (5, 6))
+    assert outcome.why == (
         []
         if verdict == "valid"
         else ["only 5 of 11 faults occurred within 5 ms of an acknowledgment"]
@@ -346,10 +346,10 @@ def test_only_those_that_are_promoted_have_to_be_noticed_first():
 def test_no_loss_is_reported_with_its_bound():
     """None of 300 may still be 1%."""
     summary = summarise(run_of([lost_leader(number) for number in range(300)]))
-    (goods,) = summary.outcomes
-    assert (summary.verdict, goods.losing, goods.faults) == ("valid", 0, 300)
-    assert goods.losing_share_at_most == pytest.approx(0.00994, abs=1e-5)
-    assert chaos_results.losses_in_words(goods) == "0 of 300 (at most 0.99%)"
+    (outcome,) = summary.outcomes
+    assert (summary.verdict, outcome.losing, outcome.faults) == ("valid", 0, 300)
+    assert outcome.losing_share_at_most == pytest.approx(0.00994, abs=1e-5)
+    assert chaos_results.losses_in_words(outcome) == "0 of 300 (at most 0.99%)"
     assert "0.99%" in document(run_of([lost_leader()]), summary).results[-1].value
     assert conclude(summary) == (ExitCode.OK, "")
 
@@ -576,8 +576,8 @@ def test_contradictions_of_several_clusters_are_reported_once():
     parts = [
         cluster(part=number, verdict="violated", reason=f"reason {number}") for number in (0, 1)
     ]
-    (goods,) = summarise(run_of([lost_leader()], *parts)).outcomes
-    assert (goods.verdict, goods.why) == ("violated", ["reason 0"])
+    (outcome,) = summarise(run_of([lost_leader()], *parts)).outcomes
+    assert (outcome.verdict, outcome.why) == ("violated", ["reason 0"])
 
 
 def test_clients_whose_request_was_interrupted_keep_nobody_waiting(tmp_path, monkeypatch):

@@ -59,7 +59,7 @@ def test_one_waiting_write_among_reads_of_the_same_name_is_enough(link, writes):
         pytest.param([0, STALL_MS], [STALL_MS], LOCAL, "noisy", id="stalls or rare writes"),
         pytest.param([], [-99], ATTACHED, "no-wait", id="fixed k, fast requests"),
         pytest.param([], [0], ATTACHED, None, id="fixed k, slow requests"),
-        pytest.param([0], [0], LOCAL | {"stamp": "invalid"}, None, id="failed trials"),
+        pytest.param([0], [0], LOCAL | {"status": "invalid"}, None, id="failed trials"),
     ],
 )
 def test_missing_wait_needs_evidence(base_ms, latencies_ms, fields, expected):

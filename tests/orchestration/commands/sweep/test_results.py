@@ -91,20 +91,20 @@ def test_difference_uses_only_blocks_that_have_both():
     st.permutations(["ok", "saturated", "generator-bound", "invalid"]),
     st.permutations(["match", "error", "mismatch"]),
 )
-def test_configuration_has_the_worst_status_and_replica_check(stamps, parities):
+def test_configuration_has_the_worst_status_and_replica_check(statuses, parities):
     """Whatever the order of trials, one bad trial decides the configuration's status."""
     rows = [
-        row(1, block, 9, stamp=stamp, reason=f"why {stamp}", parity=Parity(parity))
-        for block, (stamp, parity) in enumerate(zip(stamps, [*parities, "match"], strict=True))
+        row(1, block, 9, status=status, reason=f"why {status}", parity=Parity(parity))
+        for block, (status, parity) in enumerate(zip(statuses, [*parities, "match"], strict=True))
     ]
     cell = summary_of(*rows).configurations[0]
     assert (cell.status, cell.reason, cell.parity) == ("invalid", "why invalid", "mismatch")
 
 
-@pytest.mark.parametrize("stamp", ["saturated", "generator-bound", "invalid"])
-def test_configuration_that_is_not_ok_reports_no_latency(stamp):
+@pytest.mark.parametrize("status", ["saturated", "generator-bound", "invalid"])
+def test_configuration_that_is_not_ok_reports_no_latency(status):
     """All its latencies are null, and so are the differences from it."""
-    rows = [row(0, 0, 10, stamp=stamp, reason="too slow"), row(0, 1, 10), row(3, 0, 40)]
+    rows = [row(0, 0, 10, status=status, reason="too slow"), row(0, 1, 10), row(3, 0, 40)]
     base, other = summary_of(*rows).configurations
     for block in (base.response_ms, base.service_ms, base.send_delay_ms, base.residual_ms):
         assert {getattr(block, name) for name in (*STATISTICS, "max")} == {None}
@@ -119,7 +119,7 @@ def test_configuration_that_is_not_ok_reports_no_latency(stamp):
     [
         ({}, False),
         ({"machine": MachineUse()}, True),
-        ({"machine": MachineUse(), "stamp": "invalid"}, False),
+        ({"machine": MachineUse(), "status": "invalid"}, False),
     ],
 )
 def test_reported_results_say_if_the_machine_was_not_audited(changes, is_noted):
