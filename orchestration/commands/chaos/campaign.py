@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Self
 
 from msgspec.structs import replace
 
+from orchestration import shell
 from orchestration.commands.chaos.clients import Clients
 from orchestration.commands.chaos.pilot import measure_cpu_share
 from orchestration.commands.chaos.plan import CLIENTS
@@ -379,7 +380,8 @@ class Campaign:
     def _wait_until_healthy(self) -> None:
         hint = f"their logs are in {self._logs}"
         if self._cluster_run.plan.cluster.attached:
-            hint = f"check them with `quorumeter status --attach {self._cluster.leader_url}`"
+            url = shell.quote(self._cluster.leader_url)
+            hint = f"check them with `quorumeter status --attach {url}`"
         leader = self._cluster_run.plan.engine.leader_noun
         problem = f"some nodes are not replicating from the {leader} ({hint})"
         wait_until(self._cluster.is_whole, problem, HEALTHY_LIMIT_S)

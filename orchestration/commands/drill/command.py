@@ -218,6 +218,8 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     )
     units = {"h": S_PER_HOUR, "min": 60, "s": 1}
     unit = next((name for name, length_s in units.items() if not plan.duration_s % length_s), "s")
+    limit = f"{exact(plan.duration_s / units[unit])} {unit}"
+    end = "when writes have recovered" if plan.trigger else "when you press Ctrl-C"
     times = f"{plan.times} times" if plan.times > 1 else "once"
     load = (
         f"It also runs {count(plan.users, 'user')} of {plan.workload.name}. "
@@ -227,7 +229,7 @@ def _warning(plan: DrillPlan, probe: Probe) -> str:
     return (
         f"This drill creates {probe.place} at {probe.url}, and removes it afterward. It sends "
         f"{exact(plan.rate_per_s)} writes/s on up to {MAX_POOL} connections, and keeps opening "
-        f"new ones, for up to {exact(plan.duration_s / units[unit])} {unit}. Each hour adds about "
+        f"new ones. It ends {end}, or at the latest after {limit}. Each hour adds about "
         f"{growth} to the database, and {history} to the local history. {load}"
     ) + (
         f"It runs this command {times}: {plan.trigger}"

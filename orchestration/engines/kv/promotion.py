@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from orchestration import shell
 from orchestration.engines.failover_wording import followers_required, risk_of_loss
 from orchestration.engines.kv import KV
 from orchestration.engines.kv.client import UNREADABLE, NodeClient, as_record
@@ -170,7 +171,7 @@ def promote(
     except OutcomeUnknownError as error:
         raise OutcomeUnknownError(
             f"{_sentence(error)} {target.node_id} may still become the leader. Check with "
-            f"quorumeter status --attach {target.url}"
+            f"quorumeter status --attach {shell.quote(target.url)}"
         ) from error
     open_s = time.perf_counter()
     written_s, problem = _write_once(control, target, str(response["epoch"]))

@@ -82,7 +82,7 @@ def test_wrong_arguments_are_refused_in_one_line(arguments, message, capsys):
 @pytest.mark.parametrize(
     ("options", "phrases"),
     [
-        ([], ["50 writes/s", "for up to 24 h.", "and 36 MB to the local", "causes no failover"]),
+        ([], ["50 writes/s", "Ctrl-C", "24 h.", "and 36 MB to the local", "causes no failover"]),
         (["--trigger", "./kill.sh", "--duration", "150"], ["150 s.", "command once: ./kill.sh"]),
         (["--trigger", "x", "--times", "5", "--duration", "90m"], ["90 min.", "command 5 times"]),
     ],
