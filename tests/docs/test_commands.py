@@ -132,7 +132,7 @@ def test_every_option_in_a_sentence_exists(page):
 )
 def test_table_has_all_parts_and_campaigns(page, heading, names):
     rows = table_after(ROOT / "docs" / f"{page}.md", heading)
-    assert {row[0].strip("`") for row in rows} == set(names)
+    assert {name.strip("`") for row in rows for name in row[0].split(", ")} == set(names)
 
 
 def test_reading_commands_finds_what_a_page_runs():
