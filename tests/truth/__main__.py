@@ -112,8 +112,8 @@ def finding_of(condition: Condition, row: TrialRow, times: Times) -> Finding:
         )
         for name, level in PERCENTILES.items()
     }
-    stamp = f"{row.status} {row.reason}".rstrip()
-    return Finding(condition, figures, stamp, counted=row.samples, answered=times.response.size)
+    status = f"{row.status} {row.reason}".rstrip()
+    return Finding(condition, figures, status, counted=row.samples, answered=times.response.size)
 
 
 def document_of(finding: Finding, row: TrialRow) -> dict[str, Any]:

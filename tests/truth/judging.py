@@ -77,14 +77,14 @@ class Finding:
     Attributes:
         condition: The condition.
         figures: The results, in the order of `PERCENTILES`.
-        stamp: The status that the tool assigned, with its reason.
+        status: The status that the tool assigned, with its reason.
         counted: The number of responses that the tool counted.
         answered: The true number of responses.
     """
 
     condition: Condition
     figures: dict[str, Figure]
-    stamp: str
+    status: str
     counted: int
     answered: int
 

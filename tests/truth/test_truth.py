@@ -82,6 +82,10 @@ def judged(*figures, hogs=0.0):
     return Finding(condition, by_name, "ok", counted=1_000, answered=1_000)
 
 
+def test_finding_is_printed_with_its_status():
+    assert "; ok" in str(judged())
+
+
 def test_recorder_that_adds_a_twentieth_is_found_out():
     """The same conditions pass with the recorder as it is."""
     numbers = range(0, 16, 2)
