@@ -38,9 +38,10 @@ def test_unknown_part_is_an_error(names, capsys):
     assert "Choose from: start, speed" in " ".join(capsys.readouterr().err.split())
 
 
+@pytest.mark.smoke
 def test_documentation_lists_every_part():
     rows = table_after(ROOT / "docs" / "store" / "benchmarks.md", "Parts")
-    assert [row[0].strip("`") for row in rows] == list(main.PARTS)
+    assert [name.strip("`") for row in rows for name in row[0].split(", ")] == list(main.PARTS)
 
 
 @pytest.mark.parametrize("name", ["etcd", "redis", "links"])
