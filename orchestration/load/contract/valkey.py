@@ -5,6 +5,8 @@ from functools import cache
 from typing import Final
 from urllib.parse import parse_qsl
 
+from orchestration.load.contract.tls_errors import isolate_errors
+
 # Less than the client's timeout, so that the client learns how many replicas have acknowledged.
 WAIT_TIMEOUT_MS: Final = 5_000
 TLS_SCHEMES: Final = ("rediss", "valkeys")
@@ -44,4 +46,4 @@ def tls_context(query: str) -> ssl.SSLContext:
             f"Cannot load the URL's {names} ({error}). Use readable files in PEM format. "
             "A key must not be encrypted"
         ) from error
-    return context
+    return isolate_errors(context)

@@ -11,6 +11,7 @@ import pymysql
 from pymysql.constants import CLIENT
 
 from orchestration.load.contract.mysql.url import TlsMode
+from orchestration.load.contract.tls_errors import isolate_errors
 
 if TYPE_CHECKING:
     from orchestration.load.contract.mysql.url import Server
@@ -208,4 +209,4 @@ def _tls_context(server: Server) -> ssl.SSLContext:
                 f"Cannot use the client certificate {server.cert} ({error.strerror}). Set ssl-cert "
                 "and ssl-key to a certificate and its unencrypted key in PEM format"
             ) from error
-    return context
+    return isolate_errors(context)
