@@ -8,6 +8,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from importlib.util import cache_from_source
 from pathlib import Path
 from queue import Queue
 from types import MappingProxyType
@@ -70,11 +71,17 @@ def try_each(
 def broken(path: Path, break_it: Callable[[str], str]) -> Iterator[None]:
     """Replaces a file's text for the duration of a block."""
     text = path.read_text(encoding="utf-8")
-    path.write_text(break_it(text), encoding="utf-8")
+    _rewrite(path, break_it(text))
     try:
         yield
     finally:
-        path.write_text(text, encoding="utf-8")
+        _rewrite(path, text)
+
+
+def _rewrite(path: Path, text: str) -> None:
+    path.write_text(text, encoding="utf-8")
+    # Python reuses bytecode if a file has the same size, and was changed in the same second.
+    Path(cache_from_source(str(path))).unlink(missing_ok=True)
 
 
 def run_tests(
@@ -107,7 +114,7 @@ def run_python(
         # Processes that tests start are those of the copy too, wherever they run.
         env={
             **os.environ,
-            "PYTHONDONTWRITEBYTECODE": "1",
+            "PYTHONDONTWRITEBYTECODE": "",
             "PYTHONPATH": str(tree),
             **variables,
         },
