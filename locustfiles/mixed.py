@@ -6,8 +6,7 @@
 This workload measures only the latency of reads, not their staleness.
 """
 
-from orchestration.load.client import Request
-from orchestration.load.user import KvUser
+from orchestration.load.user import KvUser, Request
 
 
 class Mixed(KvUser):

@@ -12,8 +12,7 @@ latency therefore omits the time that requests would have spent queued behind a 
 import os
 from typing import ClassVar
 
-from orchestration.load.client import Request
-from orchestration.load.user import KvUser
+from orchestration.load.user import KvUser, Request
 
 CONCURRENCY = os.environ.get("WRITE_CONCURRENCY", "10")
 

@@ -9,8 +9,7 @@ stall shows in the latency of every request that was scheduled during it.
 measures throughput, but understates the effect of stalls on latency.
 """
 
-from orchestration.load.client import Request
-from orchestration.load.user import KvUser
+from orchestration.load.user import KvUser, Request
 
 
 class Writes(KvUser):

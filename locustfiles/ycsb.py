@@ -17,8 +17,7 @@ store has no range reads, so a scan is a series of single-key reads.
 
 from typing import ClassVar
 
-from orchestration.load.client import Request
-from orchestration.load.user import KvUser
+from orchestration.load.user import KvUser, Request
 
 
 class Ycsb(KvUser):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import heapq
 import json
-import shlex
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from orchestration import shell
 from orchestration.histories.operation import (
     LONGEST_TEXT,
     START,
@@ -224,7 +224,7 @@ def hints(operations: Sequence[Operation], witness: Sequence[Operation]) -> list
     argument = str(value) if is_plain else json.dumps(value)
     if len(argument) > LONGEST_TEXT:
         return [f"{condition}, pass that value with --initial"]
-    return [f"{condition}, add --initial {shlex.quote(argument)}"]
+    return [f"{condition}, add --initial {shell.quote(argument)}"]
 
 
 def _twins(operations: Sequence[Operation], witness: Sequence[Operation]) -> set[str]:

@@ -95,7 +95,7 @@ def _durability(failures: int, engine: Engine) -> str:
 def _how_to_fail_over(view: View, engine: Engine) -> str:
     actions = {action for card in view.cards for action in card.actions}
     if "lead" in actions:
-        return "Click Promote on a follower, or bring the leader back."
+        return f"Click Promote on a {engine.follower_noun}, or bring the {engine.leader_noun} back."
     if "replace" in actions:
         return f"Click Fail over on the {engine.leader_noun}."
     return engine.manual.next_leader
@@ -151,5 +151,8 @@ def failover_text(failover: Failover, lost: int, engine: Engine) -> tuple[Tone, 
     else:
         tone, effect = "safe", "No acknowledged write was lost."
     if failover.lowered_k is not None:
-        effect += f" The quorum was lowered to k={failover.lowered_k} until more followers return."
+        effect += (
+            f" The quorum was lowered to k={failover.lowered_k} until more "
+            f"{plural(engine.follower_noun)} return."
+        )
     return tone, f"{event} {effect}"

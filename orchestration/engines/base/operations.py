@@ -8,7 +8,7 @@ from typing import Any
 
 from orchestration.engines.engine import Engine
 from orchestration.errors import ClusterError
-from orchestration.load.drivers.base import (  # noqa: TID251 - no driver imports gevent
+from orchestration.load.drivers.base import (  # noqa: TID251 - key-value drivers need no gevent
     Delete,
     Driver,
     DriverError,
