@@ -357,3 +357,14 @@ def test_the_worst_threshold_decides_the_exit_code(texts, code):
         threshold_results.exit_code(threshold_results.evaluate_all(texts, cells(row(1)), [row(1)]))
         == code
     )
+
+
+@pytest.mark.parametrize(("succeeded", "failed"), [(1_000, 0), (500, 500), (0, 1_000)])
+def test_error_rate_is_the_share_of_all_requests(succeeded, failed):
+    (check,) = outcome("errors < 1%", row(1, samples=succeeded, dropped=failed)).checks
+    assert check.measured == failed / 10
+
+
+def test_one_slow_request_breaches_a_maximum():
+    trial = row(1, operations={"write": operation(5), "read": operation(70)})
+    assert outcome("max of read < 50ms", trial).status == "breached"

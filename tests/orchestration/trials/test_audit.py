@@ -228,6 +228,7 @@ def test_generators_share_is_that_of_the_mean_which_is_reported():
     ("others", "remedy"),
     [
         ({}, "Reduce the load"),
+        ({"throttled": 0.2, "stolen": 0.2}, "Reduce the load"),
         ({"throttled": 0.3}, "Raise the CPU limit"),
         ({"stolen": 0.3}, "Use a machine with dedicated cores"),
     ],
@@ -348,3 +349,13 @@ def test_contention_of_a_custom_workload_does_not_depend_on_the_links():
     # A wait of 1 may stand for any number of waiting threads.
     overloaded = replace(custom, k=0, usually_open=16.0, machine=machine(waited=1.0, ran=1.5))
     assert core_wait_share(overloaded) == pytest.approx(1 / 2.5)
+
+
+@pytest.mark.parametrize(
+    ("wait", "run", "waited_ms"), [(0.0, 0.2, 0.0), (0.2, 0.0, 0.25), (0.2, 0.3, 0.4)]
+)
+def test_wait_of_a_follower_adds_to_the_two_turns_of_the_leader(wait, run, waited_ms):
+    leader = {"leader_wait": 0.25, "leader_run": 0.25, "leader_turns": 1_000.0}
+    use = MachineUse(**leader, followers_wait=wait, followers_run=run, followers_turns=1_000.0)
+    share = core_wait_share(replace(CROWDED, machine=use))
+    assert share == pytest.approx((2 * 0.5 + waited_ms) / CROWDED.service_ms.mean)

@@ -317,6 +317,7 @@ def test_highest_rates_keep_what_is_not_sure_of_them():
 @pytest.mark.parametrize(
     ("require", "answers"),
     [
+        ("rate>=1/s", ["met", "met", "unknown", "unknown"]),
         ("rate>=300/s", ["met", "met", "missed", "unknown"]),
         ("rate>=2000/s", ["unknown", "missed", "missed", "unknown"]),
     ],

@@ -305,6 +305,13 @@ def compared(folder, requests, custom=LOCUSTFILE):
     return comparison, media.text(compare_report.document(comparison, base, new))
 
 
+def test_compare_lists_the_mean_of_a_request_and_the_percentiles_that_either_run_has(tmp_path):
+    comparison, _ = compared(tmp_path, SHOP | {"GET /rare": Request(0, 1), "GET /new": Request(0)})
+    requests = comparison.configurations[0].requests
+    assert list(requests["GET /rare"]) == ["mean"]
+    assert list(requests["GET /new"]) == ["mean", "p50", "p95", "p99"]
+
+
 def test_compare_finds_a_regression_that_the_other_requests_hide(tmp_path):
     slower = SHOP | {"POST /checkout": Request(5, 100, work_ms=9.0)}
     comparison, text = compared(tmp_path, slower, LOCUSTFILE | {"digest": "c3" * 32})

@@ -16,7 +16,7 @@ from orchestration.commands.advise.summary import Conditions
 from orchestration.commands.compare.results import compare
 from orchestration.commands.saturate.results import effect_on_rate
 from orchestration.commands.sweep import report
-from orchestration.commands.sweep.results import exit_code
+from orchestration.commands.sweep.results import conclude, exit_code
 from orchestration.errors import ExitCode
 from orchestration.findings.waiting import doubt_about_wait
 from orchestration.load.contract.results import OTHER_REQUESTS
@@ -133,3 +133,30 @@ def test_names_that_cannot_be_compared_share_a_row(tmp_path, blocks):
     assert added_ms.keys() == {*SHOP, OTHER_REQUESTS}
     assert added_ms[OTHER_REQUESTS] == pytest.approx(added_ms["POST /cart"], abs=0.2)
     assert "PUT /1/0/0" in summary.configurations[1].operations
+
+
+@pytest.mark.parametrize(
+    ("commits", "rate_at_1", "doubt"), [(0, 100.0, "noisy"), (1, 100.0, None), (0, 50.0, None)]
+)
+def test_slower_request_or_lower_throughput_is_an_answer_despite_a_noisy_mean(
+    tmp_path, commits, rate_at_1, doubt
+):
+    rows = [
+        trial(
+            k,
+            block,
+            {"search": Request(0, work_ms=40 + k * noise_ms), "order": Request(commits)},
+            achieved_rate=(rate_at_1 if k else 100.0) + block,
+        )
+        | {"delay_ms": None}
+        for block, noise_ms in enumerate((-20, 1, 20))
+        for k in (0, 1)
+    ]
+    assert reported(tmp_path, rows)[1].doubt == doubt
+
+
+def test_sweep_without_a_valid_latency_exits_with_the_cause(tmp_path):
+    _, summary, _ = reported(tmp_path, sweep(stamp="invalid", reason="the disk was full"))
+    code, message = conclude(summary)
+    assert code is ExitCode.UNKNOWN
+    assert "the disk was full" in message
