@@ -180,8 +180,9 @@ def _own_downtime(all_drills: Sequence[DrillOutcome]) -> Iterator[str]:
         yield f"In a failover, {database} for the database{application} ({source})."
     else:
         yield "Not measured on your cluster."
-    if stuck := sum(not drill.is_recovered for drill in all_drills):
-        yield f"The application did not recover in {count(stuck, 'drill')}."
+    if stuck := [drill for drill in all_drills if not drill.is_recovered]:
+        verb = "did not" if conclusive(stuck) == stuck else "was not seen to"
+        yield f"The application {verb} recover in {count(len(stuck), 'drill')}."
 
 
 def _downtime(option: Option, policy: Policy) -> Iterator[str]:

@@ -134,7 +134,9 @@ class Monitor:
         )
         left_s = min((self._patience_ns - self.now_ns()) / NS_PER_S, self._left_s())
         if not is_settled() and left_s > 0:
-            self.say(f"Waiting up to {math.ceil(left_s)} s for the application to recover.{hint}")
+            self.say(
+                f"Waiting up to {math.ceil(left_s)} s for the application to run steadily.{hint}"
+            )
         if self.wait(is_settled, left_s):
             self._patience_ns = None
 

@@ -140,7 +140,7 @@ def _circumstances(manifest: DrillManifest, summary: DrillSummary) -> Iterator[R
     if manifest.replication:
         # A managed service can replicate synchronously below the server, whatever its settings.
         may_differ = manifest.replication == "asynchronous" and summary.outages and not summary.lost
-        caveat = " (storage replication is not visible)" if may_differ else ""
+        caveat = " (a cloud provider may also replicate the disk)" if may_differ else ""
         yield Result("Replication", f"set to {manifest.replication} at the start{caveat}")
     if len(summary.outages) == 1:
         (outage,) = summary.outages

@@ -115,6 +115,8 @@ def _application_headline(summary: DrillSummary) -> str:
         return ""
     database_s = max(outage.downtime_s for outage in summary.outages)
     database = f"the database's {seconds(database_s)}"
+    if not app.is_recovered and summary.status != "complete":
+        return f"The drill ended before it saw the application recover from {database} outage."
     if not app.is_recovered:
         return f"The application did not recover from {database} outage."
     if not app.is_settled:

@@ -74,10 +74,11 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
     if not summary.acknowledged:
         return ["no write was acknowledged"]
     app, has_resumed = summary.application, all(outage.is_over for outage in summary.outages)
+    is_complete = summary.status == "complete"
     reasons = {
         "no outage was seen": not summary.outages and not plan.is_about_reads,
         "the last outage did not end": not has_resumed,
-        NOT_RECOVERED: has_resumed and app is not None and not app.is_recovered,
+        NOT_RECOVERED: is_complete and has_resumed and app is not None and not app.is_recovered,
         "the final check read a server that had been replaced"
         if summary.is_check_misdirected
         else "the final check has not been made": not summary.is_verified,
@@ -86,7 +87,7 @@ def _doubts(summary: DrillSummary, plan: DrillPlan) -> list[str]:
             plan.workload and summary.outages
         )
         and app is None,
-        "the drill ended early": summary.status != "complete",
+        "the drill ended early": not is_complete,
     }
     return [reason for reason, applies in reasons.items() if applies]
 

@@ -91,7 +91,7 @@ def has_exited(process):
 
 def test_default_pool_outlasts_the_database(fail_over, tmp_path):
     shop, drill = fail_over("default", "--require", "downtime<2m and app_errors=0")
-    drill.wait_for_output("for the application to recover")
+    drill.wait_for_output("for the application to run steadily")
     time.sleep(3)
     shop.may_reconnect.set()
     assert drill.wait() == 99
