@@ -3,8 +3,16 @@
 import pytest
 
 from orchestration.config.thresholds import parse_threshold
-from orchestration.findings.validity import RATE, check_slo, refusal
-from tests.orchestration.findings.test_thresholds import row
+from orchestration.findings.validity import (
+    RATE,
+    check_slo,
+    has_service_time,
+    refusal,
+    with_headline,
+)
+from orchestration.runs.reasons import Code, Reason
+from orchestration.runs.records import TrialLatency
+from tests.orchestration.findings.test_thresholds import operation, row
 
 SLO = parse_threshold("p99 < 50ms", "--slo")
 
@@ -27,3 +35,23 @@ def test_latencies_of_two_operations_are_not_combined_but_their_rates_are():
 )
 def test_slo_is_met_despite_generator_lag_only_if_the_store_kept_up(changes, answer):
     assert check_slo(row(1, status="generator-bound", offered=1_000, **changes), SLO) == answer
+
+
+@pytest.mark.parametrize(("status", "is_valid"), [("ok", True), ("machine-bound", False)])
+def test_service_time_is_valid_despite_late_sending_but_not_on_a_busy_machine(status, is_valid):
+    trials = [row(1, status=status, service_ms=TrialLatency(mean=1.0))]
+    assert refusal(trials, "mean")
+    assert has_service_time(trials, "mean") is is_valid
+
+
+@pytest.mark.parametrize(("service_ms", "because"), [(10, None), (5, "generator")])
+def test_each_request_is_checked_for_its_own_generator_lag(service_ms, because):
+    part = operation(*[10] * 1_000)
+    part.histograms["service"] = operation(*[service_ms] * 1_000).histograms["response"]
+    refused = refusal([with_headline(row(1, operations={"read": part}), "read")], "mean")
+    assert (refused and refused.because) == because
+
+
+def test_recorded_reason_replaces_a_missing_one():
+    trials = [row(1, status="invalid"), row(1, status="invalid", reason_code=Code.NO_SUCCESS)]
+    assert refusal(trials, "mean").reasons == [Reason(Code.NO_SUCCESS)]

@@ -11,7 +11,7 @@ import pytest
 
 from orchestration.cli.main import run
 from orchestration.histories.files import read_history, write_history
-from orchestration.histories.judgment import Model, judge
+from orchestration.histories.judgment import Model, hints, judge
 from orchestration.histories.operation import did as in_words
 from tests.orchestration.histories.small import did
 
@@ -277,3 +277,10 @@ def test_command_refuses_a_file_that_is_not_a_history(file, capsys):
     file.write_text("{}")
     assert run(["check", str(file)]) == 64
     assert capsys.readouterr().err.count("\n") == 1
+
+
+@pytest.mark.parametrize(("written_key", "is_suggested"), [("a", False), ("b", True)])
+def test_initial_value_is_suggested_unless_the_key_was_written_before(written_key, is_suggested):
+    read = did("read", 0, 5, 6, key="a")
+    suggestions = hints([did("write", 1, 0, 1, key=written_key), read], [read])
+    assert any("--initial 0" in text for text in suggestions) is is_suggested

@@ -1,10 +1,18 @@
 """The verdict and the counts that follow from the faults of a chaos run."""
 
+import msgspec
 import pytest
 
-from orchestration.commands.chaos.results import summarise
+from orchestration.commands.chaos.results import (
+    _completed,
+    _reworded,
+    failovers_with_loss,
+    summarise,
+)
+from orchestration.histories.sessions import behind
 from tests.orchestration.commands.advise.test_advise import losses
-from tests.orchestration.commands.chaos.test_chaos import lost_leader, run_of
+from tests.orchestration.commands.chaos.test_chaos import cluster, lost_leader, run_of
+from tests.orchestration.histories.small import did
 
 
 @pytest.mark.parametrize("missing", ["in_flight", "recent"])
@@ -17,3 +25,20 @@ def test_half_of_the_faults_must_meet_writes(missing, idle, verdict):
 
 def test_headline_names_every_quorum_with_the_same_finding():
     assert "1, 2 or 3 followers (k=1-3)" in losses(10).sentence
+
+
+def test_loss_in_every_failover_is_not_a_lower_bound():
+    run = run_of([lost_leader(lost=["once-a"])], cluster(lost_unseen=["once-b"]))
+    assert failovers_with_loss(summarise(run).outcomes[0]) == "1 of 1"
+
+
+@pytest.mark.parametrize(("k", "is_forced"), [(0, True), (1, False)])
+def test_promotions_of_an_old_run_count_as_forced_at_k_0(k, is_forced):
+    plan = run_of([]).manifest.plan
+    assert _completed(lost_leader(k=k, is_blocked=None), plan).is_refused is is_forced
+
+
+def test_stored_violation_of_a_session_names_the_stale_read():
+    write, read = did("write", 2, 0, 1), did("read", 1, 2, 3)
+    stored = cluster(model="session", witness=msgspec.to_builtins([write, read]))
+    assert _reworded(stored).reason == behind(read, write).sentence

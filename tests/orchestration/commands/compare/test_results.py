@@ -19,7 +19,13 @@ from orchestration.commands.compare.metrics import (
     trials_by_configuration,
 )
 from orchestration.commands.compare.noise import NoiseFloor, read_noise_floor
-from orchestration.commands.compare.results import Comparison, compare, settings_that_differ
+from orchestration.commands.compare.results import (
+    Comparison,
+    MetricChange,
+    _headline,
+    compare,
+    settings_that_differ,
+)
 from orchestration.findings.validity import RATE
 from orchestration.runs.folder import to_json
 from orchestration.runs.records import UnreadableRunError, read_run
@@ -447,3 +453,14 @@ def test_json_is_what_was_found(make):
     numbers = [end for f in comparison.metrics for end in f.change_percent or ()]
     assert numbers
     assert all(map(math.isfinite, numbers))
+
+
+@pytest.mark.parametrize(("unclear", "is_too_noisy"), [(2, False), (3, True)])
+def test_runs_are_too_noisy_if_most_metrics_are_unclear(make, unclear, is_too_noisy):
+    run = make("base", simulated.sweep([1]))
+    comparison = compare(run, run)
+    figures = comparison.configurations[0].figures
+    figures.clear()
+    for index, name in enumerate(STATISTICS):
+        figures[name] = MetricChange(verdict="unclear" if index < unclear else "no change")
+    assert ("too noisy" in next(_headline(comparison))) is is_too_noisy

@@ -1,0 +1,25 @@
+"""The conditions that a k must meet even if the user states no requirement."""
+
+import pytest
+
+from orchestration.commands.advise.requirements import leaving_zone
+from orchestration.engines.registry import find
+from tests.orchestration.commands.advise.test_advise import advice
+from tests.orchestration.engines.runbooks.memos import advice_for
+
+
+@pytest.mark.parametrize(("followers", "majority"), [(2, 1), (3, 2), (4, 2)])
+def test_engine_that_elects_its_leader_needs_a_majority(followers, majority):
+    options = advice_for("mongodb", followers=followers).options
+    assert [option.k for option in options if option.answer == "missed"] == [*range(majority)]
+
+
+@pytest.mark.parametrize(("faults", "answer"), [(8, "unknown"), (9, "met")])
+def test_nine_failovers_without_data_loss_are_enough(faults, answer):
+    assert advice(faults=faults).options[1].answer == answer
+
+
+@pytest.mark.parametrize(("zones", "k"), [("bbb", 1), ("abb", 2), ("aab", 3), ("aaa", 0)])
+def test_write_leaves_the_zone_once_k_exceeds_the_followers_in_it(zones, k):
+    nodes = {"leader": "a"} | {f"follower{number}": zone for number, zone in enumerate(zones)}
+    assert leaving_zone(find("kv"), nodes, "fsync") == k
