@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestration.analysis.guarantees import Layout, guarantees
+from orchestration.analysis.guarantees import Layout, QuorumSetting, guarantees
 from tests.orchestration.analysis import enumeration
 
 ZONES = st.sampled_from(["", "a", "b", "c"])
@@ -41,3 +41,14 @@ def test_two_data_centres_of_two_nodes_cannot_have_both_guarantees():
     at_one, at_two = guarantees(layout, 1).zones, guarantees(layout, 2).zones
     assert (at_one[0].keeps_writes, at_one[1].accepts_writes) == (False, True)
     assert (at_two[0].keeps_writes, at_two[1].accepts_writes) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("k", "without_loss", "without_blocking"), [(0, 0, 3), (1, 0, 2), (2, 1, 1)]
+)
+def test_receiver_that_cannot_be_promoted_adds_availability_but_no_durability(
+    k, without_loss, without_blocking
+):
+    guaranteed = QuorumSetting(k, followers=("a", "b"), others=("archiver",)).guarantees
+    assert guaranteed.failures_without_loss == without_loss
+    assert guaranteed.failures_without_blocking == without_blocking
