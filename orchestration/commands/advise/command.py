@@ -276,7 +276,7 @@ def _why_other_cluster(
         return _why_other_origin(origin, origins)
     # A local sweep can stand in for one cluster of its own size.
     if origin.revealed.followers not in {None, references[origin.engine].specs[0].followers}:
-        return f"its number of followers differs from that of {origins[origin.engine].run}"
+        return f"its cluster size differs from that of {origins[origin.engine].run}"
     return _why_other_origin(origin, {other.origin.engine: other.origin for other in newer})
 
 

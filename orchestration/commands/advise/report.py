@@ -45,7 +45,16 @@ from orchestration.report.markup import literal
 from orchestration.report.media import render_markdown
 from orchestration.report.sections import shortened
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import ABSENT, count, estimated, exact, fixed, latency_decimals, series
+from orchestration.text import (
+    ABSENT,
+    count,
+    estimated,
+    exact,
+    fixed,
+    latency_decimals,
+    plural,
+    series,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -205,6 +214,8 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
     ]
     has_chaos, local = any(option.outcome for option in options), "local " * bool(advice.existing)
     caption = EVIDENCE if has_chaos else MARGIN * any(option.latency for option in options)
+    nouns = {recorded_engine(option.engine).follower_noun for option in options}
+    followers = plural(nouns.pop()) if len(nouns) == 1 else "followers"
     failovers = [
         key,
         *[
@@ -213,7 +224,7 @@ def tables(advice: Advice) -> tuple[Table, Table, Table]:
         ]
         * has_chaos,
         Column(
-            "max followers down",
+            f"max {followers} down",
             [
                 str(recorded_engine(option.engine).tolerated_failures(option.followers, option.k))
                 for option in options

@@ -1,5 +1,6 @@
 """Guarantees agree with an enumeration of all acknowledging sets and all failures."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
