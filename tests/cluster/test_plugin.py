@@ -75,6 +75,10 @@ def test_every_command_runs_it_and_its_runs_outlive_it(site, tool, tmp_path):
     chaos = run("chaos", *CLUSTER, "--k", "1", "--kills", "9", "--faults", "zone,pause", codes={0})
     (outcome,) = read(chaos, "summary.json")["goods"]
     assert (outcome["faults"], outcome["lost"], outcome["acknowledged"] > 0) == (9, 0, True)
+    # A read of an unreplicated write rarely fails the session check of chaos, but does fail this.
+    (history,) = chaos.glob("histories/*")
+    checked = tool.run("check", history, "--model", "linearizable")
+    assert checked.returncode == 0, checked.stdout + checked.stderr
 
     advice = tool.run("advise", sweep, search, chaos, "--out", out, **with_packages(site))
     assert advice.returncode in COMPLETE, advice.stdout + advice.stderr

@@ -57,7 +57,7 @@ class Node:
             case "write":
                 return await self.write(request["key"], request["value"])
             case "read":
-                return {"value": self.data.get(request["key"])}
+                return await self.read(request["key"])
             case "dump":
                 return self.data
             case "set_quorum":
@@ -68,6 +68,11 @@ class Node:
             case "follow":
                 self.follow(request["port"])
         return {"position": self.position, "is_connected": self.is_connected}
+
+    async def read(self, key: str) -> Message:
+        """Write the value back before returning it, so that no failover undoes what was read."""
+        value = self.data.get(key)
+        return await self.write(key, value) | {"value": value}
 
     async def write(self, key: str, value: str | None) -> Message:
         self.apply(key, value)
