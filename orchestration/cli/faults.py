@@ -174,8 +174,8 @@ def chaos(
     each failover it checks whether acknowledged writes were lost. It also checks that reads were
     consistent.
 
-    The command exits with code 0 if nothing was lost, 1 if acknowledged writes were lost, and 2 if
-    there were too few faults to tell.
+    The command exits with code 0 if all checks passed, 1 if acknowledged writes were lost or a
+    consistency check failed, and 2 if there were too few faults to tell.
     """
     from orchestration.commands.chaos import command as chaos_command
     from orchestration.commands.chaos.pilot import planned_pilot
