@@ -180,6 +180,16 @@ def test_applications_downtime_counts(reports, is_recovered, limit, expected):
     )
 
 
+def test_inconclusive_drill_does_not_show_that_the_application_fails_to_recover(reports):
+    sweep = read_run(reports.root / reports.sweep())
+    manifest, summary = _read_drill(reports.root / reports.drill(1, is_final=False))
+    application = ApplicationResult(downtime_s=32.4, is_recovered=False, errors=25)
+    drills = [Drill(manifest, replace(summary, application=application))]
+    downtime = memo_of(advise([sweep], [], Conditions(**KNOWN), drills=drills)).results["Downtime"]
+    assert "recover" in downtime
+    assert "not recover" not in downtime
+
+
 def test_downtime_of_rare_requests_is_only_a_lower_bound(sweep_and_drill):
     sweep, (manifest, summary) = sweep_and_drill
     application = ApplicationResult(downtime_s=22, silence_s=45, is_recovered=True, errors=2)

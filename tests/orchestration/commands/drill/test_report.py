@@ -95,6 +95,22 @@ def test_each_requirement_is_beside_its_value(tmp_path):
     assert results["Stale reads"][2:] == ("unknown: stale<1%", "doubtful")
 
 
+@pytest.mark.parametrize(
+    ("mode", "incidents", "is_mentioned"),
+    [
+        ("asynchronous", [Incident()], True),
+        ("asynchronous", [LOSS], False),
+        ("asynchronous", [], False),
+        ("synchronous", [Incident()], False),
+    ],
+)
+def test_disk_replication_is_mentioned_only_if_it_could_explain_the_absence_of_loss(
+    tmp_path, mode, incidents, is_mentioned
+):
+    results = results_of(Simulation(incidents).save(tmp_path, replication=mode))
+    assert ("disk" in results["Replication"].value) == is_mentioned
+
+
 def test_replication_is_stated_only_if_it_was_recorded(tmp_path):
     simulation = Simulation([LOSS])
     assert "Replication" not in results_of(simulation.save(tmp_path))
