@@ -3,7 +3,6 @@
 import json
 import os
 import sys
-import time
 from dataclasses import replace
 
 import httpx
@@ -18,6 +17,7 @@ from orchestration.errors import ClusterError
 from orchestration.system import processes
 from orchestration.system.processes import ProcessMark
 from orchestration.system.terminal import one_line
+from tests.cluster.nodes import wait_until
 
 LEADER, FOLLOWER, DEAD = "http://leader", "http://reached", "http://dead"
 # No process has this pid: it is beyond what any system gives out.
@@ -32,7 +32,7 @@ FOLLOWERS_STATUS: dict[str, object] = {
     "write_quorum": 1, "floor": 1, "wanted": 1, "config_epoch": 0, "config_seq": 0,
     "members": [{"node_id": "leader", "url": LEADER}, {"node_id": "f1", "url": "http://known"}],
 }  # fmt: skip
-SLEEP = [sys.executable, "-c", "import time; time.sleep(60)"]
+SLEEP = [sys.executable, "-c", "import time; print(flush=True); time.sleep(60)"]
 
 
 @pytest.fixture
@@ -56,13 +56,17 @@ def keep(state, process, *, place=HERE, engine="local"):
     )
 
 
+def start_sleeper(log, **variables):
+    child = processes.spawn(SLEEP, os.environ | variables, log)
+    # Its environment is empty during each exec, and `spawn` may start it through another program.
+    wait_until(log.read_text, "the process runs")
+    return child
+
+
 @pytest.fixture
 def node(tmp_path):
     """A process that was started as a node is, though it is none."""
-    environment = {**os.environ, "START_ID": START_ID}
-    child = processes.spawn(SLEEP, environment, tmp_path / "node.log")
-    while not psutil.Process(child.pid).environ():
-        time.sleep(0.001)  # for an instant, while it is loaded, a program has none
+    child = start_sleeper(tmp_path / "node.log", START_ID=START_ID)
     yield processes.mark(child.pid)
     child.kill()
     child.wait()
@@ -334,9 +338,7 @@ def test_a_node_that_still_answers_is_not_forgotten(state):
 
 def test_down_ends_no_process_that_up_did_not_start(state, tmp_path):
     """A note may be forged, or older than the machine's numbering: the process itself decides."""
-    child = processes.spawn(SLEEP, os.environ, tmp_path / "log")
-    while not psutil.Process(child.pid).environ():
-        time.sleep(0.001)
+    child = start_sleeper(tmp_path / "log")
     keep(state, processes.mark(child.pid))
     with pytest.raises(ClusterError, match="is not the node that was started"):
         background.stop_nodes(state, control())
