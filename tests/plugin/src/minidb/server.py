@@ -70,7 +70,7 @@ class Node:
         return {"position": self.position, "is_connected": self.is_connected}
 
     async def read(self, key: str) -> Message:
-        """Write the value back before returning it, so that no failover undoes what was read."""
+        """Write the value back before returning it, so that k mirrors have what was read."""
         value = self.data.get(key)
         return await self.write(key, value) | {"value": value}
 
