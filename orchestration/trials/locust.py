@@ -190,6 +190,7 @@ class LocustRun:
         plan: the load; for `run_locust` it must have an end.
         engine: the name of the engine's client, a module of ``orchestration.load.drivers``.
         users: clients of a closed loop; an open loop has one per process instead.
+        spawn_rate: users started per second; without it all start in the first second.
         processes: how many Locust processes share the load; on Windows only 1.
         workers: run these processes; without them Locust forks its own.
         environment: variables in addition to those of this process.
@@ -203,6 +204,7 @@ class LocustRun:
     custom: CustomWorkload | None = None
     engine: str = DEFAULT_ENGINE
     users: int = 1
+    spawn_rate: float | None = None
     processes: int = 1
     workers: Workers | None = None
     environment: Mapping[str, str] | None = None
@@ -346,7 +348,7 @@ def command_line(locust_run: LocustRun) -> list[str]:
         "engine": locust_run.engine,
         "host": locust_run.url,
         "users": users,
-        "spawn-rate": users,  # all in the first second
+        "spawn-rate": users if locust_run.spawn_rate is None else locust_run.spawn_rate,
         "exit-code-on-error": 0,
         "csv": folder / "locust",
         # Locust's complete statistics: its CSV files lack the last second.
