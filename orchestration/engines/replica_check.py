@@ -39,16 +39,22 @@ class ReplicaParity(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Parity(msgspec.Struct, frozen=True):
-    """The comparison of all followers; the status is "none" if there are none."""
+    """The comparison of all followers; the status is "none" if there are none.
+
+    Attributes:
+        key_count: how many of the leader's keys were compared; None if no data was read.
+    """
 
     status: ParityStatus
     replicas: tuple[ReplicaParity, ...] = ()
+    key_count: int | None = None
 
     @classmethod
-    def of(cls, replicas: Iterable[ReplicaParity]) -> Self:
+    def of(cls, replicas: Iterable[ReplicaParity], key_count: int | None = None) -> Self:
         comparisons = tuple(replicas)
         statuses = [replica.status for replica in comparisons]
-        return cls(max(statuses, key=get_args(ParityStatus).index, default="none"), comparisons)
+        worst: ParityStatus = max(statuses, key=get_args(ParityStatus).index, default="none")
+        return cls(worst, comparisons, key_count)
 
 
 # How long to wait for followers that no longer catch up; the longest link delay is added.
@@ -116,7 +122,9 @@ def behind(positions: Positions | None, goal: int | None = None) -> dict[str, in
 
 
 def compare_followers(
-    follower_urls: Mapping[str, str], compare_one: Callable[[str, str], ReplicaParity]
+    follower_urls: Mapping[str, str],
+    compare_one: Callable[[str, str], ReplicaParity],
+    key_count: int | None,
 ) -> Parity:
     """Compare each follower: ``compare_one`` gets its key and value in ``follower_urls``."""
 
@@ -126,7 +134,7 @@ def compare_followers(
         except ClusterError as problem:
             return ReplicaParity(url, "error", detail=str(problem))
 
-    return Parity.of(result(known_url, url) for known_url, url in follower_urls.items())
+    return Parity.of(map(result, follower_urls, follower_urls.values()), key_count)
 
 
 def nothing_compared(follower_urls: Mapping[str, str], reason: object) -> Parity:
@@ -182,7 +190,7 @@ def compare_contents(
     except ClusterError as problem:
         return nothing_compared(cluster.follower_urls, problem)
     return compare_followers(
-        cluster.follower_urls, lambda _, url: compare(url, leader, contents(url))
+        cluster.follower_urls, lambda _, url: compare(url, leader, contents(url)), len(leader)
     )
 
 

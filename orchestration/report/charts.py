@@ -215,16 +215,19 @@ def _set_heading(figure: Figure, title: str, subtitle: str, footnote: str) -> No
     scale = figure.get_figwidth() / SIZE_INCHES[0]
     subtitle = _wrapped(subtitle, int(scale * SUBTITLE_CHARACTERS))
     figure.text(0.02, 0.912, subtitle, size=12, color=GREY, va="top", gid="subtitle")
-    footnote = _wrapped(footnote, int(scale * FOOTNOTE_CHARACTERS))
+    # No page shows this text, so a long URL can be split instead of widening the image.
+    footnote = _wrapped(footnote, int(scale * FOOTNOTE_CHARACTERS), splits_words=True)
     figure.text(
         0.02, 0.018, footnote, size=9, color=GREY, va="bottom", linespacing=1.4, gid="footnote"
     )
 
 
-def _wrapped(text: str, characters: int) -> str:
-    """Break lines only at spaces, so that a page can join them again."""
+def _wrapped(text: str, characters: int, *, splits_words: bool = False) -> str:
+    """By default, break lines only at spaces, so that a page can join them again."""
     return "\n".join(
-        textwrap.fill(line, max(characters, 1), break_long_words=False, break_on_hyphens=False)
+        textwrap.fill(
+            line, max(characters, 1), break_long_words=splits_words, break_on_hyphens=False
+        )
         for line in printable(text).splitlines()
     )
 

@@ -219,6 +219,7 @@ class Document:
         index_url: The relative address of the list of all runs, if there is one.
         judgements: The run's status, at the top of a page.
         sentence: The answer in one or two sentences. The first is the heading of a page.
+        check: A verdict in one line. It is below the table on a page, and last on a terminal.
         warnings: One for each cause that applies to this run.
         next_command: A suggested follow-up command, shown on its own lines for pasting.
         blocks: Further results, below the answer.
@@ -234,6 +235,7 @@ class Document:
     results: Sequence[Result] = ()
     chart: Chart | None = None
     table: Table | None = None
+    check: Judgement | None = None
     warnings: Sequence[Caution] = ()
     next_command: str | None = None
     blocks: Sequence[Block] = ()

@@ -79,6 +79,10 @@ def print_document(console: Console, document: Document) -> None:
     if document.next_command:
         # The terminal wraps the command: a line break of ours would be pasted with it.
         console.print(Text(printable(document.next_command)), soft_wrap=True)
+    if check := document.check:
+        # In a log it stays one line, which a search finds whole.
+        line = _line(f"{check.name}: {check.text}", STYLES[check.tone])
+        console.print(line, soft_wrap=not console.is_terminal)
 
 
 def _results_grid(results: Sequence[Result], width: int) -> RichTable:
@@ -170,6 +174,8 @@ def _parts(document: Document, *, has_charts: bool) -> Iterator[str]:
     )
     for block in shown(document.chart, document.table):
         yield from _content(block)
+    if check := document.check:
+        yield f"**{escaped(check.name)}:** {escaped(check.text)}"
     yield from (escaped(str(warning)) for warning in document.warnings)
     yield _code_block(document.next_command or "")
     for block in shown(*document.blocks):

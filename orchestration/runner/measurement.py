@@ -78,7 +78,7 @@ class _LoadRun(NamedTuple):
     Attributes:
         waits: only in a quick sweep, see `Cluster.waits`.
         failure: why the load generator left no result; else empty.
-        quorum_fields: the fields of a `TrialRow` on whom writes waited for.
+        quorum_fields: the fields of a `TrialRow` on the nodes, and on whom writes waited for.
     """
 
     started_at: str
@@ -266,6 +266,7 @@ class Measurement:
             "quorum_setting": msgspec.to_builtins(setting),
             "round_trip_ms": known_ms[len(known_ms) // 4] if known_ms else None,
             "is_log_unchanged": position is not None and position == self._position(cluster),
+            "node_ids": {node.url: node.node_id for node in cluster.nodes},
         }
         self.progress.comparing()
         observed = watch.observations(result)  # once the followers have acknowledged all writes

@@ -106,6 +106,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
         rate: None for a closed loop of `users`.
         delay_ms: None for an existing cluster that kept its own delays.
         measured_s: None in runs of versions that did not record it.
+        node_ids: The names of the nodes that the run started, by URL.
         reason: Why the trial is not ok, for people. Programs use `cause`.
         engine_settings: From the manifest, such as "synchronous_standbys=FIRST".
         is_of_first_version: Whether the first version measured it, which needed fewer samples.
@@ -159,6 +160,7 @@ class TrialRow(msgspec.Struct, frozen=True, kw_only=True):
     machine: MachineUse = MachineUse()
     pause_ms: float | None = None
     parity: Parity = Parity("error")
+    node_ids: dict[str, str] = {}
     status: TrialStatus = msgspec.field(default="ok", name="stamp")
     reason: str = ""
     reason_code: str = ""

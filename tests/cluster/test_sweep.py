@@ -32,9 +32,42 @@ def test_short_sweep_measures_each_k_and_compares_the_replicas(tool, tmp_path):
     assert_told(done.returncode, tmp_path)
     rows = {row["k"]: row for row in rows_of(tmp_path)}
     assert {k: row["parity"]["status"] for k, row in rows.items()} == {0: "match", 2: "match"}
+    assert re.fullmatch(
+        r"Parity: both followers matched the leader after each of 2 trials \([1-9]\d* keys?\)\.",
+        done.stdout.splitlines()[-1],
+    )
     assert rows[2]["response_ms"]["p50"] >= 99
     assert (tmp_path / "latest" / "quorum_vs_latency.png").read_bytes()[:4] == b"\x89PNG"
     assert (tmp_path / "latest" / "report.html").stat().st_size
+
+
+# Python runs this at the start of every process. It makes one node store a wrong value.
+CORRUPTION = """
+import os
+from kv_app.core.messages import Version
+from kv_app.replica.state import State
+
+def put(state, key, version, put_correctly=State._put):
+    if (os.environ["NODE_ID"], key) == ("follower2", "key-1"):
+        version = Version("corrupt", version.epoch, version.seq)
+    return put_correctly(state, key, version)
+
+State._put = put
+"""
+
+
+@pytest.mark.smoke
+def test_a_follower_that_differs_is_named_with_its_key(tool, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(CORRUPTION)
+    done = tool.run("sweep", "--k", "2", "--followers", "2", "--record-count", "3", "--rate", "40",
+                    "--trials", "1", "--warmup", "0", "--duration", "500ms", "--seed", "5",
+                    "--out", tmp_path, PYTHONPATH=str(tmp_path))  # fmt: skip
+    _, second = json.loads((run_folder(tmp_path) / "manifest.json").read_text())["follower_urls"]
+    assert done.returncode == 1, done.stderr
+    assert done.stdout.splitlines()[-1] == (
+        f"Parity: follower2 at {second} differed from the leader after the trial "
+        "(1 missing or different key and 0 extra keys: `key-1`)."
+    )
 
 
 def test_quick_sweep_has_every_k_from_one_run(tool, tmp_path):

@@ -23,7 +23,7 @@ import msgspec
 from orchestration.cli.main import run as run_command
 from orchestration.commands.advise import report
 from orchestration.commands.advise.summary import Advice
-from orchestration.commands.saturate.results import sustained_in_words
+from orchestration.report.charts import to_png
 from orchestration.report.media import print_document
 from orchestration.runner.run_types import run_type_of
 from orchestration.system.terminal import make_console
@@ -92,8 +92,19 @@ def draw():
     for path in EXAMPLE.rglob("*.*"):
         if path.suffix not in KEPT or path.name in LEFT_OUT:
             path.unlink()
+    for folder in (EXAMPLE, EXAMPLE / "drill"):
+        draw_without_footnote(folder)
     for page, with_part in PARTS.items():
         page.write_text(with_part(page.read_text("utf-8")), "utf-8")
+
+
+def draw_without_footnote(folder):
+    """Redraw a chart for the README, which states the conditions in its text, as report.md does."""
+    chart = document_of(folder).chart
+    figure = chart.draw()
+    (footnote,) = (text for text in figure.texts if text.get_gid() == "footnote")
+    footnote.remove()
+    (folder / f"{chart.name}.png").write_bytes(to_png(figure))
 
 
 def figures():
@@ -105,7 +116,6 @@ def figures():
         "Added median latency",
         "Failovers that lost data",
         "Failovers that could have lost data",
-        f"Writes/s with {options[0]['sustained']['objective']} (limited by the machine)",
     ]
     rows = [heads, ["--:"] * len(heads), *map(row_of, options)]
     table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
@@ -114,14 +124,13 @@ def figures():
 
 
 def row_of(option):
-    outcome, sustained = option["goods"], option["sustained"]
+    outcome = option["goods"]
     median_ms = option["price"]["response_ms"]["p50"]
     return [
         str(option["k"]),
         f"+{option['added_ms']:.1f} ms" if option["k"] else f"baseline: {median_ms:.1f} ms",
         f"{outcome['losing']} of {outcome['faults']}",
         f"{outcome['forced']} of {outcome['faults']}",
-        sustained_in_words(sustained["found"], sustained["rate"]),
     ]
 
 
@@ -144,10 +153,14 @@ def with_output(page, output):
     return f"{before}{start}{output}\n```{rest.partition('```')[2]}"
 
 
-def with_run(folder, page):
+def document_of(folder):
     run_type = run_type_of(folder)
     run = run_type.read(folder)
-    page_of_run = run_type.document(run, run_type.summarise(run))
+    return run_type.document(run, run_type.summarise(run))
+
+
+def with_run(folder, page):
+    page_of_run = document_of(folder)
     return with_output(page, printed_by(lambda: print_document(make_console(), page_of_run)))
 
 
@@ -157,7 +170,7 @@ def with_prediction(page):
 
 
 PARTS = {
-    README: with_figures,
+    README: lambda page: with_run(EXAMPLE, with_figures(page)),
     GUIDES / "sweeps.md": partial(with_run, EXAMPLE),
     GUIDES / "failovers.md": partial(with_run, EXAMPLE / "chaos"),
     GUIDES / "throughput.md": partial(with_run, EXAMPLE / "saturate"),

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from orchestration.commands.sweep import derived
 from orchestration.commands.sweep.headline import page_decimals, same_except_k
 from orchestration.commands.sweep.protection import guarantees_in
 from orchestration.commands.sweep.requests import decimals_of, names_by_cost
@@ -48,7 +49,7 @@ NAME_LINES = 4
 def _main_figure(run: Run, summary: Summary, subtitle: str) -> Figure:
     title = "".join(span.text for span in spans(summary.title))
     return report_charts.new_figure(
-        title, subtitle, wording.footnote(run), report_charts.MAIN_SIZE_INCHES
+        title, subtitle, derived.footnote(run), report_charts.MAIN_SIZE_INCHES
     )
 
 
@@ -304,7 +305,7 @@ def draw_spectrum(run: Run, summary: Summary) -> Figure:
     ]
     with report_charts.style():
         figure = report_charts.new_figure(
-            "Latency distribution", _subtitle(run, configurations), wording.footnote(run)
+            "Latency distribution", _subtitle(run, configurations), derived.footnote(run)
         )
         groups = _panels(configurations) or [("", [])]
         place = {"left": 0.1, "right": 0.895, "top": 0.84 if len(groups) == 1 else 0.81}

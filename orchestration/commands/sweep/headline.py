@@ -6,6 +6,7 @@ from statistics import fmean
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.stats import effect_of
+from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.requests import names_by_cost
 from orchestration.findings import wording
 from orchestration.findings.configurations import (
@@ -89,8 +90,11 @@ def headline(run: Run, configurations: Sequence[Configuration]) -> tuple[str, st
     if len(names) > 1 and main.operations[names[0]].shown_cost_ms:
         subject = code(shortened(names[0], 80))
         results = main.operations[names[0]], baseline.operations[names[0]]
-    latency = _latency(action, f"mean latency of {subject}", *results, baseline.k)
     trials = [row for row in run.rows if main.has(row)]
+    was_run = not is_derived(run, main.k)
+    latency = _latency(action, f"mean latency of {subject}", *results, baseline.k, was_run=was_run)
+    if not was_run:
+        latency += f", as derived from {count(len(trials), 'trial')} at k=0"
     if change := throughput_change(trials, [row for row in run.rows if baseline.has(row)]):
         return latency, _throughput(change, noun)
     delays = f", with {wording.delays(trials[0])}" if any(trials[0].delay_ms or ()) else ""
@@ -103,6 +107,8 @@ def _latency(
     main: Configuration | Operation,
     baseline: Configuration | Operation,
     base_k: int,
+    *,
+    was_run: bool,
 ) -> str:
     new, old, cost = main.shown_ms.get("mean"), baseline.shown_ms.get("mean"), main.shown_cost_ms
     if new is None:
@@ -114,13 +120,16 @@ def _latency(
     span = f"from {before}{f' ms at k={base_k}' if base_k else ''} to {after} ms"
     if cost.mark:
         return f"In a distorted measurement, {action} took the {metric} {span}"
+    effect = latency_effect(main, "mean")
+    if effect == "untested" and not was_run:
+        return f"{action.capitalize()} takes the {metric} {span}"
     return {
         "higher": f"{action.capitalize()} raises the {metric} {span}",
         "lower": f"{action.capitalize()} lowers the {metric} {span}",
         "none": f"{action.capitalize()} has no measurable effect on the {metric} ({after} ms)",
         "noisy": f"The trials are too noisy to tell how {action} changes the {metric} ({after} ms)",
         "untested": f"In a single trial, {action} took the {metric} {span}",
-    }[latency_effect(main, "mean")]
+    }[effect]
 
 
 def _throughput(change: ThroughputChange, noun: str) -> str:

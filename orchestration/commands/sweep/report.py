@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from orchestration.commands.sweep import requests, results, tables
+from orchestration.commands.sweep import derived, requests, results, tables
 from orchestration.commands.sweep.cautions import QUICK, cautions, status
 from orchestration.commands.sweep.charts import draw_quorums, draw_requests, draw_spectrum
 from orchestration.commands.sweep.files import files
 from orchestration.commands.sweep.headline import main_configuration, page_decimals
+from orchestration.commands.sweep.parity import parity_line, parity_table
 from orchestration.commands.sweep.results import summarise
 from orchestration.config.scenario import BURN_IN
 from orchestration.findings import threshold_results, wording
@@ -77,10 +78,12 @@ def document(run: Run, summary: Summary) -> Document:
         results=list(_results(run, summary, main)),
         chart=chart,
         table=table,
+        check=parity_line(run),
         warnings=cautions(run, summary, configurations),
         next_command=summary.next_command,
         blocks=[
             *blocks,
+            parity_table(run),
             requests.percentiles(configurations, main, noun if manifest.custom else "operation"),
             Chart(
                 heading="Latency distribution",
@@ -106,9 +109,9 @@ def document(run: Run, summary: Summary) -> Document:
             method(run),
             sections.settings(run),
             tables.diagnostics_table(run, configurations),
-            sections.every_trial(run),
+            tables.trials_table(run),
         ],
-        footnote=wording.footnote(run),
+        footnote=derived.footnote(run),
     )
 
 
@@ -147,7 +150,6 @@ def method(run: Run) -> Terms:
         "intervals are computed over trials, and differences within blocks.",
         "Headline": "It is about the k that puts each write on a majority, or else the largest k.",
         "Tables": f"{LEGEND} A marked difference can err in either direction.",
-        "Replica check": _replica_check(run),
     }
     if not run.manifest.custom:
         terms["Predicted latency"] = (
@@ -157,26 +159,10 @@ def method(run: Run) -> Terms:
     return Terms(heading="Method", terms=terms)
 
 
-def _replica_check(run: Run) -> str:
-    manifest, engine = run.manifest, wording.engine_of(run.manifest)
-    if not any(row.parity.replicas for row in run.rows):
-        return "None was run."
-    is_reached = (
-        not wording.is_attached(manifest)
-        or engine.discovers_followers
-        or manifest.attach.get("reached_urls")
-    )
-    has_keys = is_reached and (not manifest.custom or manifest.custom.kind == "key-value")
-    how = "key by key" if has_keys else "by log position only"
-    return (
-        f"After each trial, the known replicas were compared with the {engine.leader_noun} {how}."
-    )
-
-
 def limits(run: Run) -> Prose:
     manifest = run.manifest
     paragraphs = [
-        literal(wording.footnote(run).partition("\n")[0]),
+        literal(derived.footnote(run).partition("\n")[0]),
         f"{wording.network(run)} {wording.cores(manifest)}",
         manifest.pilot.describe() if manifest.pilot else "",
     ]

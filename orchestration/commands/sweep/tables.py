@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from orchestration.analysis.links import links_per_follower, nearest_first
 from orchestration.analysis.stats import STATISTICS
 from orchestration.commands.sweep.cautions import METHOD_NOTES
+from orchestration.commands.sweep.derived import is_derived
 from orchestration.commands.sweep.headline import page_decimals
 from orchestration.config.thresholds import nouns_of
 from orchestration.findings import wording
@@ -16,7 +18,7 @@ from orchestration.report import sections
 from orchestration.report.document import Column, Table, words
 from orchestration.report.marks import marked
 from orchestration.runs.engines import recorded_engine
-from orchestration.text import exact, fixed, plural, series
+from orchestration.text import ABSENT, exact, fixed, plural, series
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -43,12 +45,26 @@ def latency_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     ):
         rates = [fixed(configuration.achieved_rate, 0) for configuration in configurations]
         columns.append(Column(f"{plural(wording.request_noun(run.manifest))}/s", rates, rank=1))
+    columns += _source_columns(run, [configuration.k for configuration in configurations])
     followers = plural(wording.engine_of(run.manifest).follower_noun)
     caption = (
         f"Each write waits for k {followers}. The added latency is the mean minus that of the "
         f"smallest k. {sections.MARGIN}"
     )
     return Table(columns=columns, caption=caption, look="main")
+
+
+def trials_table(run: Run) -> Table:
+    table = sections.every_trial(run)
+    sources = _source_columns(run, [row.k for row in run.rows])
+    return replace(table, columns=[*sources, *table.columns])
+
+
+def _source_columns(run: Run, ks: Sequence[int]) -> list[Column]:
+    """Return the column that tells derived rows from measured ones, if any are derived."""
+    if not any(is_derived(run, k) for k in ks):
+        return []
+    return [words("source", ["derived" if is_derived(run, k) else "measured" for k in ks], rank=1)]
 
 
 def intervals_table(configurations: Sequence[Configuration]) -> Table:
@@ -109,6 +125,10 @@ def _key_columns(configurations: Sequence[Configuration]) -> list[Column]:
 
 def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Table:
     """Return the checks of the measurement."""
+
+    def if_run(configuration: Configuration, text: str) -> str:
+        return ABSENT if is_derived(run, configuration.k) else text
+
     decimals = page_decimals(configurations)
     latencies = {
         "predicted mean (ms)": [configuration.theory_ms.mean for configuration in configurations],
@@ -121,6 +141,7 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
         latencies = {}  # in a closed loop, every latency is uncorrected
     columns = [
         *_key_columns(configurations),
+        *_source_columns(run, [configuration.k for configuration in configurations]),
         words(
             "status",
             [configuration.status for configuration in configurations],
@@ -135,11 +156,11 @@ def diagnostics_table(run: Run, configurations: Sequence[Configuration]) -> Tabl
             f"{plural(wording.request_noun(run.manifest))}/s",
             [fixed(configuration.achieved_rate, 1) for configuration in configurations],
         ),
-        Column("trials", [str(configuration.trials) for configuration in configurations]),
+        Column("trials", [if_run(each, str(each.trials)) for each in configurations]),
         Column("samples", [f"{configuration.headline_ok:,}" for configuration in configurations]),
         words(
             "replica check",
-            [configuration.parity for configuration in configurations],
+            [if_run(each, each.parity) for each in configurations],
             tones=sections.STATUS_TONES,
         ),
         words("errors", [sections.errors(configuration) for configuration in configurations]),

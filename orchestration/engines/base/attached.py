@@ -364,7 +364,7 @@ class AttachedCluster(BaseCluster):
         except ClusterError as problem:
             return nothing_compared({"": self.leader_url}, problem)
         is_late = any(position is None or position < wanted for position in positions)
-        return Parity.of(map(_as_late, parity.replicas)) if is_late else parity
+        return Parity.of(map(_as_late, parity.replicas), parity.key_count) if is_late else parity
 
     def _positions(self) -> Positions:
         return positions_of(self) or Positions(0, ())

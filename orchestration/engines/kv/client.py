@@ -68,11 +68,13 @@ class Digest:
         max_seq: the position of the newest entry.
         buckets: a hash for each bucket of keys, over keys, values and versions.
         versions: the epoch and position of each key in the requested bucket.
+        keys: the number of keys that have a value.
     """
 
     max_seq: int
     buckets: tuple[str, ...]
     versions: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    keys: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

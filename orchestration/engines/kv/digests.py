@@ -156,7 +156,8 @@ def check_parity(
             return _compare_digests(replicas, known_url, url)
         return compare(url, replicas.leader_contents(), replicas.contents(known_url, url))
 
-    return compare_followers(follower_urls, compare_one)
+    key_count = replicas.leader_digest().keys if has_digests else len(replicas.leader_contents())
+    return compare_followers(follower_urls, compare_one, key_count)
 
 
 def _has_digests(replicas: Replicas) -> bool:

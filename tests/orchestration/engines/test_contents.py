@@ -136,4 +136,8 @@ def test_keys_of_a_run_are_compared_while_others_write():
 
 def test_comparison_with_no_replica_is_not_a_match():
     """Nothing is known of replicas that were not looked at."""
-    assert msgspec.to_builtins(Parity.of(())) == {"status": "none", "replicas": ()}
+    assert msgspec.to_builtins(Parity.of(())) == {
+        "status": "none",
+        "replicas": (),
+        "key_count": None,
+    }

@@ -26,7 +26,7 @@ def test_an_ordinary_sweep_is_brief(make_run, is_custom):
     run = make_run((simulated_custom if is_custom else simulated).sweep(), **manifest)
     report = document(run, summarise(run))
     assert report.warnings == []
-    assert len(printed(replace(report, table=None), 80).split()) <= 80
+    assert len(printed(replace(report, table=None, check=None), 80).split()) <= 80
     hidden = r"(?s)<(details|table|style|script)\b.*?</\1>|<[^>]*>"
     assert len(re.sub(hidden, " ", page(report)).split()) <= 350
 
@@ -52,7 +52,7 @@ def test_a_distorted_sweep_at_a_low_rate_is_brief(make_run):
     rows = [row | (busy if row["k"] else {}) for row in simulated.sweep([0, 1], writes=100)]
     run = make_run(rows, command=["quorumeter", "sweep"], planned_trials=len(rows))
     report = document(run, summarise(run))
-    assert len(printed(replace(report, table=None), 80).split()) <= 80
+    assert len(printed(replace(report, table=None, check=None), 80).split()) <= 80
 
 
 def test_a_risk_of_data_loss_is_printed(make_run):

@@ -95,7 +95,7 @@ def test_page_needs_nothing_but_itself(run_dir):
     assert {reference[1:] for reference in page.references} <= set(page.ids)
     assert not re.search(r"@import|url\((?!#)|\bimport\b|fetch\(", text)
     foreign = re.sub(r"http://www\.w3\.org/[\w/]+", "", text).replace(simulated.LEADER_URL, "")
-    assert "://" not in foreign
+    assert "://" not in re.sub("<td>[^<]*</td>", "", foreign)  # the followers are named by URL
     title, _, rest = summary.headline.partition(". ")
     assert f"<h1>{title}.</h1>" in text
     assert rest in text

@@ -1,0 +1,31 @@
+"""What a sweep ran, and what it derived: a quick sweep stores a row for every k of one trial."""
+
+from orchestration.findings import wording
+from orchestration.runs.records import Run, TrialRow
+from orchestration.text import count, exact
+
+
+def is_derived(run: Run, k: int) -> bool:
+    return run.manifest.settings.is_quick and k > 0
+
+
+def trials_run(run: Run) -> list[TrialRow]:
+    """Return one row for each time that the load was sent and the replicas were compared."""
+    if not run.manifest.settings.is_quick:
+        return run.rows
+    first: dict[tuple[int, str], TrialRow] = {}
+    for row in sorted(run.rows, key=lambda row: (row.block, row.k)):
+        first.setdefault((row.block, row.ack), row)
+    return list(first.values())
+
+
+def footnote(run: Run) -> str:
+    """Return the conditions of a sweep."""
+    if not run.manifest.settings.is_quick or not run.rows:
+        return wording.footnote(run)
+    first = run.rows[0]
+    load = wording.load(first, wording.request_noun(run.manifest))
+    trials = count(len(trials_run(run)), "trial")
+    if first.duration_s:
+        trials += f" of {exact(first.duration_s)} s"
+    return wording.footnote(run, f"Load: {load}, {trials} at k=0, from which other k are derived")

@@ -1,0 +1,158 @@
+"""The replica checks of a whole sweep: its parity line, and a table with a row per follower."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from orchestration.commands.sweep.derived import trials_run
+from orchestration.engines.replica_check import ParityStatus, ReplicaParity
+from orchestration.findings import wording
+from orchestration.findings.configurations import PARITIES
+from orchestration.report import sections
+from orchestration.report.document import Column, Judgement, Table, Tone, words
+from orchestration.report.markup import code, literal
+from orchestration.runs.records import Run, TrialRow
+from orchestration.text import count, plural, series
+
+NAMED_KEYS: Final = 3
+KEY_CHARACTERS: Final = 60
+
+
+def parity_line(run: Run) -> Judgement:
+    """Return whether the followers had the leader's data after each trial."""
+    trials = [row for row in trials_run(run) if row.parity.status != "none"]
+    tone: Tone = "doubtful"
+    if not trials:
+        clauses = [f"not checked, because {_why_unchecked(run)}"]
+    elif all(row.parity.status == "match" for row in trials):
+        clauses = [_describe_match(run, trials)]
+        if any(len(row.parity.replicas) < row.followers for row in trials):
+            clauses.append("to compare the others, name them with --follower")
+        else:
+            tone = "good"
+    else:
+        clauses = [
+            *_problems(run, trials, "mismatch", "trial"),
+            *_problems(run, trials, "error", "trial"),
+        ]
+    # Later trials may have overwritten the keys that differed after a burn-in.
+    if not any(row.parity.status == "mismatch" for row in trials):
+        clauses.extend(_problems(run, run.set_aside, "mismatch", "discarded trial"))
+    if any(row.parity.status == "mismatch" for row in (*trials, *run.set_aside)):
+        tone = "bad"
+    return Judgement("Parity", f"{'; '.join(clauses)}.", tone)
+
+
+def parity_table(run: Run) -> Table:
+    """Return a row for each follower, with the worst of its checks."""
+    checks = _by_follower(trials_run(run))
+    worst = [max(own, key=lambda check: PARITIES.index(check.status)) for own in checks.values()]
+    matches = [
+        f"{sum(check.status == 'match' for check in own)} of {len(own)}" for own in checks.values()
+    ]
+    engine = wording.engine_of(run.manifest)
+    columns = [
+        words(engine.follower_noun, [literal(name) for name in checks], is_key=True),
+        words("result", [check.status for check in worst], tones=sections.STATUS_TONES),
+        Column("matching trials", matches),
+    ]
+    details = ["" if check.status == "match" else _detail(check) for check in worst]
+    if any(details):
+        columns.append(words("detail", details))
+    how = "key by key" if _compares_keys(run) else "by log position only"
+    caption = f"After each trial, these were compared with the {engine.leader_noun} {how}."
+    return Table(heading="Parity", columns=columns, caption=caption, look="named")
+
+
+def _why_unchecked(run: Run) -> str:
+    followers = plural(wording.engine_of(run.manifest).follower_noun)
+    if not run.rows:
+        return "no trial was completed"
+    if not any(row.followers for row in run.rows):
+        return f"the cluster reports no {followers}"
+    if _has_own_data(run):
+        return f"the workload has its own data, and the {followers} report no log positions"
+    return f"the addresses of the {followers} are unknown. Name them with --follower"
+
+
+def _describe_match(run: Run, trials: Sequence[TrialRow]) -> str:
+    engine = wording.engine_of(run.manifest)
+    who, when = _compared(trials, engine.follower_noun), _after(len(trials), len(trials), "trial")
+    if not _compares_keys(run):
+        why = "the workload has its own" if _has_own_data(run) else "that requires --follower"
+        return (
+            f"{who} reached the {engine.leader_noun}'s log position {when} (no data was "
+            f"compared, because {why})"
+        )
+    text = f"{who} matched the {engine.leader_noun} {when}"
+    key_count = trials[-1].parity.key_count
+    return text if key_count is None else f"{text} ({count(key_count, 'key')})"
+
+
+def _compared(trials: Sequence[TrialRow], noun: str) -> str:
+    """Return "all 5 followers", or "1 of 5 followers" if the others were not compared."""
+    for row in trials:
+        if len(row.parity.replicas) < row.followers:
+            return f"{len(row.parity.replicas)} of {count(row.followers, noun)}"
+    size, *other_sizes = {len(row.parity.replicas) for row in trials}
+    if other_sizes:
+        return f"all {plural(noun)}"
+    return {1: f"the {noun}", 2: f"both {plural(noun)}"}.get(size, f"all {count(size, noun)}")
+
+
+def _problems(
+    run: Run, trials: Sequence[TrialRow], status: ParityStatus, trial_noun: str
+) -> Iterator[str]:
+    """Yield a clause for each group of followers that had this status for the same reason."""
+    engine = wording.engine_of(run.manifest)
+    verb = "differed from" if status == "mismatch" else "could not be compared with"
+    what = f"{verb} the {engine.leader_noun}"
+    groups: dict[tuple[int, str], list[str]] = {}
+    for name, checks in _by_follower(trials).items():
+        if failed := [check for check in checks if check.status == status]:
+            groups.setdefault((len(failed), _detail(failed[0])), []).append(literal(name))
+    for (times, detail), names in groups.items():
+        yield f"{series(names)} {what} {_after(times, len(trials), trial_noun)} ({detail})"
+    if unnamed := sum(row.parity.status == status and not row.parity.replicas for row in trials):
+        yield f"a {engine.follower_noun} {what} {_after(unnamed, len(trials), trial_noun)}"
+
+
+def _after(times: int, trials: int, noun: str) -> str:
+    if trials == 1:
+        return f"after the {noun}"
+    return f"after {'each' if times == trials else times} of {count(trials, noun)}"
+
+
+def _detail(check: ReplicaParity) -> str:
+    keys = [*(check.mismatch_keys or ()), *(check.extra_keys or ())]
+    named = [code(sections.shortened(key, KEY_CHARACTERS)) for key in keys[:NAMED_KEYS]]
+    if len(keys) > NAMED_KEYS:
+        named.append("others")
+    parts = [literal(check.detail.removesuffix(".")), series(named)]
+    return ": ".join(filter(None, parts)) or "no detail was recorded"
+
+
+def _by_follower(trials: Iterable[TrialRow]) -> dict[str, list[ReplicaParity]]:
+    checks: dict[str, list[ReplicaParity]] = {}
+    for row in trials:
+        for replica in row.parity.replicas:
+            node_id = row.node_ids.get(replica.url)
+            name = f"{node_id} at {replica.url}" if node_id else replica.url
+            checks.setdefault(name, []).append(replica)
+    return checks
+
+
+def _has_own_data(run: Run) -> bool:
+    return run.manifest.custom is not None and run.manifest.custom.kind != "key-value"
+
+
+def _compares_keys(run: Run) -> bool:
+    if any(row.parity.key_count is not None for row in run.rows):
+        return True
+    # Versions up to 0.4 stored no count.
+    manifest = run.manifest
+    is_reached = (
+        not wording.is_attached(manifest)
+        or wording.engine_of(manifest).discovers_followers
+        or bool(manifest.attach.get("reached_urls"))
+    )
+    return is_reached and not _has_own_data(run)
