@@ -245,9 +245,10 @@ def _contention(
     if quorum is None:
         return []
     warning = (
-        f"With k={quorum.k}, one row can take at most {quorum.commits_per_s_per_client:,.0f} of "
-        f"the current {commits_per_s:,.0f} commits/s. If many update the same row, they will "
-        "wait far longer."
+        f"With k={quorum.k}, one row can take at most {quorum.commits_per_s_per_client:,.0f} "
+        "commits/s, and a queue can form well below that rate. The whole server now handles "
+        f"{commits_per_s:,.0f} commits/s. If many of them update the same row, they can wait "
+        "far longer."
     )
     if lock_wait_share:
         warning += f" Sessions already wait for row locks {lock_wait_share:.1%} of the time."

@@ -183,8 +183,9 @@ def test_standby_without_an_acknowledgment_has_no_estimate():
     [
         (60, [1, 0], None),
         (150, [1, 0], "50.0%"),
-        (150, [0, 0], "167"),
-        (150, [], "167"),
+        (150, [0, 0], "at most 167 commits/s"),
+        (150, [], "handles 150 commits/s"),
+        (400, [], "at most 167 commits/s"),
     ],
 )
 def test_commit_rate_near_the_limit_of_one_row_is_a_warning(commits_per_s, lock_waits, warning):
