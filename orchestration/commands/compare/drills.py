@@ -1,12 +1,19 @@
 """Compares two drills: their downtime and data loss, side by side."""
 
-import math
-from collections.abc import Sequence
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from orchestration.commands.compare.drill_results import (
+    ENOUGH_OUTAGES,
+    MAX_CHANCE,
+    Metric,
+    Span,
+    Verdict,
+    compare_metrics,
+)
 from orchestration.commands.compare.report import NAME, RUN_COLOURS
 from orchestration.commands.drill import records, sentences
 from orchestration.commands.drill.results import summarise
@@ -30,12 +37,8 @@ from orchestration.text import ABSENT, count, exact, series
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-Verdict = Literal["worse", "better", "unclear", "similar", "unknown"]
-
 # A manager notices a failure at some point of its polling cycle, so equal setups differ this much.
 DEFAULT_MARGIN_PERCENT: Final = 25.0
-# Each drill measures downtime to about 0.1 s.
-RESOLUTION_S: Final = 0.2
 LABELS: Final = {
     "lost": "lost writes",
     "downtime_s": "database downtime",
@@ -44,24 +47,11 @@ LABELS: Final = {
 }
 _TONES: Final[dict[str, Tone]] = {"worse": "bad", "better": "good", "unclear": "doubtful"}
 _METHOD: Final = (
-    "A drill has too few outages for a confidence interval. A result is worse or better only if "
-    "the two drills differ by more than {}% in all their outages, or if only one of them has a "
-    "count above zero. It is unclear if only their worst outages differ that much."
+    "A difference is large if it exceeds {margin}% between all outages of the two drills, or if "
+    "only one drill has a count above zero. It is worse or better only if it also appears in so "
+    "many outages that equal setups would show it with a probability of at most {chance:.0%}. The "
+    "application's downtime is that of its worst outage, and its failed requests are the mean."
 )
-
-
-class Span(msgspec.Struct, frozen=True):
-    """The smallest and the largest value in the outages of a drill."""
-
-    least: float
-    most: float
-    is_lower_bound: bool = False
-
-
-class Metric(msgspec.Struct, frozen=True):
-    base: Span | None
-    new: Span | None
-    verdict: Verdict
 
 
 class DrillComparison(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,10 +66,10 @@ class DrillComparison(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> ExitCode:
-        verdicts = {metric.verdict for metric in self.metrics.values()}
-        if "worse" in verdicts:
+        codes = {metric.exit_code for metric in self.metrics.values()}
+        if ExitCode.BREACHED in codes:
             return ExitCode.BREACHED
-        return ExitCode.UNKNOWN if "unknown" in verdicts else ExitCode.OK
+        return ExitCode.UNKNOWN if ExitCode.UNKNOWN in codes else ExitCode.OK
 
 
 def compare(
@@ -88,60 +78,16 @@ def compare(
     runs = {"BASE": records.read(base_dir), "NEW": records.read(new_dir)}
     summaries = {side: summarise(run) for side, run in runs.items()}
     margin_percent = DEFAULT_MARGIN_PERCENT if margin_percent is None else margin_percent
-    base, new = map(_spans, summaries.values())
-    metrics = {}
-    for name in LABELS:
-        if name in base | new:
-            pair, resolution = (base.get(name), new.get(name)), RESOLUTION_S * name.endswith("_s")
-            metrics[name] = Metric(*pair, judge(*pair, margin_percent, resolution))
+    metrics = compare_metrics(summaries["BASE"], summaries["NEW"], margin_percent)
     comparison = DrillComparison(
         base=summaries["BASE"].run,
         new=summaries["NEW"].run,
-        sentence=_headline(metrics),
+        sentence=" ".join([*_failures(summaries), _headline(metrics)]),
         margin_percent=margin_percent,
         metrics=metrics,
         differences=_differences(*(run.manifest for run in runs.values())),
     )
     return comparison, _document(comparison, runs, summaries)
-
-
-def judge(base: Span | None, new: Span | None, margin_percent: float, resolution: float) -> Verdict:
-    def exceeds(value: float, other: Span) -> bool:
-        limit = math.inf if other.is_lower_bound else other.most
-        return value > limit * (1 + margin_percent / 100) + resolution
-
-    def is_worse(span: Span, other: Span) -> bool:
-        # One loss is enough to tell a setup that can lose writes from one that lost none.
-        return exceeds(span.least if other.most else span.most, other)
-
-    if base is None or new is None:
-        return "unknown"
-    if is_worse(new, base):
-        return "worse"
-    if is_worse(base, new):
-        return "better"
-    if base.is_lower_bound or new.is_lower_bound:
-        return "unknown"
-    return "unclear" if exceeds(new.most, base) or exceeds(base.most, new) else "similar"
-
-
-def _spans(summary: DrillSummary) -> dict[str, Span | None]:
-    outages = summary.outages
-
-    def span(values: Sequence[float], *, is_lower_bound: bool) -> Span | None:
-        return Span(min(values), max(values), is_lower_bound) if values else None
-
-    losses = [summary.lost] if summary.unattributed else [outage.lost or 0 for outage in outages]
-    is_down = not all(outage.is_over for outage in outages)
-    spans = {
-        "lost": span(losses, is_lower_bound=not summary.is_verified),
-        "downtime_s": span([outage.downtime_s for outage in outages], is_lower_bound=is_down),
-    }
-    if (app := summary.application) and outages:
-        is_down = not app.is_recovered
-        spans["app_downtime_s"] = span([app.downtime_s], is_lower_bound=is_down)
-        spans["app_errors"] = span([math.ceil(app.errors / len(outages))], is_lower_bound=is_down)
-    return spans
 
 
 def _differences(base: records.DrillManifest, new: records.DrillManifest) -> list[str]:
@@ -163,7 +109,29 @@ def _text(name: str, span: Span | None) -> str:
         for value in (span.least, span.most)
     )
     text = most if least == most else f"{least.removesuffix(' s')} to {most}"
-    return "at least " * span.is_lower_bound + text
+    return f"at least {text}" if span.is_lower_bound else text
+
+
+def _failures(summaries: dict[str, DrillSummary]) -> Iterator[str]:
+    """State what went wrong in each drill, whatever the verdicts are."""
+    for side, summary in reversed(summaries.items()):
+        if summary.lost:
+            provisional = "" if summary.is_verified else " so far"
+            yield f"{side} lost {count(summary.lost, 'write')}{provisional}."
+        if not all(outage.is_over for outage in summary.outages):
+            yield f"In {side}, the database did not recover."
+        elif summary.outages and summary.application and not summary.application.is_recovered:
+            yield f"In {side}, the application did not recover."
+
+
+def _too_few_outages(summaries: dict[str, DrillSummary]) -> Caution:
+    fewest = min(len(summary.outages) for summary in summaries.values())
+    times = (
+        f"`--times {ENOUGH_OUTAGES}` or more" if fewest < ENOUGH_OUTAGES else "a higher `--times`"
+    )
+    return Caution(
+        "An unclear difference may be due to chance.", f"Repeat both drills with {times}."
+    )
 
 
 def _headline(metrics: dict[str, Metric]) -> str:
@@ -181,6 +149,8 @@ def _headline(metrics: dict[str, Metric]) -> str:
         return f"{worse} {better}".strip()
     if all(metric.verdict == "similar" for metric in metrics.values()):
         return "The two drills had similar results."
+    if unclear := [LABELS[name] for name, metric in metrics.items() if metric.verdict == "unclear"]:
+        return f"Too few outages differ to rank the setups by {series(unclear)}."
     return "The comparison is inconclusive."
 
 
@@ -199,8 +169,16 @@ def _document(
         for side, summary in summaries.items()
         for warning in sentences.warnings(summary)
     ]
+    for side, summary in summaries.items():
+        if restarts := sum(outage.is_over and not outage.new_server for outage in summary.outages):
+            warnings.append(
+                Caution(f"In {side}, {count(restarts, 'outage')} ended without a failover.")
+            )
     if comparison.differences:
         warnings.append(Caution(f"The drills differ in their {series(comparison.differences)}."))
+    if any(metric.verdict == "unclear" for metric in metrics.values()):
+        warnings.append(_too_few_outages(summaries))
+    method = _METHOD.format(margin=exact(comparison.margin_percent), chance=MAX_CHANCE)
     footnote = f"BASE: {comparison.base}\nNEW: {comparison.new}"
     return Document(
         name=NAME,
@@ -224,9 +202,7 @@ def _document(
             look="named",
         ),
         warnings=warnings,
-        details=[
-            Prose(heading="Method", paragraphs=[_METHOD.format(exact(comparison.margin_percent))])
-        ],
+        details=[Prose(heading="Method", paragraphs=[method])],
         footnote=footnote,
     )
 

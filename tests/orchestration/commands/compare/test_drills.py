@@ -1,14 +1,15 @@
 """`quorumeter compare` on two drills."""
 
 import json
+from itertools import combinations
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestration.cli.main import run
-from orchestration.commands.compare.drills import Span, judge
-from tests.orchestration.commands.drill.scripted import Incident, Simulation
+from orchestration.commands.compare.drill_results import Margin, Sample, Span, judge
+from tests.orchestration.commands.drill.scripted import Incident, S, Simulation, add_application
 
 
 def outage(down_s, **more):
@@ -34,7 +35,9 @@ def verdicts(comparison):
 def test_synchronous_drill_is_better_in_loss_and_similar_in_downtime(compare, tmp_path):
     out = tmp_path / "out"
     revealed = {"replication": "synchronous", "revealed": {"quorum": 1}}
-    code, comparison = compare([outage(21, lost_s=1)], [outage(25)], f"--out={out}", **revealed)
+    code, comparison = compare(
+        [outage(21, lost_s=1)] * 3, [outage(25)] * 3, f"--out={out}", **revealed
+    )
     assert (code, verdicts(comparison)) == (0, {"lost": "better", "downtime_s": "similar"})
     assert comparison["metrics"]["lost"]["base"]["most"] == 20
     assert json.loads((out / "comparison.json").read_bytes()) == comparison
@@ -45,17 +48,89 @@ def test_synchronous_drill_is_better_in_loss_and_similar_in_downtime(compare, tm
 @pytest.mark.parametrize(
     ("new", "options", "expected"),
     [
-        ([outage(4), outage(4, lost_s=0.1)], [], (99, "worse", "similar")),
-        ([outage(6), outage(7)], [], (99, "similar", "worse")),
+        ([outage(4, lost_s=0.1)] * 3, [], (99, "worse", "similar")),
+        ([outage(4), outage(4), outage(4, lost_s=0.1)], [], (99, "unclear", "similar")),
+        ([outage(6), outage(7), outage(6)], [], (99, "similar", "worse")),
+        ([outage(6), outage(7)], [], (2, "similar", "unclear")),
         ([outage(6), outage(7)], ["--margin=100%"], (0, "similar", "similar")),
         ([outage(4), outage(30)], [], (0, "similar", "unclear")),
-        ([outage(1)], [], (0, "similar", "better")),
+        ([outage(1)] * 3, [], (0, "similar", "better")),
         ([], [], (2, "unknown", "unknown")),
     ],
 )
 def test_verdicts_and_exit_code(compare, new, options, expected):
-    code, comparison = compare([outage(4)], new, *options)
+    code, comparison = compare([outage(4)] * 3, new, *options)
     assert (code, *verdicts(comparison).values()) == expected
+
+
+@pytest.mark.parametrize(
+    ("base", "new", "expected_code", "words"),
+    [
+        (outage(10), outage(21), 2, "Too few outages"),
+        (outage(21), outage(10), 0, "Too few outages"),
+        (outage(4), outage(4, lost_s=1), 99, "NEW lost 20 writes."),
+        (outage(4, lost_s=1), outage(4), 0, "BASE lost 20 writes."),
+        (outage(4, lost_s=1), outage(4, lost_s=1), 0, "NEW lost 20 writes. BASE lost 20 writes."),
+        (outage(4), outage(30, successor="none"), 99, "In NEW, the database did not recover."),
+    ],
+)
+def test_one_outage_each_ranks_nothing_and_hides_nothing(compare, base, new, expected_code, words):
+    code, comparison = compare([base], [new])
+    assert not {"worse", "better"} & {*verdicts(comparison).values()}
+    assert code == expected_code
+    assert words in comparison["sentence"]
+
+
+def test_restart_is_named_and_more_outages_are_suggested(compare, tmp_path):
+    compare([outage(21)], [outage(10, successor="same")], f"--out={tmp_path}")
+    page = (tmp_path / "comparison.md").read_text(encoding="utf-8")
+    assert "In NEW, 1 outage ended without a failover." in page
+    assert "--times 3" in page
+
+
+@pytest.fixture
+def compare_applications(tmp_path, capsys):
+    """Takes the application's downtime in each outage. The database's is always 2 s."""
+
+    def save(name, downtimes_s, step_s):
+        simulation = Simulation([outage(2, steady_s=40)] * len(downtimes_s), warmup_s=20)
+        starts_s = [truth.start_ns / S for truth in simulation.truths]
+        failing = {
+            f"GET /{letter}": (start_s, start_s + down_s)
+            for letter, start_s, down_s in zip("abc", starts_s, downtimes_s, strict=False)
+        }
+        return str(add_application(simulation.save(tmp_path / name), failing, step_s).folder)
+
+    def compare(base, new, step_s=0.1):
+        folders = save("base", base, step_s), save("new", new, step_s)
+        code = run(["compare", *folders, "--json", "--fail-on-regression"])
+        return code, json.loads(capsys.readouterr().out)
+
+    return compare
+
+
+@pytest.mark.parametrize(
+    ("base", "new", "expected_code", "verdict"),
+    [
+        ([3], [12], 2, "unclear"),
+        ([3, 3, 3], [3, 12, 3], 2, "unclear"),
+        ([3, 3, 3], [12, 12, 12], 99, "worse"),
+        ([12, 12, 12], [3, 3, 3], 0, "better"),
+        ([3], [3], 0, "similar"),
+    ],
+)
+def test_difference_in_the_application_must_repeat(
+    compare_applications, base, new, expected_code, verdict
+):
+    code, comparison = compare_applications(base, new)
+    assert code == expected_code
+    assert verdicts(comparison)["app_downtime_s"] == verdicts(comparison)["app_errors"] == verdict
+
+
+def test_application_that_did_not_recover_once_fails(compare_applications):
+    code, comparison = compare_applications([3], [1000])
+    assert code == 99
+    assert comparison["sentence"].startswith("In NEW, the application did not recover.")
 
 
 def test_unfinished_drill_is_never_better(compare):
@@ -74,19 +149,34 @@ def test_drill_is_not_compared_with_another_kind_of_run(tmp_path, capsys):
     assert "another drill" in capsys.readouterr().err
 
 
-spans = st.builds(
-    lambda values, is_lower_bound: Span(min(values), max(values), is_lower_bound),
-    st.lists(st.integers(0, 20), min_size=1, max_size=3),
-    st.booleans(),
+def sample(values, *, is_lower_bound=False):
+    return Sample(Span(min(values), max(values), is_lower_bound), values)
+
+
+@given(st.lists(st.integers(0, 20), min_size=2, max_size=9), st.data())
+def test_equal_setups_are_called_worse_in_at_most_one_of_twenty_cases(values, data):
+    """With equal setups, every division of the outages between the drills is equally likely."""
+    results = []
+    for chosen in combinations(range(len(values)), data.draw(st.integers(1, len(values) - 1))):
+        new = [values[index] for index in chosen]
+        base = [value for index, value in enumerate(values) if index not in chosen]
+        results.append(judge(sample(base), sample(new), Margin(0, 0)).verdict)
+    assert 20 * results.count("worse") <= len(results)
+
+
+samples = st.builds(
+    sample, st.lists(st.integers(0, 20), min_size=1, max_size=5), is_lower_bound=st.booleans()
 )
 
 
-@given(spans, spans, st.sampled_from([0, 25, 100]))
+@given(samples, samples, st.sampled_from([Margin(0, 0), Margin(25, 0), Margin(100, 0)]))
 def test_verdict_is_symmetric_and_a_lower_bound_is_never_good_news(base, new, margin):
-    verdict = judge(base, new, margin, 0)
+    metric = judge(base, new, margin)
+    verdict = metric.verdict
     opposite = {"worse": "better", "better": "worse"}.get(verdict, verdict)
-    assert judge(new, base, margin, 0) == opposite
-    if new.is_lower_bound:
-        assert verdict in {"worse", "unknown"}
+    assert judge(new, base, margin).verdict == opposite
+    if new.span.is_lower_bound:
+        assert verdict not in {"better", "similar"}
+        assert metric.exit_code != 0
     if verdict == "worse":
-        assert new.most > base.most
+        assert new.span.most > base.span.most

@@ -1,0 +1,161 @@
+"""Decides which results of two drills differ; pure.
+
+A result is worse or better only if the difference is large, and was seen in so many outages that
+chance is unlikely to explain it. If two setups are equal, every order of their outages is equally
+likely. So the chance that NEW has all the longest outages is 1/2 with one outage each, 1/6 with
+two, and 1/20 with three.
+"""
+
+import math
+from collections.abc import Sequence
+from itertools import groupby, pairwise
+from typing import Final, Literal, NamedTuple
+
+import msgspec
+
+from orchestration.commands.drill.summary import ApplicationResult, DrillSummary
+from orchestration.errors import ExitCode
+
+Verdict = Literal["worse", "better", "unclear", "similar", "unknown"]
+
+MAX_CHANCE: Final = 0.05
+# The fewest outages per drill with which two drills of equal length reach `MAX_CHANCE`.
+ENOUGH_OUTAGES: Final = 3
+# Each drill measures downtime to about 0.1 s.
+RESOLUTION_S: Final = 0.2
+
+
+class Span(msgspec.Struct, frozen=True):
+    """The smallest and the largest value in the outages of a drill."""
+
+    least: float
+    most: float
+    is_lower_bound: bool = False
+
+
+class Sample(NamedTuple):
+    """One result of one drill.
+
+    Attributes:
+        by_outage: one value per outage, which shows whether a difference repeats.
+        is_failure: writes were lost, or the database or the application did not recover.
+    """
+
+    span: Span
+    by_outage: Sequence[float]
+    is_failure: bool = False
+
+
+class Metric(msgspec.Struct, frozen=True):
+    """``observed`` is what the verdict would be if chance played no part."""
+
+    base: Span | None
+    new: Span | None
+    verdict: Verdict
+    observed: Verdict
+    is_new_failure: bool = False
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """A result that looks worse never passes, and a failure need not repeat to count."""
+        if self.verdict == "worse" or (self.observed == "worse" and self.is_new_failure):
+            return ExitCode.BREACHED
+        if self.observed in {"worse", "unknown"}:
+            return ExitCode.UNKNOWN
+        return ExitCode.OK
+
+
+class Margin(NamedTuple):
+    percent: float
+    resolution: float
+
+    def above(self, value: float) -> float:
+        """The largest value that does not count as greater than this one."""
+        return value * (1 + self.percent / 100) + self.resolution
+
+
+def compare_metrics(
+    base: DrillSummary, new: DrillSummary, margin_percent: float
+) -> dict[str, Metric]:
+    base_samples, new_samples = _samples(base), _samples(new)
+    metrics = {}
+    for name in base_samples | new_samples:
+        margin = Margin(margin_percent, RESOLUTION_S if name.endswith("_s") else 0)
+        metrics[name] = judge(base_samples.get(name), new_samples.get(name), margin)
+    return metrics
+
+
+def judge(base: Sample | None, new: Sample | None, margin: Margin) -> Metric:
+    if base is None or new is None:
+        return Metric(base.span if base else None, new.span if new else None, "unknown", "unknown")
+    verdict = observed = _observe(base.span, new.span, margin)
+    if observed in {"worse", "better"}:
+        higher, lower = (new, base) if observed == "worse" else (base, new)
+        if _chance(higher.by_outage, lower.by_outage, margin) > MAX_CHANCE:
+            verdict = "unclear"
+    return Metric(base.span, new.span, verdict, observed, new.is_failure and not base.is_failure)
+
+
+def _observe(base: Span, new: Span, margin: Margin) -> Verdict:
+    def exceeds(value: float, other: Span) -> bool:
+        return not other.is_lower_bound and value > margin.above(other.most)
+
+    def is_worse(span: Span, other: Span) -> bool:
+        # A setup that can lose writes does not lose some in every outage.
+        return exceeds(span.least if other.most else span.most, other)
+
+    if is_worse(new, base):
+        return "worse"
+    if is_worse(base, new):
+        return "better"
+    if base.is_lower_bound or new.is_lower_bound:
+        return "unknown"
+    return "unclear" if exceeds(new.most, base) or exceeds(base.most, new) else "similar"
+
+
+def _chance(higher: Sequence[float], lower: Sequence[float], margin: Margin) -> float:
+    """The probability that, with equal setups, so many outages exceed all of the other drill's."""
+    limit = margin.above(max(lower))
+    exceeding = sum(value > limit for value in higher)
+    return math.comb(len(higher), exceeding) / math.comb(len(higher) + len(lower), exceeding)
+
+
+def _samples(summary: DrillSummary) -> dict[str, Sample | None]:
+    outages = summary.outages
+    samples: dict[str, Sample | None] = {"lost": None, "downtime_s": None}
+    losses = [summary.lost] if summary.unattributed else [outage.lost or 0 for outage in outages]
+    if losses:
+        span = Span(min(losses), max(losses), is_lower_bound=not summary.is_verified)
+        samples["lost"] = Sample(span, losses, is_failure=summary.lost > 0)
+    if outages:
+        downtimes_s = [outage.downtime_s for outage in outages]
+        is_down = not all(outage.is_over for outage in outages)
+        span = Span(min(downtimes_s), max(downtimes_s), is_lower_bound=is_down)
+        samples["downtime_s"] = Sample(span, downtimes_s, is_failure=is_down)
+        if summary.application:
+            samples |= _application_samples(summary, summary.application)
+    return samples
+
+
+def _application_samples(summary: DrillSummary, app: ApplicationResult) -> dict[str, Sample]:
+    """The application's results cover the whole drill, so its timeline supplies the outages."""
+    step_s = summary.timeline.step_s
+    starts = [int(outage.start_s / step_s) for outage in summary.outages]
+    errors, troubles_s = [], []
+    for start, end in pairwise([*starts, len(app.failed)]):
+        failed = app.failed[start:end]
+        errors.append(sum(failed))
+        troubles_s.append(step_s * _longest_trouble(app.succeeded[start:end], failed))
+    is_down = not app.is_recovered
+    mean_errors = math.ceil(app.errors / len(summary.outages))
+    downtime = Span(app.downtime_s, app.downtime_s, is_down)
+    return {
+        "app_downtime_s": Sample(downtime, troubles_s, is_down),
+        "app_errors": Sample(Span(mean_errors, mean_errors, is_down), errors, is_down),
+    }
+
+
+def _longest_trouble(succeeded: Sequence[int], failed: Sequence[int]) -> int:
+    """The most consecutive steps in which a request failed or none succeeded."""
+    troubled = [bad > 0 or good == 0 for good, bad in zip(succeeded, failed, strict=True)]
+    return max((sum(steps) for _, steps in groupby(troubled)), default=0)
